@@ -1,10 +1,10 @@
 //! Listeners, and the thread that accepts connections and assigns them to the workers.
 
-use crate::lobby::{Lobby, is_from_broker};
+use crate::admission_queue::{AdmissionQueue, is_from_broker};
+use crate::connection_quotas::ConnectionQuotas;
 use crate::mailbox::Message;
 use crate::named_hosts::NamedHosts;
-use crate::places::Places;
-use crate::shared::{Complaint, Shared};
+use crate::shared::{RefusalReason, Shared};
 use headwater_node::NetworkSettings;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use std::io;
@@ -19,7 +19,7 @@ use tokio::sync::{Notify, Semaphore};
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Slots reserved beyond `max.connections` for each broker: six for its connections, and six for those it is replacing.
-const PLACES_PER_BROKER: usize = 12;
+const SLOTS_PER_BROKER: usize = 12;
 
 /// The most connections per listener that wait for a delayed close because their IP address exceeded its quota. Further
 /// ones are closed at once.
@@ -105,11 +105,13 @@ pub(crate) async fn accept(shared: Arc<Shared>, listener: BoundListener, stop: A
         }
     };
     let mut named_hosts = NamedHosts::default();
-    let (mut lobby, reserved) = (Lobby::default(), Arc::new(Places::default()));
-    let (own_pace, delayed) = (Places::default(), Arc::new(Semaphore::new(DELAYED_CLOSES_MAX)));
+    let (mut admission_queue, reserved) =
+        (AdmissionQueue::default(), Arc::new(ConnectionQuotas::default()));
+    let (own_pace, delayed) =
+        (ConnectionQuotas::default(), Arc::new(Semaphore::new(DELAYED_CLOSES_MAX)));
     loop {
         let settings = settings_of(&shared, &name);
-        let wait = shared.places.wait_to_accept(settings.connection_creation_rate);
+        let wait = shared.connection_quotas.accept_delay(settings.connection_creation_rate);
         let own_rate = shared
             .node
             .view()
@@ -117,7 +119,7 @@ pub(crate) async fn accept(shared: Arc<Shared>, listener: BoundListener, stop: A
             .max_connection_creation_rate_by_listener
             .get(&*name)
             .copied();
-        let wait = own_rate.map_or(wait, |rate| wait.max(own_pace.wait_to_accept(rate)));
+        let wait = own_rate.map_or(wait, |rate| wait.max(own_pace.accept_delay(rate)));
         if !wait.is_zero() {
             tokio::time::sleep(wait).await;
         }
@@ -132,31 +134,34 @@ pub(crate) async fn accept(shared: Arc<Shared>, listener: BoundListener, stop: A
                 let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
                 if let Err(delay) = shared.node.admit_connection(peer.ip(), shared.clock.now()) {
                     let reason = "its address is above its connection_creation_rate".to_owned();
-                    shared.tell_refused(peer.ip(), &Complaint { kind: "too frequent", reason });
+                    shared
+                        .report_refused(peer.ip(), &RefusalReason { kind: "too frequent", reason });
                     close_after(delay, stream, &delayed);
                     continue;
                 }
                 let view = shared.node.view();
                 named_hosts.look_up(&view.settings.max_connections_per_ip_overrides).await;
-                let arrival = Arrival {
+                let pending = PendingConnection {
                     shared: Arc::clone(&shared),
                     listener: Arc::clone(&name),
                     stream,
                     peer,
                     named_hosts: named_hosts.clone(),
                 };
-                let must_wait =
-                    !lobby.is_empty() || shared.places.is_full(&settings_of(&shared, &name));
+                let must_wait = !admission_queue.is_empty()
+                    || shared.connection_quotas.is_full(&settings_of(&shared, &name));
                 if must_wait
                     && shared.node.server().listeners.len() == 1
                     && shared.node.server().uses_quorum_network()
                 {
                     // Another broker may be behind this connection in the backlog.
-                    lobby.enter(arrival.wait_unless_broker(lobby.turn(), Arc::clone(&reserved)));
+                    admission_queue.push(
+                        pending.wait_unless_broker(admission_queue.turn(), Arc::clone(&reserved)),
+                    );
                 } else {
                     // Further connections stay in the listener's backlog, as in Kafka.
-                    wait_for_place(&shared, &name).await;
-                    arrival.admit();
+                    wait_for_slot(&shared, &name).await;
+                    pending.admit();
                 }
             }
             Err(error) => {
@@ -168,8 +173,8 @@ pub(crate) async fn accept(shared: Arc<Shared>, listener: BoundListener, stop: A
 }
 
 /// Delays the close, because the client would otherwise reconnect at once (KIP-612).
-fn close_after(delay: Duration, stream: tokio::net::TcpStream, room: &Arc<Semaphore>) {
-    if let Ok(permit) = Arc::clone(room).try_acquire_owned() {
+fn close_after(delay: Duration, stream: tokio::net::TcpStream, permits: &Arc<Semaphore>) {
+    if let Ok(permit) = Arc::clone(permits).try_acquire_owned() {
         tokio::spawn(async move {
             tokio::time::sleep(delay).await;
             drop((stream, permit));
@@ -178,7 +183,7 @@ fn close_after(delay: Duration, stream: tokio::net::TcpStream, room: &Arc<Semaph
 }
 
 /// An accepted connection that has no connection slot yet.
-struct Arrival {
+struct PendingConnection {
     shared: Arc<Shared>,
     listener: Arc<str>,
     stream: tokio::net::TcpStream,
@@ -186,7 +191,7 @@ struct Arrival {
     named_hosts: NamedHosts,
 }
 
-impl Arrival {
+impl PendingConnection {
     fn settings(&self) -> NetworkSettings {
         let mut settings = settings_of(&self.shared, &self.listener);
         self.named_hosts.add_to(&mut settings);
@@ -195,27 +200,27 @@ impl Arrival {
 
     fn admit(self) {
         let settings = self.settings();
-        deal(
+        assign_to_worker(
             &self.shared,
             &self.listener,
             (self.stream, self.peer),
-            &self.shared.places,
+            &self.shared.connection_quotas,
             &settings,
         );
     }
 
     /// A client waits for its `turn` and a free slot. Another broker takes a `reserved` slot at once.
-    async fn wait_unless_broker(self, turn: impl Future, reserved: Arc<Places>) {
-        let place = async {
+    async fn wait_unless_broker(self, turn: impl Future, reserved: Arc<ConnectionQuotas>) {
+        let slot = async {
             let _turn = turn.await;
-            wait_for_place(&self.shared, &self.listener).await;
+            wait_for_slot(&self.shared, &self.listener).await;
         };
         tokio::select! {
-            () = place => self.admit(),
+            () = slot => self.admit(),
             true = is_from_broker(&self.stream) => {
-                let connections_max = PLACES_PER_BROKER * self.shared.node.view().image.brokers().count();
+                let connections_max = SLOTS_PER_BROKER * self.shared.node.view().image.brokers().count();
                 let settings = NetworkSettings { connections_max, ..self.settings() };
-                deal(&self.shared, &self.listener, (self.stream, self.peer), &reserved, &settings);
+                assign_to_worker(&self.shared, &self.listener, (self.stream, self.peer), &reserved, &settings);
             }
         }
     }
@@ -230,7 +235,9 @@ fn settings_of(shared: &Shared, listener: &str) -> NetworkSettings {
         settings.connection_creation_rate = usize::MAX;
     }
     let own_max = shared.node.view().settings.max_connections_by_listener.get(listener).copied();
-    if let Some(max) = own_max.filter(|max| shared.places.taken_on(listener) >= *max) {
+    if let Some(max) =
+        own_max.filter(|max| shared.connection_quotas.listener_count(listener) >= *max)
+    {
         // The broker's total is at least `max` too, so this makes the broker count as full for this listener.
         settings.connections_max = max;
     }
@@ -238,10 +245,10 @@ fn settings_of(shared: &Shared, listener: &str) -> NetworkSettings {
 }
 
 /// Waits until fewer than `max.connections` are open.
-async fn wait_for_place(shared: &Shared, listener: &str) {
-    let is_full = || shared.places.is_full(&settings_of(shared, listener));
+async fn wait_for_slot(shared: &Shared, listener: &str) {
+    let is_full = || shared.connection_quotas.is_full(&settings_of(shared, listener));
     let kind = "connections that waited for max.connections";
-    if is_full() && shared.repeats.is_news(kind, shared.clock.monotonic_ms()) {
+    if is_full() && shared.warning_limiter.should_log(kind, shared.clock.monotonic_ms()) {
         tracing::warn!(
             listener,
             "max.connections are open, so new connections wait until others close"
@@ -253,18 +260,18 @@ async fn wait_for_place(shared: &Shared, listener: &str) {
 }
 
 /// Assigns a new connection to the worker with the fewest connections.
-fn deal(
+fn assign_to_worker(
     shared: &Shared,
     name: &Arc<str>,
     (stream, peer): (tokio::net::TcpStream, SocketAddr),
-    places: &Places,
+    quotas: &ConnectionQuotas,
     settings: &NetworkSettings,
 ) {
-    let place = match places.take(name, peer.ip(), settings) {
-        Ok(place) => place,
+    let slot = match quotas.acquire(name, peer.ip(), settings) {
+        Ok(slot) => slot,
         Err(refusal) => {
-            let complaint = Complaint { kind: "too many", reason: refusal.to_string() };
-            shared.tell_refused(peer.ip(), &complaint);
+            let refusal_reason = RefusalReason { kind: "too many", reason: refusal.to_string() };
+            shared.report_refused(peer.ip(), &refusal_reason);
             return;
         }
     };
@@ -275,7 +282,7 @@ fn deal(
         .filter(|(_, mailbox)| !mailbox.has_ended())
         .min_by_key(|(load, _)| load.load(Ordering::Relaxed));
     let Some((load, mailbox)) = least else { return };
-    let stream = match prepare(&stream, settings).and_then(|()| stream.into_std()) {
+    let stream = match configure_socket(&stream, settings).and_then(|()| stream.into_std()) {
         Ok(stream) => stream,
         Err(error) => {
             tracing::debug!(listener = %name, %peer, %error, "gone before it was served");
@@ -283,10 +290,10 @@ fn deal(
         }
     };
     load.fetch_add(1, Ordering::Relaxed);
-    mailbox.send([Message::Accepted { stream, listener: Arc::clone(name), peer, place }]);
+    mailbox.send([Message::Accepted { stream, listener: Arc::clone(name), peer, slot }]);
 }
 
-fn prepare(stream: &tokio::net::TcpStream, settings: &NetworkSettings) -> io::Result<()> {
+fn configure_socket(stream: &tokio::net::TcpStream, settings: &NetworkSettings) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
     if let Some(bytes) = settings.send_buffer_bytes {

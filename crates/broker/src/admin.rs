@@ -9,7 +9,7 @@ mod routes;
 use crate::acceptor::{BoundListener, ListenError, bind};
 use crate::options::{GetLogLevel, SetLogLevel};
 use crate::security::handshake;
-use crate::shared::{Complaint, Shared};
+use crate::shared::{RefusalReason, Shared};
 use access::Caller;
 use axum::Router;
 use axum::response::IntoResponse;
@@ -52,9 +52,9 @@ pub(crate) async fn serve(shared: Arc<Shared>, listener: BoundListener, log_leve
         }
     };
     let router = routes::router(Arc::clone(&shared), log_level);
-    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
-        let Ok(place) = Arc::clone(&places).acquire_owned().await else { return };
+        let Ok(permit) = Arc::clone(&permits).acquire_owned().await else { return };
         let (stream, peer) = match socket.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
@@ -65,10 +65,10 @@ pub(crate) async fn serve(shared: Arc<Shared>, listener: BoundListener, log_leve
         };
         let (shared, router) = (Arc::clone(&shared), router.clone());
         tokio::task::spawn_local(async move {
-            if let Some((stream, caller)) = greet(&shared, stream, peer.ip()).await {
-                answer(&shared, &router, stream, &caller).await;
+            if let Some((stream, caller)) = identify_caller(&shared, stream, peer.ip()).await {
+                serve_connection(&shared, &router, stream, &caller).await;
             }
-            drop(place);
+            drop(permit);
         });
     }
 }
@@ -78,7 +78,7 @@ trait Stream: AsyncRead + AsyncWrite + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
 
-async fn greet(
+async fn identify_caller(
     shared: &Shared,
     stream: TcpStream,
     address: IpAddr,
@@ -93,16 +93,24 @@ async fn greet(
 }
 
 /// Serves a connection's single request. The access check runs before the router, so a new route cannot miss it.
-async fn answer(shared: &Shared, router: &Router, stream: Box<dyn Stream>, caller: &Caller) {
+async fn serve_connection(
+    shared: &Shared,
+    router: &Router,
+    stream: Box<dyn Stream>,
+    caller: &Caller,
+) {
     let service = service_fn(|request: Request<Incoming>| async move {
         let authorization =
             request.headers().get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
         if !request.method().is_safe()
             && let Some((status, text)) = caller.refusal(shared.node.server(), authorization)
         {
-            shared.tell_refused(
+            shared.report_refused(
                 caller.address,
-                &Complaint { kind: "changes at metrics.listener", reason: text.trim().to_owned() },
+                &RefusalReason {
+                    kind: "changes at metrics.listener",
+                    reason: text.trim().to_owned(),
+                },
             );
             return Ok((status, [(header::WWW_AUTHENTICATE, "Bearer")], text).into_response());
         }

@@ -96,7 +96,7 @@ fn run(shared: &Weak<Shared>, work: &Receiver<Work>, follow: impl Fn(&Arc<Shared
     for work in work {
         let Some(shared) = shared.upgrade() else { return };
         let apply = |committed: Committed| {
-            shared.applier.replica_changes.note(&shared.node, &committed.delta);
+            shared.applier.replica_changes.record(&shared.node, &committed.delta);
             follow(&shared, &committed);
         };
         let done = catch_unwind(AssertUnwindSafe(|| match work {
@@ -116,7 +116,7 @@ fn run(shared: &Weak<Shared>, work: &Receiver<Work>, follow: impl Fn(&Arc<Shared
             Work::Then(work) => work(),
         }));
         if done.is_err() {
-            return shared.cannot_go_on("committed metadata could not be applied");
+            return shared.set_fatal_error("committed metadata could not be applied");
         }
     }
 }

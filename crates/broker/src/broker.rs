@@ -3,8 +3,8 @@
 use crate::control;
 use crate::mailbox::Message;
 use crate::options::BrokerOptions;
-use crate::start::{StartError, Started};
-use crate::testing::demand_sound_files;
+use crate::start::{StartError, StartedBroker};
+use crate::testing::verify_log_dir;
 use headwater_metadata::image::Image;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 pub enum StopError {
     /// A log directory could not be closed cleanly.
     #[error("the logs could not be closed cleanly: {0}")]
-    Close(#[from] headwater_log::FolderError),
+    Close(#[from] headwater_log::LogDirError),
     /// A thread of the broker has panicked, which is a bug.
     #[error("a thread of the broker has panicked")]
     Panicked,
@@ -33,7 +33,7 @@ pub enum StopError {
 
 /// A broker that has not started yet. Dropping it stops what was started.
 struct Starting {
-    ready: oneshot::Receiver<Result<Started, StartError>>,
+    ready: oneshot::Receiver<Result<StartedBroker, StartError>>,
     stop: Option<oneshot::Sender<()>>,
     ended: Option<oneshot::Receiver<Result<(), StopError>>>,
     control: Option<JoinHandle<()>>,
@@ -61,7 +61,7 @@ impl Starting {
 /// A running broker. Dropping it also stops the broker, but does not wait or report errors.
 #[derive(Debug)]
 pub struct Broker {
-    started: Started,
+    started: StartedBroker,
     stop: Option<oneshot::Sender<()>>,
     ended: Option<oneshot::Receiver<Result<(), StopError>>>,
     control: Option<JoinHandle<()>>,
@@ -144,7 +144,7 @@ impl Broker {
     }
 
     /// Sends the same message to every worker.
-    pub(crate) fn tell_workers(&self, message: impl Fn() -> Message) {
+    pub(crate) fn notify_workers(&self, message: impl Fn() -> Message) {
         if let Some(shared) = self.started.shared.upgrade() {
             shared.mailboxes.iter().for_each(|mailbox| mailbox.send([message()]));
         }
@@ -181,7 +181,7 @@ impl Broker {
         }
         // Tests use temporary directories, so every test also checks that a clean shutdown leaves valid files.
         if cfg!(debug_assertions) && outcome.is_ok() && self.started.temporary.is_some() {
-            self.started.log_dirs.iter().for_each(|folder| demand_sound_files(folder));
+            self.started.log_dirs.iter().for_each(|log_dir| verify_log_dir(log_dir));
         }
         outcome
     }

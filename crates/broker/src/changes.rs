@@ -5,7 +5,7 @@ use headwater_metadata::image::{ConfigResource, ConfigResourceKind, Configs, Del
 use std::fmt::Write;
 
 /// One line for each topic created, grown or deleted, and for each resource whose configs changed.
-pub(crate) fn tell(old: &Image, new: &Image, delta: &Delta) {
+pub(crate) fn log_changes(old: &Image, new: &Image, delta: &Delta) {
     for topic in &delta.topics_deleted {
         tracing::info!(
             topic = &*topic.name,
@@ -20,7 +20,7 @@ pub(crate) fn tell(old: &Image, new: &Image, delta: &Delta) {
             id = %topic.id,
             partitions = topic.partition_count(),
             replicas = topic.replication_factor(),
-            configs = set(&topic.configs, ConfigResourceKind::Topic),
+            configs = format_configs(&topic.configs, ConfigResourceKind::Topic),
             "a topic was created"
         );
     }
@@ -31,7 +31,7 @@ pub(crate) fn tell(old: &Image, new: &Image, delta: &Delta) {
         }
         if change.configs_changed {
             let kind = ConfigResourceKind::Topic;
-            let changes = difference(&change.old.configs, &change.new.configs, kind);
+            let changes = format_diff(&change.old.configs, &change.new.configs, kind);
             tracing::info!(topic = &*change.new.name, changes, "a topic's configs were changed");
         }
     }
@@ -44,19 +44,19 @@ pub(crate) fn tell(old: &Image, new: &Image, delta: &Delta) {
         tracing::info!(
             kind = ?resource.kind,
             name = if resource.name.is_empty() { "(all)" } else { &resource.name },
-            changes = difference(&before, &now, resource.kind),
+            changes = format_diff(&before, &now, resource.kind),
             "configs were changed"
         );
     }
 }
 
 /// Formats configs as `a=1, b=2`.
-fn set(configs: &Configs, kind: ConfigResourceKind) -> String {
-    difference(&Configs::new(), configs, kind)
+fn format_configs(configs: &Configs, kind: ConfigResourceKind) -> String {
+    format_diff(&Configs::new(), configs, kind)
 }
 
 /// Formats the added, changed and removed configs as `a=2, b removed`.
-fn difference(before: &Configs, now: &Configs, kind: ConfigResourceKind) -> String {
+fn format_diff(before: &Configs, now: &Configs, kind: ConfigResourceKind) -> String {
     let mut text = String::new();
     let mut add = |change: std::fmt::Arguments<'_>| {
         // Writing to a String cannot fail.
@@ -107,11 +107,11 @@ mod tests {
         let before =
             configs(&[("retention.ms", "1"), ("segment.ms", "2"), ("preallocate", "true")]);
         let now = configs(&[("retention.ms", "5"), ("segment.ms", "2")]);
-        let told = difference(&before, &now, ConfigResourceKind::Topic);
+        let told = format_diff(&before, &now, ConfigResourceKind::Topic);
         assert_eq!(told, "retention.ms=5, preallocate removed");
         let idle = configs(&[("remote.log.manager.follower.thread.pool.size", "3")]);
         assert_eq!(
-            set(&idle, ConfigResourceKind::Broker),
+            format_configs(&idle, ConfigResourceKind::Broker),
             "remote.log.manager.follower.thread.pool.size=3 (without effect)"
         );
         let secrets = configs(&[
@@ -120,7 +120,7 @@ mod tests {
             ("ssl.key.password", "x"),
         ]);
         assert_eq!(
-            set(&secrets, ConfigResourceKind::Broker),
+            format_configs(&secrets, ConfigResourceKind::Broker),
             "listener.name.a.ssl.key.password=(hidden), log.retention.ms=7, ssl.key.password=(hidden)"
         );
     }

@@ -18,7 +18,7 @@ pub(crate) struct Clock {
 impl Clock {
     /// Creates clocks that run `ahead_ms` ahead of the system's, and follow later changes of that value.
     pub fn start(ahead_ms: Arc<AtomicU64>) -> Self {
-        Self { origin: Instant::now(), started_ms: machine_ms(), ahead_ms }
+        Self { origin: Instant::now(), started_ms: wall_clock_ms(), ahead_ms }
     }
 
     /// The broker's start time, in ms since 1970. Setting the system clock does not change it.
@@ -27,7 +27,7 @@ impl Clock {
     }
 
     pub fn now(&self) -> Now {
-        let wall_ms = machine_ms().saturating_add(self.ahead_ms());
+        let wall_ms = wall_clock_ms().saturating_add(self.ahead_ms());
         let wall_ms = i64::try_from(wall_ms).unwrap_or(i64::MAX);
         Now { wall_ms, monotonic_ms: self.monotonic_ms() }
     }
@@ -58,7 +58,7 @@ impl Clock {
 }
 
 /// The machine's wall clock.
-fn machine_ms() -> u64 {
+fn wall_clock_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, millis)
 }
 

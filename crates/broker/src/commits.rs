@@ -18,7 +18,7 @@ pub(crate) fn completion_sink(to: Arc<OnceLock<Weak<Shared>>>) -> CompletionSink
         if catch_unwind(AssertUnwindSafe(|| commit_while_dirty(broker, completion))).is_err()
             && let Some(shared) = broker.upgrade()
         {
-            shared.cannot_go_on("the end of a sync could not be told");
+            shared.set_fatal_error("the end of a sync could not be told");
         }
     })
 }
@@ -74,7 +74,7 @@ mod tests {
     use std::sync::mpsc::{Receiver, channel};
 
     /// Only a failing test reaches this timeout.
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const WAIT_MAX: Duration = Duration::from_secs(60);
 
     /// Waits on another thread without a limit, and then sends whether the signal was set.
     fn wait_for(signal: &Arc<Signal>) -> Receiver<bool> {
@@ -97,14 +97,14 @@ mod tests {
             std::thread::yield_now();
         }
         Waker::from(signal).wake();
-        assert_eq!(ended.recv_timeout(PATIENCE), Ok(true));
+        assert_eq!(ended.recv_timeout(WAIT_MAX), Ok(true));
     }
 
     #[test]
     fn a_wake_before_the_wait_is_kept() {
         let signal = Arc::new(Signal::default());
         Waker::from(Arc::clone(&signal)).wake();
-        assert_eq!(wait_for(&signal).recv_timeout(PATIENCE), Ok(true));
+        assert_eq!(wait_for(&signal).recv_timeout(WAIT_MAX), Ok(true));
     }
 
     #[test]

@@ -4,11 +4,11 @@
 //! needs, or until a parked request of this connection completes.
 
 use crate::frame_budget::{FrameClock, SMALL_FRAME_MAX};
-use crate::latency::Taken;
+use crate::latency::RequestTimestamps;
 use crate::logins::LOGIN_TIME_MAX_MS;
 use crate::receive::{ReceiveError, Received, Receiver};
 use crate::security::Session;
-use crate::shared::Complaint;
+use crate::shared::RefusalReason;
 use crate::socket::{Flushed, SendQueue};
 use crate::worker::WorkerShell;
 use bytes::Bytes;
@@ -42,23 +42,23 @@ const SEND_STALL_MAX_MS: u64 = 600_000;
 
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
-enum End {
+enum CloseReason {
     #[error("the peer closed it")]
     PeerClosed,
     #[error("it was idle too long")]
     Idle,
     #[error("a test has cut it")]
-    Cut,
+    InjectedDisconnect,
     #[error("the broker is stopping")]
     Stopping,
     #[error("the peer took nothing of its answer for too long")]
-    NotTaken,
+    SendTimeout,
     #[error("a request could not be answered")]
-    Unanswered,
+    NoResponse,
     #[error("a frame took too long to arrive")]
-    TooSlow,
+    ReceiveTimeout,
     #[error("the client did not log in in time")]
-    NoLogin,
+    LoginTimeout,
     #[error("{0}")]
     Receive(#[from] ReceiveError),
     #[error("{0}")]
@@ -67,40 +67,47 @@ enum End {
     Frame(#[from] FrameError),
 }
 
-impl End {
+impl CloseReason {
     /// The reason to log for operators, if the broker closed a connection that the client still wanted to use.
-    fn complaint(&self) -> Option<Complaint> {
+    fn refusal_reason(&self) -> Option<RefusalReason> {
         let kind = match self {
-            End::Receive(ReceiveError::Frame(error)) => match spoken_instead(error) {
-                Some(protocol) => {
-                    let reason = format!("{protocol} came to a listener for plain Kafka requests");
-                    return Some(Complaint { kind: protocol, reason });
+            CloseReason::Receive(ReceiveError::Frame(error)) => {
+                match detect_other_protocol(error) {
+                    Some(protocol) => {
+                        let reason =
+                            format!("{protocol} came to a listener for plain Kafka requests");
+                        return Some(RefusalReason { kind: protocol, reason });
+                    }
+                    None => "wrong lengths",
                 }
-                None => "wrong lengths",
-            },
-            End::Receive(ReceiveError::Io(error)) if error.kind() == io::ErrorKind::InvalidData => {
+            }
+            CloseReason::Receive(ReceiveError::Io(error))
+                if error.kind() == io::ErrorKind::InvalidData =>
+            {
                 "broken TLS records"
             }
-            End::Frame(FrameError::Malformed(_)) => "malformed requests",
-            End::Frame(FrameError::UnsupportedApi { .. }) => "unsupported requests",
-            End::Frame(
+            CloseReason::Frame(FrameError::Malformed(_)) => "malformed requests",
+            CloseReason::Frame(FrameError::UnsupportedApi { .. }) => "unsupported requests",
+            CloseReason::Frame(
                 FrameError::TooManyWaiting | FrameError::Refused | FrameError::UnknownConnection,
             )
-            | End::Unanswered => "unanswered requests",
-            End::TooSlow | End::NotTaken | End::NoLogin => "slow clients",
-            End::PeerClosed
-            | End::Idle
-            | End::Cut
-            | End::Stopping
-            | End::Io(_)
-            | End::Receive(ReceiveError::Io(_)) => return None,
+            | CloseReason::NoResponse => "unanswered requests",
+            CloseReason::ReceiveTimeout | CloseReason::SendTimeout | CloseReason::LoginTimeout => {
+                "slow clients"
+            }
+            CloseReason::PeerClosed
+            | CloseReason::Idle
+            | CloseReason::InjectedDisconnect
+            | CloseReason::Stopping
+            | CloseReason::Io(_)
+            | CloseReason::Receive(ReceiveError::Io(_)) => return None,
         };
-        Some(Complaint { kind, reason: self.to_string() })
+        Some(RefusalReason { kind, reason: self.to_string() })
     }
 }
 
 /// Detects another protocol whose first bytes were misread as a frame length.
-fn spoken_instead(error: &frame::FrameError) -> Option<&'static str> {
+fn detect_other_protocol(error: &frame::FrameError) -> Option<&'static str> {
     let frame::FrameError::TooLarge { claimed_bytes, .. } = error else { return None };
     match &u32::try_from(*claimed_bytes).ok()?.to_be_bytes() {
         // A handshake record of TLS, and its version.
@@ -118,13 +125,13 @@ pub(crate) async fn serve(
     tls: Option<Arc<ListenerTls>>,
     peer: IpAddr,
 ) {
-    let _forgotten = ForgetAtEnd { shell: &shell, id };
-    let Some(bell) = shell.bell(id) else { return };
-    let cuts = shell.interference().cuts();
+    let _forgotten = CloseGuard { shell: &shell, id };
+    let Some(wakeup) = shell.wakeup(id) else { return };
+    let disconnect_epoch = shell.faults().disconnect_epoch();
     let (stream, tls) = match tls {
         None => (stream, None),
         // The box keeps the handshake's state out of the task of every other connection.
-        Some(tls) => match Box::pin(shell.secure(id, stream, tls, peer)).await {
+        Some(tls) => match Box::pin(shell.accept_tls(id, stream, tls, peer)).await {
             Some((stream, session)) => (stream, Some(session)),
             None => return,
         },
@@ -132,48 +139,48 @@ pub(crate) async fn serve(
     let mut connection = Connection {
         shell: &shell,
         id,
-        bell,
-        cuts,
+        wakeup,
+        disconnect_epoch,
         tls,
         stream,
         receiver: Receiver::default(),
-        room: Room::NotAsked,
+        reservation: Reservation::NotRequested,
         sending: SendQueue::default(),
         read: Vec::new(),
         frames: VecDeque::new(),
         frames_copied: false,
-        under_way: VecDeque::new(),
-        answered: 0,
-        end: None,
+        in_flight: VecDeque::new(),
+        responses_ready: 0,
+        close_reason: None,
         active_us: shell.elapsed_us(),
         login_due_ms: shell
             .login_frame_bytes_max(id)
             .map(|_| shell.elapsed_ms() + LOGIN_TIME_MAX_MS),
-        answered_ms: 0,
+        last_response_ms: 0,
         frame_clock: FrameClock::default(),
         stalled_since_ms: None,
     };
     let end = connection.run().await;
     tracing::debug!(connection = id.0, reason = %end, "connection ended");
-    if let Some(complaint) = shell.login_complaint(id).or_else(|| end.complaint()) {
-        shell.tell_refused(peer, &complaint);
+    if let Some(refusal_reason) = shell.login_refusal_reason(id).or_else(|| end.refusal_reason()) {
+        shell.report_refused(peer, &refusal_reason);
     }
     if let Some(tls) = &mut connection.tls
-        && !matches!(end, End::Cut)
+        && !matches!(end, CloseReason::InjectedDisconnect)
     {
         tls.close(&connection.stream);
     }
 }
 
 /// Removes a connection's state however its task ends, so a handler that panics loses only its own connection.
-struct ForgetAtEnd<'a> {
+struct CloseGuard<'a> {
     shell: &'a WorkerShell,
     id: ConnectionId,
 }
 
-impl Drop for ForgetAtEnd<'_> {
+impl Drop for CloseGuard<'_> {
     fn drop(&mut self) {
-        self.shell.forget(self.id);
+        self.shell.remove_connection(self.id);
     }
 }
 
@@ -181,14 +188,14 @@ struct Connection<'a> {
     shell: &'a WorkerShell,
     id: ConnectionId,
     /// Notified when there is work other than socket I/O.
-    bell: Rc<Notify>,
+    wakeup: Rc<Notify>,
     /// The number of times that all connections had been dropped before this one opened.
-    cuts: u64,
+    disconnect_epoch: u64,
     stream: TcpStream,
     tls: Option<Box<Session>>,
     receiver: Receiver,
     /// Memory reserved for the frame being received.
-    room: Room,
+    reservation: Reservation,
     sending: SendQueue,
     /// The frames from the current read. Empty between reads.
     read: Vec<Bytes>,
@@ -197,16 +204,16 @@ struct Connection<'a> {
     /// Whether the small requests in `frames` have been copied out of the read buffer.
     frames_copied: bool,
     /// Handled requests whose responses are not sent yet.
-    under_way: VecDeque<Taken>,
-    /// How many requests at the front of `under_way` have their responses. The others still wait.
-    answered: usize,
+    in_flight: VecDeque<RequestTimestamps>,
+    /// How many requests at the front of `in_flight` have their responses. The others still wait.
+    responses_ready: usize,
     /// Set to stop reading. Received requests are still handled, and ready responses are still sent.
-    end: Option<End>,
+    close_reason: Option<CloseReason>,
     /// When bytes last arrived, by [`WorkerShell::elapsed_us`].
     active_us: u64,
     /// When the last response was written to the socket, by [`WorkerShell::elapsed_ms`]. A request may wait for
     /// minutes, and its client does not count as idle meanwhile.
-    answered_ms: u64,
+    last_response_ms: u64,
     /// When the client of a SASL listener must have logged in, by [`WorkerShell::elapsed_ms`].
     login_due_ms: Option<u64>,
     /// The timeout for the rest of a partly received frame.
@@ -217,31 +224,31 @@ struct Connection<'a> {
 
 impl Drop for Connection<'_> {
     fn drop(&mut self) {
-        let waiting = self.under_way.iter().skip(self.answered);
+        let waiting = self.in_flight.iter().skip(self.responses_ready);
         waiting.for_each(|taken| self.shell.end_wait(taken.api_key));
     }
 }
 
 /// The memory reservation for the frame being received.
-enum Room {
+enum Reservation {
     /// No frame, or one whose length is not known yet.
-    NotAsked,
+    NotRequested,
     /// Other connections hold the memory that this frame needs. Reading pauses meanwhile.
-    Asked(Pin<Box<dyn Future<Output = Option<OwnedSemaphorePermit>>>>),
+    Requested(Pin<Box<dyn Future<Output = Option<OwnedSemaphorePermit>>>>),
     /// The frame may be read.
     Granted { _permit: Option<OwnedSemaphorePermit> },
 }
 
-impl Room {
-    fn is_asked(&self) -> bool {
-        matches!(self, Self::Asked(_))
+impl Reservation {
+    fn is_requested(&self) -> bool {
+        matches!(self, Self::Requested(_))
     }
 
     /// Waits for the requested memory, or forever if none was requested. Cancel-safe.
     async fn granted(&mut self) -> Option<OwnedSemaphorePermit> {
         match self {
-            Self::Asked(room) => room.as_mut().await,
-            Self::NotAsked | Self::Granted { .. } => std::future::pending().await,
+            Self::Requested(reservation) => reservation.as_mut().await,
+            Self::NotRequested | Self::Granted { .. } => std::future::pending().await,
         }
     }
 }
@@ -252,7 +259,7 @@ enum Next {
 }
 
 impl Connection<'_> {
-    async fn run(&mut self) -> End {
+    async fn run(&mut self) -> CloseReason {
         loop {
             let mut waits = false;
             for _ in 0..ROUNDS_MAX {
@@ -267,7 +274,7 @@ impl Connection<'_> {
             }
             if self.sending.is_empty()
                 && self.frames.is_empty()
-                && let Some(end) = self.end.take()
+                && let Some(end) = self.close_reason.take()
             {
                 return end;
             }
@@ -284,20 +291,20 @@ impl Connection<'_> {
                 (true, true) => Interest::READABLE,
                 (true, false) => Interest::ERROR,
             };
-            self.keep_frame_clock(wanted);
+            self.update_frame_clock(wanted);
             tokio::select! {
                 biased;
-                () = self.bell.notified() => {}
-                permit = self.room.granted() => self.room = Room::Granted { _permit: permit },
+                () = self.wakeup.notified() => {}
+                permit = self.reservation.granted() => self.reservation = Reservation::Granted { _permit: permit },
                 ready = self.stream.ready(wanted) => match ready {
                     Err(error) => return error.into(),
-                    Ok(_) if wanted == Interest::ERROR => return End::PeerClosed,
+                    Ok(_) if wanted == Interest::ERROR => return CloseReason::PeerClosed,
                     Ok(_) => {}
                 },
             }
             if wanted == Interest::ERROR {
                 // A client is not idle while the broker does not read from it, for example because of a quota.
-                self.answered_ms = self.shell.elapsed_ms();
+                self.last_response_ms = self.shell.elapsed_ms();
             }
             if let Some(end) = self.deadline_passed() {
                 return end;
@@ -306,25 +313,25 @@ impl Connection<'_> {
     }
 
     fn wants_to_read(&self) -> bool {
-        self.end.is_none()
+        self.close_reason.is_none()
             && self.frames.is_empty()
-            && !self.room.is_asked()
-            && self.shell.has_room(self.id)
-            && !self.is_too_early()
+            && !self.reservation.is_requested()
+            && self.shell.has_capacity(self.id)
+            && !self.must_defer_frame()
     }
 
     /// Whether the incoming frame is large and cannot be handled yet. If read now, it would stay in memory until all
     /// earlier requests complete. That may take minutes, and the budget does not count a complete frame.
-    fn is_too_early(&self) -> bool {
-        matches!(self.room, Room::NotAsked)
+    fn must_defer_frame(&self) -> bool {
+        matches!(self.reservation, Reservation::NotRequested)
             && self.receiver.frame_bytes() > SMALL_FRAME_MAX
-            && !self.shell.may_begin(self.id, self.receiver.begun())
+            && !self.shell.may_begin(self.id, self.receiver.partial_frame())
     }
 
     /// Runs the frame's timeout while only the sender delays the frame. A sender whose frame holds reserved memory must
     /// also keep reading its responses.
-    fn keep_frame_clock(&mut self, wanted: Interest) {
-        let holds_room = matches!(self.room, Room::Granted { _permit: Some(_) });
+    fn update_frame_clock(&mut self, wanted: Interest) {
+        let holds_room = matches!(self.reservation, Reservation::Granted { _permit: Some(_) });
         if holds_room || wanted == Interest::READABLE && self.receiver.is_within_frame() {
             self.frame_clock.run(self.shell.elapsed_ms());
         } else {
@@ -333,9 +340,9 @@ impl Connection<'_> {
     }
 
     /// Sends ready responses, then handles received requests. Reads more only if none is left.
-    async fn round(&mut self) -> Result<Next, End> {
-        self.collect_answers(WorkerShell::elapsed_us);
-        self.bear_interference(Duration::ZERO).await?;
+    async fn round(&mut self) -> Result<Next, CloseReason> {
+        self.collect_responses(WorkerShell::elapsed_us);
+        self.apply_injected_faults(Duration::ZERO).await?;
         if self.has_to_flush() && self.flush()? == Flushed::Blocked {
             return Ok(Next::Wait);
         }
@@ -348,33 +355,33 @@ impl Connection<'_> {
             self.copy_waiting_frames();
             return Ok(Next::Wait);
         }
-        self.bear_interference(self.shell.interference().delay()).await?;
+        self.apply_injected_faults(self.shell.faults().delay()).await?;
         self.handle_frames();
         Ok(Next::Again)
     }
 
     /// Waits if a test has paused the broker or delays its requests. Otherwise returns at once.
-    async fn bear_interference(&self, delay: Duration) -> Result<(), End> {
-        let interference = self.shell.interference();
-        let is_cut = || interference.cuts() != self.cuts;
-        if interference.is_paused() || !delay.is_zero() {
+    async fn apply_injected_faults(&self, delay: Duration) -> Result<(), CloseReason> {
+        let faults = self.shell.faults();
+        let is_cut = || faults.disconnect_epoch() != self.disconnect_epoch;
+        if faults.is_paused() || !delay.is_zero() {
             let until = Instant::now() + delay;
             while !is_cut() && !self.shell.is_stopping() {
-                if interference.is_paused() {
-                    self.bell.notified().await;
-                } else if timeout_at(until, self.bell.notified()).await.is_err() {
+                if faults.is_paused() {
+                    self.wakeup.notified().await;
+                } else if timeout_at(until, self.wakeup.notified()).await.is_err() {
                     break;
                 }
             }
             // Notify again, because this wait may have consumed a notification meant for the main loop.
-            self.bell.notify_one();
+            self.wakeup.notify_one();
         }
-        if is_cut() { Err(End::Cut) } else { Ok(()) }
+        if is_cut() { Err(CloseReason::InjectedDisconnect) } else { Ok(()) }
     }
 
     fn has_to_flush(&self) -> bool {
         // TLS may have records of its own to send.
-        !self.sending.is_empty() || self.answered > 0 || self.tls.is_some()
+        !self.sending.is_empty() || self.responses_ready > 0 || self.tls.is_some()
     }
 
     fn flush(&mut self) -> io::Result<Flushed> {
@@ -387,11 +394,11 @@ impl Connection<'_> {
             Flushed::All => {
                 self.stalled_since_ms = None;
                 let (now_us, answered) =
-                    (self.shell.elapsed_us(), std::mem::take(&mut self.answered));
+                    (self.shell.elapsed_us(), std::mem::take(&mut self.responses_ready));
                 if before > 0 {
-                    self.answered_ms = now_us / 1_000;
+                    self.last_response_ms = now_us / 1_000;
                 }
-                self.shell.count_answered(self.under_way.drain(..answered), now_us);
+                self.shell.record_latencies(self.in_flight.drain(..answered), now_us);
             }
             Flushed::Blocked if self.sending.bytes() < before => {
                 self.stalled_since_ms = Some(self.shell.elapsed_ms());
@@ -409,11 +416,11 @@ impl Connection<'_> {
             return Some(Next::Wait);
         }
         let frame_bytes = self.receiver.frame_bytes();
-        if frame_bytes > 0 && matches!(self.room, Room::NotAsked) {
-            match self.shell.budget().room_for(frame_bytes) {
-                None => self.room = Room::Granted { _permit: None },
-                Some(room) => {
-                    self.room = Room::Asked(Box::pin(room));
+        if frame_bytes > 0 && matches!(self.reservation, Reservation::NotRequested) {
+            match self.shell.budget().reserve(frame_bytes) {
+                None => self.reservation = Reservation::Granted { _permit: None },
+                Some(reservation) => {
+                    self.reservation = Reservation::Requested(Box::pin(reservation));
                     return Some(Next::Wait);
                 }
             }
@@ -427,10 +434,10 @@ impl Connection<'_> {
             &mut self.read,
         ) {
             Ok(Received::Blocked) => return Some(Next::Wait),
-            Ok(Received::Some) => self.note_activity(),
-            Ok(Received::End) => self.end = Some(End::PeerClosed),
+            Ok(Received::Some) => self.record_activity(),
+            Ok(Received::End) => self.close_reason = Some(CloseReason::PeerClosed),
             // Requests before the bad frame are still handled.
-            Err(error) => self.end = Some(error.into()),
+            Err(error) => self.close_reason = Some(error.into()),
         }
         self.frames.extend(self.read.drain(..));
         self.frames_copied = false;
@@ -457,19 +464,25 @@ impl Connection<'_> {
                 Ok(()) => {
                     let came_us = self.active_us;
                     let ready_us = handled_us;
-                    let taken = Taken { api_key, came_us, begun_us, handled_us, ready_us };
-                    self.under_way.push_back(taken);
-                    // The request counts as waiting until its response is collected, usually by `collect_answers` just
+                    let taken = RequestTimestamps {
+                        api_key,
+                        received_us: came_us,
+                        begun_us,
+                        handled_us,
+                        ready_us,
+                    };
+                    self.in_flight.push_back(taken);
+                    // The request counts as waiting until its response is collected, usually by `collect_responses` just
                     // below.
                     self.shell.begin_wait(api_key);
                 }
                 Err(error) => {
                     tracing::debug!(connection = self.id.0, %error, "request refused");
-                    self.end = Some(error.into());
+                    self.close_reason = Some(error.into());
                     self.frames.clear();
                 }
             }
-            self.collect_answers(|_| handled_us);
+            self.collect_responses(|_| handled_us);
             begun_us = handled_us;
         }
         self.shell.end_round();
@@ -486,62 +499,62 @@ impl Connection<'_> {
         }
     }
 
-    fn note_activity(&mut self) {
+    fn record_activity(&mut self) {
         self.active_us = self.shell.elapsed_us();
         if !self.read.is_empty() {
             // Any bytes after the completed frames belong to a new frame.
             self.frame_clock.stop();
-            self.room = Room::NotAsked;
+            self.reservation = Reservation::NotRequested;
         }
     }
 
     /// Collects the responses that are next in order. Calls `now_us` only if there are any.
-    fn collect_answers(&mut self, now_us: impl FnOnce(&WorkerShell) -> u64) {
+    fn collect_responses(&mut self, now_us: impl FnOnce(&WorkerShell) -> u64) {
         let (left, is_closing) =
-            self.shell.take_answers(self.id, |reply| self.sending.extend(reply.into_parts()));
-        let answered = self.under_way.len().saturating_sub(left).max(self.answered);
-        if answered > self.answered {
+            self.shell.take_responses(self.id, |reply| self.sending.extend(reply.into_parts()));
+        let answered = self.in_flight.len().saturating_sub(left).max(self.responses_ready);
+        if answered > self.responses_ready {
             let ready_us = now_us(self.shell);
-            for taken in self.under_way.range_mut(self.answered..answered) {
+            for taken in self.in_flight.range_mut(self.responses_ready..answered) {
                 taken.ready_us = ready_us;
                 self.shell.end_wait(taken.api_key);
             }
-            self.answered = answered;
+            self.responses_ready = answered;
         }
         let over = if self.shell.is_stopping() {
-            End::Stopping
+            CloseReason::Stopping
         } else if is_closing {
-            End::Unanswered
+            CloseReason::NoResponse
         } else {
             return;
         };
         self.frames.clear();
-        self.end.get_or_insert(over);
+        self.close_reason.get_or_insert(over);
     }
 
-    fn deadline_passed(&self) -> Option<End> {
+    fn deadline_passed(&self) -> Option<CloseReason> {
         let now_ms = self.shell.elapsed_ms();
         if self.login_due_ms.is_some_and(|due_ms| now_ms > due_ms)
             && self.shell.login_frame_bytes_max(self.id).is_some()
         {
-            return Some(End::NoLogin);
+            return Some(CloseReason::LoginTimeout);
         }
         if let Some(since_ms) = self.stalled_since_ms {
             let time_max_ms = self.shell.idle_max_ms().min(SEND_STALL_MAX_MS);
             if now_ms.saturating_sub(since_ms) > time_max_ms {
-                return Some(End::NotTaken);
+                return Some(CloseReason::SendTimeout);
             }
         }
         let frame_bytes = self.receiver.frame_bytes();
-        if let Some(has_run_out) = self.frame_clock.has_run_out(frame_bytes, now_ms) {
-            return has_run_out.then_some(End::TooSlow);
+        if let Some(has_run_out) = self.frame_clock.has_expired(frame_bytes, now_ms) {
+            return has_run_out.then_some(CloseReason::ReceiveTimeout);
         }
-        let active_ms = self.answered_ms.max(self.active_us / 1_000);
+        let active_ms = self.last_response_ms.max(self.active_us / 1_000);
         let idle = now_ms.saturating_sub(active_ms) > self.shell.idle_max_ms()
             && self.sending.is_empty()
-            && !self.room.is_asked()
+            && !self.reservation.is_requested()
             && self.shell.in_flight(self.id) == 0;
-        idle.then_some(End::Idle)
+        idle.then_some(CloseReason::Idle)
     }
 }
 
@@ -554,13 +567,15 @@ mod tests {
     fn other_protocols_are_recognised_by_their_first_bytes() {
         let complaint = |prefix: [u8; 4]| {
             let error = FrameLen::parse(prefix, 1 << 20).expect_err("too large");
-            End::from(ReceiveError::from(error)).complaint().map(|complaint| complaint.reason)
+            CloseReason::from(ReceiveError::from(error))
+                .refusal_reason()
+                .map(|complaint| complaint.reason)
         };
         let told = |protocol| format!("{protocol} came to a listener for plain Kafka requests");
         assert_eq!(complaint([0x16, 3, 1, 2]), Some(told("TLS")));
         assert_eq!(complaint(*b"GET "), Some(told("HTTP")));
         let large = complaint([0x10, 0, 0, 0]).expect("it is told");
         assert!(large.contains("268435456"), "{large}");
-        assert_eq!(End::PeerClosed.complaint(), None);
+        assert_eq!(CloseReason::PeerClosed.refusal_reason(), None);
     }
 }

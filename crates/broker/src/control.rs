@@ -6,21 +6,21 @@
 use crate::acceptor::accept;
 use crate::admin::LogLevel;
 use crate::broker::StopError;
-use crate::facts;
-use crate::failed_folders;
-use crate::hand_over::hand_over;
+use crate::controlled_shutdown::controlled_shutdown;
+use crate::events;
+use crate::failed_log_dirs;
 use crate::hanging_disks;
 use crate::mailbox::Message;
-use crate::membership::{keep_session, until_active};
+use crate::membership::{heartbeat_loop, until_active};
 use crate::metadata::{
-    QuorumView, join, register, request_snapshots, start_controller, time_to_join,
+    QuorumView, join, join_timeout, register, request_snapshots, start_controller,
 };
 use crate::options::BrokerOptions;
 use crate::security::reload;
 use crate::shared::Shared;
-use crate::start::{Prepared, StartError, Started, prepare};
+use crate::start::{PreparedBroker, StartError, StartedBroker, prepare};
 use crate::worker;
-use headwater_log::FolderError;
+use headwater_log::LogDirError;
 use headwater_node::Outbox;
 use std::collections::BTreeSet;
 use std::pin::Pin;
@@ -43,7 +43,7 @@ const WATCH_EVERY: Duration = Duration::from_millis(200);
 /// The body of the control thread.
 pub(crate) fn run(
     options: BrokerOptions,
-    ready: oneshot::Sender<Result<Started, StartError>>,
+    ready: oneshot::Sender<Result<StartedBroker, StartError>>,
     mut stopped: oneshot::Receiver<()>,
     ended: oneshot::Sender<Result<(), StopError>>,
 ) {
@@ -69,7 +69,7 @@ pub(crate) fn run(
         tokio::select! {
             // Stop whether the handle sent the signal or dropped its sender.
             _ = stopped => running.stop().await,
-            cause = running.cannot_go_on() => {
+            cause = running.wait_for_fatal_error() => {
                 tracing::error!(cause, "the broker cannot continue and stops");
                 // Ignore shutdown errors, because they follow from `cause`.
                 let _ = running.stop().await;
@@ -81,13 +81,13 @@ pub(crate) fn run(
 }
 
 /// The threads and tasks that have been started so far.
-struct Running {
+struct RunningBroker {
     shared: Arc<Shared>,
     stop_accepting: Arc<Notify>,
     acceptors: Vec<tokio::task::JoinHandle<()>>,
     timers: JoinSet<()>,
     /// Timers with threads of their own. Each ends when its sender is dropped.
-    apart: Vec<(oneshot::Sender<()>, JoinHandle<std::io::Result<()>>)>,
+    timer_threads: Vec<(oneshot::Sender<()>, JoinHandle<std::io::Result<()>>)>,
     workers: Vec<JoinHandle<std::io::Result<()>>>,
     controller: JoinHandle<()>,
 }
@@ -95,24 +95,24 @@ struct Running {
 async fn start(
     options: &BrokerOptions,
     stopped: &mut oneshot::Receiver<()>,
-) -> Result<(Running, Started), StartError> {
+) -> Result<(RunningBroker, StartedBroker), StartError> {
     let quorum = Arc::new(QuorumView::default());
     let mut prepared = prepare(options, Arc::clone(&quorum) as _)?;
     let controller = match start_controller(&mut prepared, &quorum) {
         Ok(controller) => controller,
         Err(error) => {
-            end_jobs(&prepared.shared);
-            tell_of_refused(prepared.shared.node.close_refused());
+            stop_jobs(&prepared.shared);
+            log_close_error(prepared.shared.node.close_refused());
             return Err(error);
         }
     };
     // From here on there is something to stop.
-    let mut running = Running {
+    let mut running = RunningBroker {
         shared: Arc::clone(&prepared.shared),
         stop_accepting: Arc::new(Notify::new()),
         acceptors: Vec::new(),
         timers: JoinSet::new(),
-        apart: Vec::new(),
+        timer_threads: Vec::new(),
         workers: Vec::new(),
         controller,
     };
@@ -121,22 +121,22 @@ async fn start(
         Ok(started) => Ok((running, started)),
         Err(error) => {
             // A thread that panicked has already reported it.
-            running.end_threads().await;
-            tell_of_refused(shared.node.close_refused());
+            running.stop_threads().await;
+            log_close_error(shared.node.close_refused());
             Err(error)
         }
     }
 }
 
 /// Logs an error from closing the log directories after a failed start. The caller gets the start's own error.
-fn tell_of_refused(closed: Result<(), FolderError>) {
+fn log_close_error(closed: Result<(), LogDirError>) {
     if let Err(error) = closed {
         tracing::warn!(%error, "the parts that had started did not stop cleanly");
     }
 }
 
 /// Finishes the background work, and starts no more of it.
-fn end_jobs(shared: &Shared) {
+fn stop_jobs(shared: &Shared) {
     shared.tier.stop();
     shared.peers.stop();
     shared.node.stop_background();
@@ -144,20 +144,20 @@ fn end_jobs(shared: &Shared) {
     shared.cleaning.stop();
     shared.opening.stop();
     shared.jobs.stop();
-    facts::tell_news(&shared.node);
+    events::log_new_events(&shared.node);
     crate::audit::write_due(&shared.node, u64::MAX);
     crate::schemas::log_rejections(&shared.node, u64::MAX);
     crate::metrics::shares::log_notices(&shared.node);
 }
 
-impl Running {
+impl RunningBroker {
     /// Registers the broker, and starts its workers, acceptors and timers.
     async fn start(
         &mut self,
         options: &BrokerOptions,
-        mut prepared: Prepared,
+        mut prepared: PreparedBroker,
         stopped: &mut oneshot::Receiver<()>,
-    ) -> Result<Started, StartError> {
+    ) -> Result<StartedBroker, StartError> {
         let is_member = prepared.is_member;
         // Health probes must get a response while the node waits for its quorum.
         let metrics = prepared.admin.as_ref().map(|listener| listener.address);
@@ -173,13 +173,13 @@ impl Running {
         crate::schemas::start(shared, &prepared.server, embedded, &mut self.timers)
             .map_err(StartError::CannotJoin)?;
         if !shared.certificates.listeners.is_empty() {
-            self.run_apart("headwater-tls", Box::pin(reload::watch(Arc::clone(shared))))?;
+            self.spawn_timer_thread("headwater-tls", Box::pin(reload::watch(Arc::clone(shared))))?;
         }
         let watch = hanging_disks::watch(Arc::clone(shared), Arc::clone(disk));
-        self.run_apart("headwater-watch", Box::pin(watch))?;
+        self.spawn_timer_thread("headwater-watch", Box::pin(watch))?;
         if is_member {
             let probe = hanging_disks::probe(Arc::clone(shared), Arc::clone(disk));
-            self.run_apart("headwater-probe", Box::pin(probe))?;
+            self.spawn_timer_thread("headwater-probe", Box::pin(probe))?;
         }
         if !is_member {
             headwater_node::start::check_directories(&prepared.shared.node)?;
@@ -188,12 +188,12 @@ impl Running {
             // The other voters may take a long time to start.
             tokio::select! {
                 joined = join(&prepared) => joined?,
-                late = time_to_join(&prepared.shared) => return Err(late),
-                why = self.cannot_go_on() => return Err(StartError::CannotJoin(why)),
+                late = join_timeout(&prepared.shared) => return Err(late),
+                why = self.wait_for_fatal_error() => return Err(StartError::CannotJoin(why)),
                 _ = stopped => return Err(StartError::Abandoned),
             }
         }
-        let Prepared { shared, listeners, cluster_id, server, temporary, .. } = prepared;
+        let PreparedBroker { shared, listeners, cluster_id, server, temporary, .. } = prepared;
         let has_session = is_member && server.is_broker();
         let cluster_id = headwater_node::start::adopt_cluster(&shared.node, cluster_id)?;
         // Dynamic configs in the metadata may name other key and trust stores than the static settings.
@@ -221,16 +221,19 @@ impl Running {
                 accept(shared, listener, stop).await;
             })
         }));
-        self.run_apart("headwater-timers", Box::pin(keep_time(Arc::clone(&shared))))?;
+        self.spawn_timer_thread(
+            "headwater-timers",
+            Box::pin(run_partition_timers(Arc::clone(&shared))),
+        )?;
         self.timers.spawn_local(request_snapshots(Arc::clone(&shared)));
         if has_session {
-            let session = keep_session(Arc::clone(&shared));
+            let session = heartbeat_loop(Arc::clone(&shared));
             self.timers.spawn_local(session);
-            let folders = failed_folders::give_up(Arc::clone(&shared));
+            let folders = failed_log_dirs::watch(Arc::clone(&shared));
             self.timers.spawn_local(folders);
         }
         shared.has_started.store(true, Ordering::Release);
-        Ok(Started {
+        Ok(StartedBroker {
             addresses,
             metrics,
             log_dirs: server.log_dirs.clone(),
@@ -241,7 +244,7 @@ impl Running {
     }
 
     /// Runs an endless timer loop on a dedicated thread.
-    fn run_apart(
+    fn spawn_timer_thread(
         &mut self,
         name: &str,
         timer: Pin<Box<dyn Future<Output = ()> + Send>>,
@@ -255,12 +258,12 @@ impl Running {
                 }
             })
         });
-        self.apart.push((stop, thread.map_err(StartError::Thread)?));
+        self.timer_threads.push((stop, thread.map_err(StartError::Thread)?));
         Ok(())
     }
 
     /// Waits for a fatal error, such as the end of an essential thread, and returns its cause.
-    async fn cannot_go_on(&mut self) -> String {
+    async fn wait_for_fatal_error(&mut self) -> String {
         let mut turns = tokio::time::interval(WATCH_EVERY);
         loop {
             turns.tick().await;
@@ -273,7 +276,7 @@ impl Running {
                 return format!("the metadata cannot be kept: {why}");
             }
             if matches!(self.timers.try_join_next(), Some(Err(_)))
-                || self.apart.iter().any(|(_, thread)| thread.is_finished())
+                || self.timer_threads.iter().any(|(_, thread)| thread.is_finished())
             {
                 return "a timer has panicked".to_owned();
             }
@@ -285,9 +288,9 @@ impl Running {
 }
 
 /// The timers that work on partitions.
-async fn keep_time(shared: Arc<Shared>) {
+async fn run_partition_timers(shared: Arc<Shared>) {
     let share = || Arc::clone(&shared);
-    tokio::join!(tick(share()), keep_appointments(share()), housekeeping(share()));
+    tokio::join!(tick(share()), run_node_timers(share()), maintenance_loop(share()));
 }
 
 /// Schedules the syncs that `flush.messages` and `flush.ms` require, and logs each failed log directory once.
@@ -300,12 +303,12 @@ async fn tick(shared: Arc<Shared>) {
         turns.tick().await;
         shared.node.tick(shared.clock.now(), &mut out);
         shared.deliver(&mut out);
-        facts::tell_news(&shared.node);
+        events::log_new_events(&shared.node);
         crate::audit::write_due(&shared.node, shared.clock.monotonic_ms());
         crate::schemas::log_rejections(&shared.node, shared.clock.monotonic_ms());
         crate::metrics::shares::log_notices(&shared.node);
-        shared.tell_repeats();
-        for folder in shared.node.folders() {
+        shared.log_suppressed();
+        for folder in shared.node.log_dirs() {
             if let Some(error) = folder.failure()
                 && told.insert(folder.path().to_owned())
             {
@@ -320,46 +323,46 @@ async fn tick(shared: Arc<Shared>) {
 }
 
 /// Runs the node's timers when they expire.
-async fn keep_appointments(shared: Arc<Shared>) {
+async fn run_node_timers(shared: Arc<Shared>) {
     let mut out = Outbox::new();
     loop {
-        let Some(at_ms) = shared.appointments.next_ms() else {
-            shared.appointments.changed().await;
+        let Some(at_ms) = shared.timers.next_ms() else {
+            shared.timers.changed().await;
             continue;
         };
         let at = tokio::time::Instant::from_std(shared.clock.instant_at(at_ms));
         tokio::select! {
             () = tokio::time::sleep_until(at) => {}
-            () = shared.appointments.changed() => continue,
+            () = shared.timers.changed() => continue,
         }
-        attend_to_due(&shared, &mut out);
+        run_expired_timers(&shared, &mut out);
     }
 }
 
-fn attend_to_due(shared: &Arc<Shared>, out: &mut Outbox) {
-    for due in shared.appointments.take_due(shared.clock.monotonic_ms()) {
-        shared.node.run_due(due, shared.clock.now(), out);
+fn run_expired_timers(shared: &Arc<Shared>, out: &mut Outbox) {
+    for due in shared.timers.take_due(shared.clock.monotonic_ms()) {
+        shared.node.run_timer(due, shared.clock.now(), out);
     }
     shared.deliver(out);
 }
 
 /// Retention, deletions and checkpoints, on a thread that may block.
-async fn housekeeping(shared: Arc<Shared>) {
+async fn maintenance_loop(shared: Arc<Shared>) {
     tokio::time::sleep(Duration::from_millis(shared.node.housekeeping_delay_ms())).await;
     loop {
         tokio::time::sleep(Duration::from_millis(shared.node.housekeeping_every_ms())).await;
         let (told, done) = oneshot::channel();
-        keep_house(&shared, told);
+        run_maintenance(&shared, told);
         let _ = done.await;
     }
 }
 
 /// Runs one round of housekeeping on a thread that may block, and then signals `done`.
-fn keep_house(shared: &Arc<Shared>, done: oneshot::Sender<()>) {
+fn run_maintenance(shared: &Arc<Shared>, done: oneshot::Sender<()>) {
     let node = Arc::clone(&shared.node);
     let now = shared.clock.now();
     let task = Box::new(move |out: &mut Outbox| {
-        let failures = node.keep_house(now, out);
+        let failures = node.run_housekeeping(now, out);
         for error in failures.retention {
             tracing::warn!(%error, "retention could not be applied");
         }
@@ -377,10 +380,10 @@ fn keep_house(shared: &Arc<Shared>, done: oneshot::Sender<()>) {
 /// Runs the work that became due because the clocks were advanced. Part of it may block the calling thread.
 pub(crate) fn catch_up(shared: &Arc<Shared>) -> oneshot::Receiver<()> {
     for mailbox in &shared.mailboxes {
-        mailbox.send([Message::LookAgain]);
+        mailbox.send([Message::Recheck]);
     }
     let mut out = Outbox::new();
-    attend_to_due(shared, &mut out);
+    run_expired_timers(shared, &mut out);
     // Other threads may be working on the same groups. They then finish the remaining work.
     loop {
         let now = shared.clock.now();
@@ -389,19 +392,19 @@ pub(crate) fn catch_up(shared: &Arc<Shared>) -> oneshot::Receiver<()> {
             break;
         }
         for partition in due {
-            shared.node.attend(partition, now, &mut out);
+            shared.node.poll_groups(partition, now, &mut out);
         }
         shared.deliver(&mut out);
     }
-    shared.appointments.look_again();
+    shared.timers.wake();
     shared.node.tick(shared.clock.now(), &mut out);
     shared.deliver(&mut out);
     let (told, done) = oneshot::channel();
-    keep_house(shared, told);
+    run_maintenance(shared, told);
     done
 }
 
-impl Running {
+impl RunningBroker {
     /// Shuts down from the outside in: stops accepting, sends the last responses, stops the controller and closes the
     /// logs.
     async fn stop(self) -> Result<(), StopError> {
@@ -409,23 +412,23 @@ impl Running {
         // The metadata of a new cluster may not list its members yet.
         let has_others =
             shared.controller.get().is_some_and(|own| own.quorum().members().count() > 1);
-        if has_others && shared.fatal.get().is_none() && !shared.interference.is_killed() {
-            hand_over(&shared).await;
+        if has_others && shared.fatal.get().is_none() && !shared.faults.is_killed() {
+            controlled_shutdown(&shared).await;
         }
-        let panicked = self.end_threads().await;
+        let panicked = self.stop_threads().await;
         shared.node.close()?;
         if panicked { Err(StopError::Panicked) } else { Ok(()) }
     }
 
     /// Stops all threads that use the logs. Returns whether any of them panicked.
-    async fn end_threads(self) -> bool {
+    async fn stop_threads(self) -> bool {
         self.stop_accepting.notify_waiters();
         for acceptor in self.acceptors {
             acceptor.abort();
         }
         drop(self.timers);
         let mut workers = self.workers;
-        workers.extend(self.apart.into_iter().map(|(_stop, thread)| thread));
+        workers.extend(self.timer_threads.into_iter().map(|(_stop, thread)| thread));
         workers.extend(self.shared.mirrors.stop());
         for mailbox in &self.shared.mailboxes {
             mailbox.send([Message::Stop]);
@@ -450,7 +453,7 @@ impl Running {
         let joined = tokio::task::spawn_blocking(move || controller.join());
         panicked |= !matches!(joined.await, Ok(Ok(())));
         self.shared.applier.stop();
-        end_jobs(&self.shared);
+        stop_jobs(&self.shared);
         panicked
     }
 }

@@ -59,20 +59,20 @@ pub(crate) enum PeerError {
     #[error("the metadata names no address of it")]
     NoAddress,
     #[error("it has not answered in time")]
-    Silent,
+    Timeout,
     #[error("{0}: {1}")]
     Lookup(Address, std::io::Error),
     #[error(transparent)]
     Call(#[from] CallError),
     #[error("{found} answers at {at}")]
-    Stranger { at: SocketAddr, found: String },
+    WrongNode { at: SocketAddr, found: String },
 }
 
 impl PeerError {
     /// Warns if a connection has reached the wrong node. The caller reports the other errors.
-    pub fn tell_of_stranger(&self, broker: BrokerId, shared: &Shared) {
-        if let Self::Stranger { at, found } = self
-            && shared.repeats.is_news(
+    pub fn warn_if_wrong_node(&self, broker: BrokerId, shared: &Shared) {
+        if let Self::WrongNode { at, found } = self
+            && shared.warning_limiter.should_log(
                 &format!("connections for broker {broker} that reached another node"),
                 shared.clock.monotonic_ms(),
             )
@@ -93,7 +93,7 @@ pub(crate) struct Target {
     pub broker: BrokerId,
     pub address: Address,
     pub cluster_id: Arc<str>,
-    pub folders: Vec<DirectoryId>,
+    pub directory_ids: Vec<DirectoryId>,
     pub connect_timeout: Duration,
     pub receive_buffer_bytes: Option<usize>,
     pub security: Security,
@@ -108,10 +108,10 @@ impl Target {
             broker,
             address: Address { host, port },
             cluster_id: Arc::clone(view.image.cluster_id()?),
-            folders: view.image.broker(broker)?.log_dirs.clone(),
+            directory_ids: view.image.broker(broker)?.log_dirs.clone(),
             connect_timeout: timeout_ms.map_or(CONNECT_TIMEOUT, Duration::from_millis),
             receive_buffer_bytes: view.settings.replica_socket_receive_buffer_bytes,
-            security: shared.trust.brokers.clone(),
+            security: shared.peer_security.brokers.clone(),
         })
     }
 
@@ -145,7 +145,7 @@ impl Target {
         for at in addresses {
             match self.dial_at(*at, config.clone()).await {
                 Ok(connection) => return Ok(connection),
-                Err(_) if matches!(failure, PeerError::Stranger { .. }) => {}
+                Err(_) if matches!(failure, PeerError::WrongNode { .. }) => {}
                 Err(error) => failure = error,
             }
         }
@@ -167,27 +167,28 @@ impl Target {
             self.connect_timeout,
         )
         .await?;
-        let answer = call(&connection, &PeerIdentity::question(), IDENTITY_TIMEOUT).await?;
+        let response = call(&connection, &PeerIdentity::request(), IDENTITY_TIMEOUT).await?;
         let has_known_folder = |peer: &PeerIdentity| {
-            self.folders.is_empty() || self.folders.iter().any(|id| peer.folders.contains(id))
+            self.directory_ids.is_empty()
+                || self.directory_ids.iter().any(|id| peer.folders.contains(id))
         };
-        let found = match PeerIdentity::read_from(&answer) {
-            _ if *answer.cluster_id != *self.cluster_id => {
-                format!("a broker of cluster {:?}", &*answer.cluster_id)
+        let found = match PeerIdentity::read_from(&response) {
+            _ if *response.cluster_id != *self.cluster_id => {
+                format!("a broker of cluster {:?}", &*response.cluster_id)
             }
             Some(peer) if peer.broker != self.broker => format!("broker {}", peer.broker),
             Some(peer) if !has_known_folder(&peer) => {
                 "a broker with the same ids and other log directories".to_owned()
             }
-            None if self.denies_its_id(&connection).await? => "another broker".to_owned(),
+            None if self.has_wrong_id(&connection).await? => "another broker".to_owned(),
             Some(_) | None => return Ok(connection),
         };
-        Err(PeerError::Stranger { at, found })
+        Err(PeerError::WrongNode { at, found })
     }
 
     /// Whether the peer has another id than expected. A broker of release 0.1.0 does not identify itself, but it
     /// rejects DescribeConfigs for another broker's id.
-    async fn denies_its_id(&self, connection: &Connection) -> Result<bool, CallError> {
+    async fn has_wrong_id(&self, connection: &Connection) -> Result<bool, CallError> {
         let resource = DescribeConfigsResource {
             resource_type: BROKER_RESOURCE,
             resource_name: self.broker.to_string().into(),
@@ -195,8 +196,8 @@ impl Target {
             ..Default::default()
         };
         let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-        let answer = call(connection, &request, IDENTITY_TIMEOUT).await?;
-        Ok(answer.results.iter().any(|one| one.error_code == ErrorCode::InvalidRequest.code()))
+        let response = call(connection, &request, IDENTITY_TIMEOUT).await?;
+        Ok(response.results.iter().any(|one| one.error_code == ErrorCode::InvalidRequest.code()))
     }
 }
 
@@ -221,7 +222,7 @@ pub(crate) mod tests {
             broker: BrokerId(1),
             address: headwater_client::parse_bootstrap(address).unwrap().remove(0),
             cluster_id: "ours".into(),
-            folders: Vec::new(),
+            directory_ids: Vec::new(),
             connect_timeout: Duration::from_secs(300),
             receive_buffer_bytes: None,
             security: Security::default(),
@@ -235,8 +236,9 @@ pub(crate) mod tests {
         );
         let addresses: Vec<SocketAddr> =
             brokers.iter().map(|one| one.bootstrap().parse().unwrap()).collect();
-        let folders = brokers[3].image().unwrap().broker(BrokerId(1)).unwrap().log_dirs.clone();
-        let target = Target { folders, ..target(brokers[3].bootstrap()) };
+        let directory_ids =
+            brokers[3].image().unwrap().broker(BrokerId(1)).unwrap().log_dirs.clone();
+        let target = Target { directory_ids, ..target(brokers[3].bootstrap()) };
         let config = ConnectionConfig::default();
         for (at, found) in
             addresses.iter().zip(["cluster \"theirs\"", "broker 3", "other log directories"])
@@ -245,10 +247,10 @@ pub(crate) mod tests {
             assert!(error.ends_with(&format!("{found} answers at {at}")), "{error}");
         }
         let connection = target.dial_any(&addresses, &config).await.unwrap();
-        let answer = call(&connection, &PeerIdentity::question(), IDENTITY_TIMEOUT).await.unwrap();
-        assert_eq!(PeerIdentity::read_from(&answer).unwrap().folders, target.folders);
+        let response = call(&connection, &PeerIdentity::request(), IDENTITY_TIMEOUT).await.unwrap();
+        assert_eq!(PeerIdentity::read_from(&response).unwrap().folders, target.directory_ids);
 
-        assert!(!target.denies_its_id(&connection).await.unwrap());
-        assert!(Target { broker: BrokerId(3), ..target }.denies_its_id(&connection).await.unwrap());
+        assert!(!target.has_wrong_id(&connection).await.unwrap());
+        assert!(Target { broker: BrokerId(3), ..target }.has_wrong_id(&connection).await.unwrap());
     }
 }

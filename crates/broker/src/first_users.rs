@@ -1,7 +1,7 @@
 //! Collects a new cluster's initial SCRAM users from formatted log directories and from the settings.
 
 use crate::start::StartError;
-use headwater_log::FolderError;
+use headwater_log::LogDirError;
 use headwater_metadata::config::{FirstUser, ServerConfig};
 use headwater_metadata::extension::ScramChange;
 use headwater_node::Node;
@@ -16,16 +16,14 @@ const SALT_BYTES: usize = 16;
 /// Collects the initial users and derives their keys. A later entry replaces an earlier one.
 pub(crate) fn gather(server: &ServerConfig) -> Result<Vec<ScramChange>, StartError> {
     let mut users = Vec::new();
-    let folders: BTreeSet<_> = server.log_dirs.iter().chain([&server.metadata_log_dir]).collect();
+    let dirs: BTreeSet<_> = server.log_dirs.iter().chain([&server.metadata_log_dir]).collect();
     // Skip an unreadable directory here. Startup deals with it when it opens the directory.
-    for file in
-        folders.iter().map(|folder| folder.join(FirstUser::FILE)).filter(|file| file.is_file())
-    {
+    for file in dirs.iter().map(|dir| dir.join(FirstUser::FILE)).filter(|file| file.is_file()) {
         users.extend(read(&file).map_err(|reason| {
             let problem = format!(
                 "{reason}; remove the file, and give a new cluster its users with --add-scram"
             );
-            FolderError::Foreign { file, problem }
+            LogDirError::Foreign { file, problem }
         })?);
     }
     for user in server.first_users() {

@@ -3,7 +3,7 @@
 //! A request declares its length before its bytes arrive. Small frames are read into a buffer that all connections of a
 //! worker share. A frame larger than [`SMALL_FRAME_MAX`] must first reserve its declared length in a pool. A frame
 //! larger than [`MEDIUM_FRAME_MAX`] needs one of a few slots, so that huge frames, real or only declared, starve only
-//! each other. A client with a reservation must send at [`LEAST_RATE_BYTES_PER_S`], or it is disconnected.
+//! each other. A client with a reservation must send at [`MIN_RATE_BYTES_PER_S`], or it is disconnected.
 
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -15,9 +15,9 @@ pub(crate) const MEDIUM_FRAME_MAX: usize = 2 * 1024 * 1024;
 /// Size of the pool, in bytes.
 const POOL_BYTES: usize = 128 * 1024 * 1024;
 /// How many frames above [`MEDIUM_FRAME_MAX`] may be received at once.
-const GIANTS_MAX: usize = 4;
+const HUGE_FRAMES_MAX: usize = 4;
 /// The minimum rate of a sender that holds a reservation.
-const LEAST_RATE_BYTES_PER_S: u64 = 256 * 1024;
+const MIN_RATE_BYTES_PER_S: u64 = 256 * 1024;
 /// Time that every sender has, however small its frame.
 const GRACE_MS: u64 = 30_000;
 /// Bytes that one permit of the pool stands for.
@@ -29,20 +29,20 @@ const _: () = assert!(POOL_BYTES / UNIT_BYTES < u32::MAX as usize);
 /// The memory pool for medium frames, and the slots for huge ones.
 pub(crate) struct FrameBudget {
     pool: Arc<Semaphore>,
-    giants: Arc<Semaphore>,
+    huge_frames: Arc<Semaphore>,
 }
 
 impl FrameBudget {
     pub fn new() -> Self {
         Self {
             pool: Arc::new(Semaphore::new(POOL_BYTES / UNIT_BYTES)),
-            giants: Arc::new(Semaphore::new(GIANTS_MAX)),
+            huge_frames: Arc::new(Semaphore::new(HUGE_FRAMES_MAX)),
         }
     }
 
     /// Reserves memory for a frame of `length` bytes, first come, first served. Returns `None` if the frame needs no
     /// reservation.
-    pub fn room_for(
+    pub fn reserve(
         &self,
         length: usize,
     ) -> Option<impl Future<Output = Option<OwnedSemaphorePermit>> + use<>> {
@@ -52,7 +52,7 @@ impl FrameBudget {
         let (semaphore, permits) = if length <= MEDIUM_FRAME_MAX {
             (&self.pool, u32::try_from(length.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX))
         } else {
-            (&self.giants, 1)
+            (&self.huge_frames, 1)
         };
         let semaphore = Arc::clone(semaphore);
         Some(async move { semaphore.acquire_many_owned(permits).await.ok() })
@@ -61,7 +61,7 @@ impl FrameBudget {
 
 /// How long a frame of `length` bytes may take from its first byte to its last, in ms.
 fn frame_time_max_ms(length: usize) -> u64 {
-    GRACE_MS + (length as u64).saturating_mul(1000) / LEAST_RATE_BYTES_PER_S
+    GRACE_MS + (length as u64).saturating_mul(1000) / MIN_RATE_BYTES_PER_S
 }
 
 /// How long the sender of a half-received frame has kept the broker waiting. Time in which the broker does
@@ -84,7 +84,7 @@ impl FrameClock {
     }
 
     /// Whether the sender of a frame of `length` bytes has taken too long. `None` while the clock is stopped.
-    pub fn has_run_out(&self, length: usize, now_ms: u64) -> Option<bool> {
+    pub fn has_expired(&self, length: usize, now_ms: u64) -> Option<bool> {
         let taken_ms = now_ms.saturating_sub(self.begun_ms?);
         Some(taken_ms > frame_time_max_ms(length))
     }
@@ -104,44 +104,45 @@ mod tests {
     }
 
     /// Returns the reservation if it is granted at once.
-    fn room_now(budget: &FrameBudget, length: usize) -> Option<OwnedSemaphorePermit> {
-        budget.room_for(length).and_then(poll).flatten()
+    fn try_reserve(budget: &FrameBudget, length: usize) -> Option<OwnedSemaphorePermit> {
+        budget.reserve(length).and_then(poll).flatten()
     }
 
     #[test]
     fn huge_frames_starve_only_other_huge_frames() {
         let budget = FrameBudget::new();
-        let held: Vec<_> =
-            (0..GIANTS_MAX).map(|_| room_now(&budget, 100 << 20).expect("a place")).collect();
-        assert!(room_now(&budget, MEDIUM_FRAME_MAX + 1).is_none(), "no fifth giant");
-        assert!(room_now(&budget, MEDIUM_FRAME_MAX).is_some());
-        assert!(budget.room_for(SMALL_FRAME_MAX).is_none());
+        let held: Vec<_> = (0..HUGE_FRAMES_MAX)
+            .map(|_| try_reserve(&budget, 100 << 20).expect("a place"))
+            .collect();
+        assert!(try_reserve(&budget, MEDIUM_FRAME_MAX + 1).is_none(), "no fifth giant");
+        assert!(try_reserve(&budget, MEDIUM_FRAME_MAX).is_some());
+        assert!(budget.reserve(SMALL_FRAME_MAX).is_none());
         drop(held);
-        assert!(room_now(&budget, 100 << 20).is_some(), "a place is free again");
+        assert!(try_reserve(&budget, 100 << 20).is_some(), "a place is free again");
     }
 
     #[test]
     fn the_pool_is_charged_by_length_and_given_back() {
         let budget = FrameBudget::new();
         let held: Vec<_> = (0..POOL_BYTES / MEDIUM_FRAME_MAX)
-            .map(|_| room_now(&budget, MEDIUM_FRAME_MAX).expect("room"))
+            .map(|_| try_reserve(&budget, MEDIUM_FRAME_MAX).expect("room"))
             .collect();
-        assert!(room_now(&budget, SMALL_FRAME_MAX + 1).is_none(), "the pool is used up");
+        assert!(try_reserve(&budget, SMALL_FRAME_MAX + 1).is_none(), "the pool is used up");
         drop(held);
-        assert!(room_now(&budget, SMALL_FRAME_MAX + 1).is_some());
+        assert!(try_reserve(&budget, SMALL_FRAME_MAX + 1).is_some());
     }
 
     #[test]
     fn only_the_senders_own_time_counts() {
         let mut clock = FrameClock::default();
-        assert_eq!(clock.has_run_out(0, u64::MAX), None);
+        assert_eq!(clock.has_expired(0, u64::MAX), None);
         clock.run(1_000);
         clock.run(2_000);
-        assert_eq!(clock.has_run_out(0, 1_000 + GRACE_MS), Some(false));
-        assert_eq!(clock.has_run_out(0, 1_001 + GRACE_MS), Some(true));
+        assert_eq!(clock.has_expired(0, 1_000 + GRACE_MS), Some(false));
+        assert_eq!(clock.has_expired(0, 1_001 + GRACE_MS), Some(true));
         clock.stop();
         clock.run(500_000);
-        assert_eq!(clock.has_run_out(0, 500_000 + GRACE_MS), Some(false));
+        assert_eq!(clock.has_expired(0, 500_000 + GRACE_MS), Some(false));
     }
 
     #[test]

@@ -20,14 +20,14 @@ pub(crate) struct HangingDisks {
     /// The sequence number and directory of the in-flight probe.
     probe: Mutex<Option<(u64, PathBuf)>>,
     /// The file or directory that hung. Cleared when the disks work again.
-    culprit: Mutex<Option<PathBuf>>,
+    hung_path: Mutex<Option<PathBuf>>,
 }
 
 impl HangingDisks {
     /// The reason why the node is not ready, if a hung disk is the cause.
-    pub fn obstacle(&self) -> Option<String> {
-        let culprit = self.culprit.lock();
-        Some(format!("a disk hangs, or did so a moment ago: {}", culprit.as_ref()?.display()))
+    pub fn not_ready_reason(&self) -> Option<String> {
+        let hung_path = self.hung_path.lock();
+        Some(format!("a disk hangs, or did so a moment ago: {}", hung_path.as_ref()?.display()))
     }
 }
 
@@ -36,26 +36,26 @@ pub(crate) async fn watch(shared: Arc<Shared>, disk: Arc<dyn Disk>) {
     let Some(controller) = shared.controller.get() else { return };
     let limit_ms = shared.node.view().settings.disk_hang_timeout_ms;
     let mut watch = DiskWatch::new(Duration::from_millis(limit_ms));
-    let HangingDisks { probe, culprit } = &shared.disks;
+    let HangingDisks { probe, hung_path } = &shared.disks;
     let number = |open: &Option<(u64, PathBuf)>| open.as_ref().map(|(number, _)| *number);
     let mut last_sync = None;
     loop {
-        tokio::time::sleep(DiskWatch::LOOK_EVERY).await;
+        tokio::time::sleep(DiskWatch::CHECK_EVERY).await;
         let (probe, sync) = (probe.lock().clone(), disk.oldest_sync());
-        let sync = sync.filter(|(_, path)| !is_given_up(&shared, path));
-        let health = watch.look(number(&probe), number(&sync));
+        let sync = sync.filter(|(_, path)| !is_offline(&shared, path));
+        let health = watch.check(number(&probe), number(&sync));
         // A sync that began after the last check may belong to a healthy disk.
         let is_old = std::mem::replace(&mut last_sync, number(&sync)) == number(&sync);
         let sync = sync.filter(|(_, path)| is_old && !path.ends_with(PROBE_FILE));
         // Notify the controller before logging, because the log output may be on the same disk.
-        controller.note_disk(health);
-        if health.works() && culprit.lock().take().is_some() {
+        controller.set_disk_health(health);
+        if health.works() && hung_path.lock().take().is_some() {
             tracing::info!("the disks work again");
         } else if health.hangs()
-            && culprit.lock().is_none()
+            && hung_path.lock().is_none()
             && let Some((_, path)) = sync.or(probe)
         {
-            *culprit.lock() = Some(path.clone());
+            *hung_path.lock() = Some(path.clone());
             tracing::error!(
                 path = %path.display(),
                 limit_ms,
@@ -69,8 +69,8 @@ pub(crate) async fn watch(shared: Arc<Shared>, disk: Arc<dyn Disk>) {
 /// Writes to each directory periodically, so that an idle disk also shows whether it works. Blocks its thread.
 pub(crate) async fn probe(shared: Arc<Shared>, disk: Arc<dyn Disk>) {
     let server = shared.node.server();
-    let folders = server.log_dirs.iter().chain([&server.metadata_log_dir]);
-    let mut files: BTreeMap<_, _> = folders.map(|folder| (folder, None)).collect();
+    let dirs = server.log_dirs.iter().chain([&server.metadata_log_dir]);
+    let mut files: BTreeMap<_, _> = dirs.map(|dir| (dir, None)).collect();
     let has_others = |own: &ControllerHandle| own.quorum().members().count() > 1;
     let mut number = 0;
     loop {
@@ -79,33 +79,33 @@ pub(crate) async fn probe(shared: Arc<Shared>, disk: Arc<dyn Disk>) {
         if !shared.controller.get().is_some_and(has_others) {
             continue;
         }
-        for (folder, file) in files.iter_mut().filter(|(path, _)| !is_given_up(&shared, path)) {
+        for (dir, file) in files.iter_mut().filter(|(path, _)| !is_offline(&shared, path)) {
             number += 1;
-            *shared.disks.probe.lock() = Some((number, PathBuf::clone(folder)));
+            *shared.disks.probe.lock() = Some((number, PathBuf::clone(dir)));
             // An error also shows that the disk does not hang. The logs detect a full or broken disk themselves.
-            *file = write_and_sync(&*disk, folder, file.take(), number).ok();
+            *file = write_and_sync(&*disk, dir, file.take(), number).ok();
             *shared.disks.probe.lock() = None;
         }
     }
 }
 
 /// Whether a path is in an offline log directory. The node can work without that disk.
-fn is_given_up(shared: &Shared, path: &Path) -> bool {
-    let mut failed = shared.node.folders().iter().filter(|folder| folder.has_failed());
+fn is_offline(shared: &Shared, path: &Path) -> bool {
+    let mut failed = shared.node.log_dirs().iter().filter(|dir| dir.has_failed());
     !path.starts_with(&shared.node.server().metadata_log_dir)
-        && failed.any(|folder| path.starts_with(folder.path()))
+        && failed.any(|dir| path.starts_with(dir.path()))
 }
 
 fn write_and_sync(
     disk: &dyn Disk,
-    folder: &Path,
+    dir: &Path,
     file: Option<Arc<dyn DiskFile>>,
     number: u64,
 ) -> Result<Arc<dyn DiskFile>, DiskError> {
     let file = match file {
         Some(file) => file,
         None => {
-            let path = folder.join(PROBE_FILE);
+            let path = dir.join(PROBE_FILE);
             let file = disk.open(&path, OpenMode::Create)?;
             disk.run(&DiskTask::Unlink(path))?;
             file

@@ -5,31 +5,31 @@ use std::time::Duration;
 use tokio::runtime::RuntimeMetrics;
 
 /// Two scrapes within this interval get the same value, so that several scrapers do not distort each other's samples.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const SAMPLE_EVERY: Duration = Duration::from_secs(1);
 
 /// The worker threads' runtimes, and how busy they were at the last sample.
 #[derive(Debug, Default)]
 pub(crate) struct Idleness {
     runtimes: Mutex<Vec<RuntimeMetrics>>,
-    last: Mutex<Look>,
+    last: Mutex<Sample>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Look {
+struct Sample {
     at: Duration,
     /// The total busy time of all workers since startup.
     busy: Duration,
-    idle_share: f64,
+    idle_ratio: f64,
 }
 
-impl Look {
-    fn next(self, at: Duration, busy: Duration, workers: u32) -> Look {
+impl Sample {
+    fn next(self, at: Duration, busy: Duration, workers: u32) -> Sample {
         let passed = at.saturating_sub(self.at) * workers;
         if passed.is_zero() {
             return self;
         }
         let busy_share = busy.saturating_sub(self.busy).as_secs_f64() / passed.as_secs_f64();
-        Look { at, busy, idle_share: (1.0 - busy_share).clamp(0.0, 1.0) }
+        Sample { at, busy, idle_ratio: (1.0 - busy_share).clamp(0.0, 1.0) }
     }
 }
 
@@ -41,14 +41,14 @@ impl Idleness {
 
     /// The idle ratio since the last sample, from 0 (all busy) to 1 (all idle). `elapsed` is the time since the
     /// broker's start.
-    pub fn share(&self, elapsed: Duration) -> f64 {
+    pub fn ratio(&self, elapsed: Duration) -> f64 {
         let runtimes = self.runtimes.lock();
         let mut last = self.last.lock();
-        if last.at.is_zero() || elapsed.saturating_sub(last.at) >= LOOK_EVERY {
+        if last.at.is_zero() || elapsed.saturating_sub(last.at) >= SAMPLE_EVERY {
             let busy = runtimes.iter().map(|runtime| runtime.worker_total_busy_duration(0)).sum();
             *last = last.next(elapsed, busy, u32::try_from(runtimes.len()).unwrap_or(u32::MAX));
         }
-        last.idle_share
+        last.idle_ratio
     }
 }
 
@@ -59,11 +59,11 @@ mod tests {
     #[test]
     fn the_idle_ratio_covers_the_time_since_the_last_sample() {
         let seconds = Duration::from_secs;
-        let first = Look::default().next(seconds(10), seconds(5), 2);
-        assert!((first.idle_share - 0.75).abs() < 1e-9, "{first:?}");
+        let first = Sample::default().next(seconds(10), seconds(5), 2);
+        assert!((first.idle_ratio - 0.75).abs() < 1e-9, "{first:?}");
         let second = first.next(seconds(20), seconds(25), 2);
-        assert!(second.idle_share.abs() < 1e-9, "{second:?}");
+        assert!(second.idle_ratio.abs() < 1e-9, "{second:?}");
         let third = second.next(seconds(21), seconds(25), 2);
-        assert!((third.idle_share - 1.0).abs() < 1e-9, "{third:?}");
+        assert!((third.idle_ratio - 1.0).abs() < 1e-9, "{third:?}");
     }
 }

@@ -22,15 +22,15 @@ pub(crate) struct JobOptions {
 type Work = Box<dyn FnOnce() + Send>;
 
 /// The threads and their queue.
-pub(crate) struct Jobs {
+pub(crate) struct JobPool {
     options: JobOptions,
     queue: Mutex<Option<Sender<Work>>>,
-    crew: Arc<Crew>,
+    state: Arc<PoolState>,
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
 /// The state that the threads share.
-struct Crew {
+struct PoolState {
     work: Mutex<Receiver<Work>>,
     /// Work that no thread has taken yet.
     queued: AtomicUsize,
@@ -38,15 +38,18 @@ struct Crew {
     idle: AtomicUsize,
 }
 
-impl Jobs {
+impl JobPool {
     pub fn start(options: JobOptions) -> std::io::Result<Self> {
         let (queue, work) = channel::<Work>();
-        let crew =
-            Crew { work: Mutex::new(work), queued: AtomicUsize::new(0), idle: AtomicUsize::new(0) };
+        let state = PoolState {
+            work: Mutex::new(work),
+            queued: AtomicUsize::new(0),
+            idle: AtomicUsize::new(0),
+        };
         let jobs = Self {
             options,
             queue: Mutex::new(Some(queue)),
-            crew: Arc::new(crew),
+            state: Arc::new(state),
             threads: Mutex::new(Vec::new()),
         };
         jobs.add_thread(&mut jobs.threads.lock())?;
@@ -54,20 +57,20 @@ impl Jobs {
     }
 
     fn add_thread(&self, threads: &mut Vec<JoinHandle<()>>) -> std::io::Result<()> {
-        let crew = Arc::clone(&self.crew);
+        let state = Arc::clone(&self.state);
         let name = format!("{}-{}", self.options.name, threads.len());
-        crew.idle.fetch_add(1, Ordering::Relaxed);
-        let spawned = std::thread::Builder::new().name(name).spawn(move || crew.run());
+        state.idle.fetch_add(1, Ordering::Relaxed);
+        let spawned = std::thread::Builder::new().name(name).spawn(move || state.run());
         if spawned.is_err() {
-            self.crew.idle.fetch_sub(1, Ordering::Relaxed);
+            self.state.idle.fetch_sub(1, Ordering::Relaxed);
         }
         threads.push(spawned?);
         Ok(())
     }
 
     /// Starts another thread if all are busy and the pool is below its limit.
-    fn call_for_help(&self) {
-        if self.crew.queued.load(Ordering::Relaxed) <= self.crew.idle.load(Ordering::Relaxed) {
+    fn grow_if_busy(&self) {
+        if self.state.queued.load(Ordering::Relaxed) <= self.state.idle.load(Ordering::Relaxed) {
             return;
         }
         let mut threads = self.threads.lock();
@@ -92,15 +95,15 @@ impl Jobs {
 
     fn queue(&self, work: Work) {
         let refused = match self.queue.lock().as_ref() {
-            Some(queue) if self.crew.queued.load(Ordering::Relaxed) < self.options.queued_max => {
-                self.crew.queued.fetch_add(1, Ordering::Relaxed);
+            Some(queue) if self.state.queued.load(Ordering::Relaxed) < self.options.queued_max => {
+                self.state.queued.fetch_add(1, Ordering::Relaxed);
                 queue.send(work).err().map(|SendError(work)| work)
             }
             _ => Some(work),
         };
         match refused {
             Some(work) => work(),
-            None => self.call_for_help(),
+            None => self.grow_if_busy(),
         }
     }
 
@@ -115,7 +118,7 @@ impl Jobs {
     }
 }
 
-impl Crew {
+impl PoolState {
     /// The body of a thread.
     fn run(&self) {
         while let Some(work) = self.next() {
@@ -141,21 +144,21 @@ mod tests {
     /// Only a failing test reaches this timeout.
     const WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(120);
 
-    fn jobs(queued_max: usize) -> Jobs {
-        Jobs::start(JobOptions { threads: 1, name: "test-job", queued_max }).expect("a thread")
+    fn jobs(queued_max: usize) -> JobPool {
+        JobPool::start(JobOptions { threads: 1, name: "test-job", queued_max }).expect("a thread")
     }
 
     #[test]
     fn the_pool_grows_when_all_threads_are_busy() {
         let options = JobOptions { threads: 3, name: "test-job", queued_max: usize::MAX };
-        let jobs = Jobs::start(options).expect("a thread");
-        let (told, heard) = channel();
+        let jobs = JobPool::start(options).expect("a thread");
+        let (sender, receiver) = channel();
         let gates: Vec<_> = (0..3)
             .map(|_| {
                 let (go, wait) = channel::<()>();
-                let told = told.clone();
+                let sender = sender.clone();
                 let task = move |_: &mut Outbox| {
-                    told.send(()).expect("heard");
+                    sender.send(()).expect("heard");
                     // Returns when the gate is dropped.
                     let _ = wait.recv();
                 };
@@ -164,7 +167,7 @@ mod tests {
             })
             .collect();
         for _ in 0..3 {
-            heard.recv_timeout(WAIT_MAX).expect("all three run at once");
+            receiver.recv_timeout(WAIT_MAX).expect("all three run at once");
         }
         drop(gates);
         jobs.stop();
@@ -183,12 +186,12 @@ mod tests {
         has_started.recv_timeout(WAIT_MAX).expect("the thread is busy now");
         jobs.run_task(Box::new(|_| {}), |_| {});
         let here = std::thread::current().id();
-        let (told, heard) = channel();
+        let (sender, receiver) = channel();
         let third = move |_: &mut Outbox| {
-            told.send(std::thread::current().id()).expect("heard");
+            sender.send(std::thread::current().id()).expect("heard");
         };
         jobs.run_task(Box::new(third), |_| {});
-        assert_eq!(heard.try_recv(), Ok(here));
+        assert_eq!(receiver.try_recv(), Ok(here));
         go.send(()).expect("heard");
         jobs.stop();
     }
@@ -196,13 +199,13 @@ mod tests {
     #[test]
     fn a_job_that_panics_still_completes_and_the_next_one_runs() {
         let jobs = jobs(8);
-        let (told, heard) = channel();
+        let (sender, receiver) = channel();
         let tasks: [Task; 2] = [Box::new(|_| panic!("on purpose")), Box::new(|_| {})];
         for (number, task) in tasks.into_iter().enumerate() {
-            let told = told.clone();
-            jobs.run_task(task, move |_| told.send(number).expect("heard"));
+            let sender = sender.clone();
+            jobs.run_task(task, move |_| sender.send(number).expect("heard"));
         }
-        assert_eq!([heard.recv(), heard.recv()], [Ok(0), Ok(1)]);
+        assert_eq!([receiver.recv(), receiver.recv()], [Ok(0), Ok(1)]);
         jobs.stop();
     }
 }

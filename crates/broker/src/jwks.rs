@@ -16,13 +16,13 @@ use tokio::time::{Instant, sleep};
 const BYTES_MAX: usize = 1 << 20;
 
 /// How often the broker rereads a key file, or checks whether a fetch is due.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// The minimum time between two fetches for unknown keys, because any unauthenticated client can trigger them.
 const EXTRA_FETCH_PAUSE: Duration = Duration::from_secs(10);
 
 /// The lower bound on the first backoff after a failure.
-const BACKOFF_LEAST: Duration = Duration::from_millis(10);
+const BACKOFF_MIN: Duration = Duration::from_millis(10);
 
 /// Loads the server's initial keys, if they are in a file.
 pub(crate) fn read_file(server: &Server) -> Result<(), String> {
@@ -36,7 +36,7 @@ pub(crate) fn read_file(server: &Server) -> Result<(), String> {
 pub(crate) async fn fetch_first(server: &Server) -> Result<(), String> {
     let Some(source) = server.settings().jwks() else { return Ok(()) };
     let (begun, limit) = (Instant::now(), source.retry_backoff_max);
-    let mut backoff = ExponentialBackoff::new(source.retry_backoff.max(BACKOFF_LEAST), limit);
+    let mut backoff = ExponentialBackoff::new(source.retry_backoff.max(BACKOFF_MIN), limit);
     loop {
         let pause = backoff.next_pause();
         match install(server, fetch(server, &source.url).await) {
@@ -47,12 +47,12 @@ pub(crate) async fn fetch_first(server: &Server) -> Result<(), String> {
 }
 
 /// Fetches the keys again when they are old, or when a token has named an unknown one.
-pub(crate) async fn keep_fresh(listener: String, server: Arc<Server>) {
+pub(crate) async fn refresh_loop(listener: String, server: Arc<Server>) {
     let Some(source) = server.settings().jwks() else { return };
     let is_file = path_of(&source.url).is_some();
     let (mut fetched, mut extra_pause, mut is_failing) = (Instant::now(), Duration::ZERO, false);
     loop {
-        sleep(LOOK_EVERY).await;
+        sleep(CHECK_EVERY).await;
         let pause =
             if is_failing { source.retry_backoff_max.min(source.refresh) } else { source.refresh };
         let pause = if server.misses_a_key() { pause.min(extra_pause) } else { pause };

@@ -8,29 +8,29 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
 /// The histogram has eight buckets (steps) per power of two, so a reported time is off by at most 6 %.
-const STEPS_LOG2: u32 = 3;
+const SUB_BUCKETS_LOG2: u32 = 3;
 /// The number of buckets for 32-bit times in us, which reach 71 minutes. Longer times go into the last bucket.
-const STEPS: usize = ((u32::BITS - STEPS_LOG2 + 1) << STEPS_LOG2) as usize;
+const BUCKETS: usize = ((u32::BITS - SUB_BUCKETS_LOG2 + 1) << SUB_BUCKETS_LOG2) as usize;
 /// Percentiles cover the last one to two windows of this length.
-const SPAN_US: u64 = 120_000_000;
+const WINDOW_US: u64 = 120_000_000;
 /// The upper bound on Kafka's API keys. Headwater's own APIs are not measured.
 const API_KEY_MAX: usize = 127;
 
 /// The times measured for each request, under the exporter's names. The first is the sum of the others. Kafka also has
 /// ResponseQueueTimeMs, but here the thread that has a response sends it.
-pub(crate) const MEASURED: [&str; 5] =
+pub(crate) const TIME_METRICS: [&str; 5] =
     ["totaltimems", "requestqueuetimems", "localtimems", "remotetimems", "responsesendtimems"];
 
 /// One worker's counters, by API key. An API that was never called allocates nothing.
-pub(crate) struct Latencies([OnceLock<Box<Times>>; API_KEY_MAX + 1]);
+pub(crate) struct Latencies([OnceLock<Box<ApiLatencies>>; API_KEY_MAX + 1]);
 
 /// The timestamps of an in-flight request, in us since the broker's start.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Taken {
+pub(crate) struct RequestTimestamps {
     /// The request's API key.
     pub api_key: i16,
     /// When the request was fully received.
-    pub came_us: u64,
+    pub received_us: u64,
     /// When its handler began.
     pub begun_us: u64,
     /// When its handler returned, either with a response or to park the request.
@@ -39,13 +39,13 @@ pub(crate) struct Taken {
     pub ready_us: u64,
 }
 
-impl Taken {
-    /// The times of a request whose response has just been sent, in the order of [`MEASURED`].
-    fn times_us(&self, sent_us: u64) -> [u64; MEASURED.len()] {
-        let Self { came_us, begun_us, handled_us, ready_us, .. } = *self;
+impl RequestTimestamps {
+    /// The times of a request whose response has just been sent, in the order of [`TIME_METRICS`].
+    fn times_us(&self, sent_us: u64) -> [u64; TIME_METRICS.len()] {
+        let Self { received_us, begun_us, handled_us, ready_us, .. } = *self;
         [
-            (came_us, sent_us),
-            (came_us, begun_us),
+            (received_us, sent_us),
+            (received_us, begun_us),
             (begun_us, handled_us),
             (handled_us, ready_us),
             (ready_us, sent_us),
@@ -55,22 +55,22 @@ impl Taken {
 }
 
 /// How long the requests of one API took.
-struct Times {
+struct ApiLatencies {
     count: AtomicU64,
     /// The number of requests that wait for a response.
     waiting: AtomicU64,
-    /// The number of the time window that each entry of [`Spread::spans`] holds. One entry holds the even windows, and
+    /// The number of the time window that each entry of [`Histogram::windows`] holds. One entry holds the even windows, and
     /// the other the odd ones.
-    span_numbers: [AtomicU64; 2],
-    /// In the order of [`MEASURED`].
-    spreads: [Spread; MEASURED.len()],
+    window_numbers: [AtomicU64; 2],
+    /// In the order of [`TIME_METRICS`].
+    histograms: [Histogram; TIME_METRICS.len()],
 }
 
-/// The distribution of one of the [`MEASURED`] times.
-struct Spread {
+/// The distribution of one of the [`TIME_METRICS`] times.
+struct Histogram {
     sum_us: AtomicU64,
-    /// The request counts of each window, indexed by [`step_of`].
-    spans: [[AtomicU32; STEPS]; 2],
+    /// The request counts of each window, indexed by [`bucket_of`].
+    windows: [[AtomicU32; BUCKETS]; 2],
 }
 
 /// The statistics of one API, summed over all workers.
@@ -80,17 +80,17 @@ pub(crate) struct Summary {
     pub count: u64,
     /// Requests that currently wait for a response.
     pub waiting: u64,
-    /// In the order of [`MEASURED`].
-    pub measured: [Measured; MEASURED.len()],
+    /// In the order of [`TIME_METRICS`].
+    pub histograms: [HistogramSnapshot; TIME_METRICS.len()],
 }
 
-/// One of the [`MEASURED`] times.
+/// One of the [`TIME_METRICS`] times.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Measured {
+pub(crate) struct HistogramSnapshot {
     /// The average since the start, in ms.
     pub mean_ms: f64,
-    /// The counts of recent requests, indexed by [`step_of`].
-    steps: Vec<u64>,
+    /// The counts of recent requests, indexed by [`bucket_of`].
+    buckets: Vec<u64>,
 }
 
 impl Default for Latencies {
@@ -101,9 +101,9 @@ impl Default for Latencies {
 
 impl Latencies {
     /// Records a request whose response has just been sent.
-    pub fn count(&self, request: Taken, now_us: u64) {
+    pub fn record(&self, request: RequestTimestamps, now_us: u64) {
         if let Some(times) = self.of(request.api_key) {
-            times.count(request, now_us);
+            times.record(request, now_us);
         }
     }
 
@@ -122,17 +122,17 @@ impl Latencies {
         }
     }
 
-    fn of(&self, api_key: i16) -> Option<&Times> {
-        let place = usize::try_from(api_key).ok().and_then(|key| self.0.get(key))?;
-        Some(place.get_or_init(Box::default))
+    fn of(&self, api_key: i16) -> Option<&ApiLatencies> {
+        let index = usize::try_from(api_key).ok().and_then(|key| self.0.get(key))?;
+        Some(index.get_or_init(Box::default))
     }
 
     /// Sums the counters of all workers, by API name.
     pub fn summaries(workers: &[Self], now_us: u64) -> Vec<(&'static str, Summary)> {
         let summary = |key: &ApiKey| {
-            let place = usize::try_from(key.code()).ok()?;
-            let times: Vec<&Times> =
-                workers.iter().filter_map(|worker| Some(&**worker.0.get(place)?.get()?)).collect();
+            let index = usize::try_from(key.code()).ok()?;
+            let times: Vec<&ApiLatencies> =
+                workers.iter().filter_map(|worker| Some(&**worker.0.get(index)?.get()?)).collect();
             Some((key.name(), Summary::of(&times, now_us)?))
         };
         ApiKey::ALL.iter().filter_map(summary).collect()
@@ -140,106 +140,113 @@ impl Latencies {
 }
 
 /// Adds to a counter that only this thread writes.
-fn add(figure: &AtomicU64, more: u64) {
-    figure.store(figure.load(Ordering::Relaxed).wrapping_add(more), Ordering::Relaxed);
+fn add(counter: &AtomicU64, more: u64) {
+    counter.store(counter.load(Ordering::Relaxed).wrapping_add(more), Ordering::Relaxed);
 }
 
-impl Default for Times {
+impl Default for ApiLatencies {
     fn default() -> Self {
         Self {
             count: AtomicU64::new(0),
             waiting: AtomicU64::new(0),
-            span_numbers: [const { AtomicU64::new(0) }; 2],
-            spreads: [const {
-                Spread {
+            window_numbers: [const { AtomicU64::new(0) }; 2],
+            histograms: [const {
+                Histogram {
                     sum_us: AtomicU64::new(0),
-                    spans: [const { [const { AtomicU32::new(0) }; STEPS] }; 2],
+                    windows: [const { [const { AtomicU32::new(0) }; BUCKETS] }; 2],
                 }
-            }; MEASURED.len()],
+            }; TIME_METRICS.len()],
         }
     }
 }
 
-impl Times {
-    fn count(&self, request: Taken, now_us: u64) {
+impl ApiLatencies {
+    fn record(&self, request: RequestTimestamps, now_us: u64) {
         add(&self.count, 1);
-        let number = now_us / SPAN_US;
-        let place = usize::from(!number.is_multiple_of(2));
-        if let Some(of_span) = self.span_numbers.get(place)
+        let number = now_us / WINDOW_US;
+        let index = usize::from(!number.is_multiple_of(2));
+        if let Some(of_span) = self.window_numbers.get(index)
             && of_span.load(Ordering::Relaxed) != number
         {
             of_span.store(number, Ordering::Relaxed);
             // A concurrent scrape may see some old counts. That is harmless, because they are real samples too.
-            let steps = self.spreads.iter().filter_map(|spread| spread.spans.get(place)).flatten();
-            steps.for_each(|step| step.store(0, Ordering::Relaxed));
+            let buckets = self
+                .histograms
+                .iter()
+                .filter_map(|histogram| histogram.windows.get(index))
+                .flatten();
+            buckets.for_each(|bucket| bucket.store(0, Ordering::Relaxed));
         }
-        for (spread, took_us) in self.spreads.iter().zip(request.times_us(now_us)) {
-            add(&spread.sum_us, took_us);
-            if let Some(step) = spread.spans.get(place).and_then(|span| span.get(step_of(took_us)))
+        for (histogram, took_us) in self.histograms.iter().zip(request.times_us(now_us)) {
+            add(&histogram.sum_us, took_us);
+            if let Some(bucket) =
+                histogram.windows.get(index).and_then(|window| window.get(bucket_of(took_us)))
             {
-                step.store(step.load(Ordering::Relaxed).wrapping_add(1), Ordering::Relaxed);
+                bucket.store(bucket.load(Ordering::Relaxed).wrapping_add(1), Ordering::Relaxed);
             }
         }
     }
 
     /// The indexes of the entries that hold the current or the previous window.
-    fn late(&self, now_us: u64) -> impl Iterator<Item = usize> + '_ {
+    fn recent_windows(&self, now_us: u64) -> impl Iterator<Item = usize> + '_ {
         let is_late =
-            move |number: &AtomicU64| number.load(Ordering::Relaxed) + 1 >= now_us / SPAN_US;
-        let places = self.span_numbers.iter().enumerate();
-        places.filter(move |(_, number)| is_late(number)).map(|(place, _)| place)
+            move |number: &AtomicU64| number.load(Ordering::Relaxed) + 1 >= now_us / WINDOW_US;
+        let places = self.window_numbers.iter().enumerate();
+        places.filter(move |(_, number)| is_late(number)).map(|(index, _)| index)
     }
 }
 
 impl Summary {
     /// Returns `None` if no request has completed and none is waiting.
-    fn of(workers: &[&Times], now_us: u64) -> Option<Self> {
-        let sum = |figure: fn(&Times) -> &AtomicU64| -> u64 {
+    fn of(workers: &[&ApiLatencies], now_us: u64) -> Option<Self> {
+        let sum = |figure: fn(&ApiLatencies) -> &AtomicU64| -> u64 {
             workers.iter().map(|times| figure(times).load(Ordering::Relaxed)).sum()
         };
         let (count, waiting) = (sum(|times| &times.count), sum(|times| &times.waiting));
         let measured = std::array::from_fn(|of| {
-            let (mut sum_us, mut steps) = (0, vec![0; STEPS]);
+            let (mut sum_us, mut buckets) = (0, vec![0; BUCKETS]);
             for times in workers {
-                let Some(spread) = times.spreads.get(of) else { continue };
-                sum_us += spread.sum_us.load(Ordering::Relaxed);
-                for span in times.late(now_us).filter_map(|place| spread.spans.get(place)) {
-                    for (sum, step) in steps.iter_mut().zip(span) {
-                        *sum += u64::from(step.load(Ordering::Relaxed));
+                let Some(histogram) = times.histograms.get(of) else { continue };
+                sum_us += histogram.sum_us.load(Ordering::Relaxed);
+                for window in
+                    times.recent_windows(now_us).filter_map(|index| histogram.windows.get(index))
+                {
+                    for (sum, bucket) in buckets.iter_mut().zip(window) {
+                        *sum += u64::from(bucket.load(Ordering::Relaxed));
                     }
                 }
             }
-            Measured { mean_ms: sum_us as f64 / count.max(1) as f64 / 1_000.0, steps }
+            HistogramSnapshot { mean_ms: sum_us as f64 / count.max(1) as f64 / 1_000.0, buckets }
         });
-        (count + waiting > 0).then_some(Self { count, waiting, measured })
+        (count + waiting > 0).then_some(Self { count, waiting, histograms: measured })
     }
 }
 
-impl Measured {
-    /// The `share` quantile of recent requests in ms, or 0 if there were none.
-    pub fn quantile_ms(&self, share: f64) -> f64 {
-        let all: u64 = self.steps.iter().sum();
-        let wanted = ((all as f64 * share).ceil() as u64).max(1);
+impl HistogramSnapshot {
+    /// The `quantile` quantile of recent requests in ms, or 0 if there were none.
+    pub fn quantile_ms(&self, quantile: f64) -> f64 {
+        let all: u64 = self.buckets.iter().sum();
+        let wanted = ((all as f64 * quantile).ceil() as u64).max(1);
         let mut so_far = 0;
-        let step = self.steps.iter().position(|count| {
+        let bucket = self.buckets.iter().position(|count| {
             so_far += count;
             so_far >= wanted
         });
-        step.map_or(0.0, |step| middle_us(step) / 1_000.0)
+        bucket.map_or(0.0, |bucket| middle_us(bucket) / 1_000.0)
     }
 }
 
-/// The bucket index of a time. Up to 2^[`STEPS_LOG2`], each microsecond has its own bucket.
-fn step_of(took_us: u64) -> usize {
+/// The bucket index of a time. Up to 2^[`SUB_BUCKETS_LOG2`], each microsecond has its own bucket.
+fn bucket_of(took_us: u64) -> usize {
     let took_us = u32::try_from(took_us).unwrap_or(u32::MAX);
-    let octave = took_us.checked_ilog2().unwrap_or(0).saturating_sub(STEPS_LOG2);
-    ((octave << STEPS_LOG2) + (took_us >> octave)) as usize
+    let octave = took_us.checked_ilog2().unwrap_or(0).saturating_sub(SUB_BUCKETS_LOG2);
+    ((octave << SUB_BUCKETS_LOG2) + (took_us >> octave)) as usize
 }
 
 /// The midpoint of a bucket, in us.
-fn middle_us(step: usize) -> f64 {
-    let octave = (step >> STEPS_LOG2).saturating_sub(1);
-    let first = ((step - (octave << STEPS_LOG2)) as u64) << octave;
+fn middle_us(bucket: usize) -> f64 {
+    let octave = (bucket >> SUB_BUCKETS_LOG2).saturating_sub(1);
+    let first = ((bucket - (octave << SUB_BUCKETS_LOG2)) as u64) << octave;
     first as f64 + ((1_u64 << octave) - 1) as f64 / 2.0
 }
 
@@ -258,20 +265,25 @@ mod tests {
     #[test]
     fn a_bucket_is_at_most_an_eighth_of_a_power_of_two_wide() {
         for time in (0..100_000).chain((5..32).map(|power| (1 << power) - 1)) {
-            let middle = middle_us(step_of(time));
+            let middle = middle_us(bucket_of(time));
             assert!(
                 (middle - time as f64).abs() <= time as f64 / 16.0,
                 "{time} is told as {middle}"
             );
         }
-        assert_eq!(step_of(u64::MAX), STEPS - 1);
+        assert_eq!(bucket_of(u64::MAX), BUCKETS - 1);
     }
 
     /// A fetch that took `took_us` and completed at `now_us`.
-    fn fetch(took_us: u64, now_us: u64) -> (Taken, u64) {
-        let came_us = now_us - took_us;
-        let taken =
-            Taken { api_key: 1, came_us, begun_us: came_us, handled_us: came_us, ready_us: now_us };
+    fn fetch(took_us: u64, now_us: u64) -> (RequestTimestamps, u64) {
+        let received_us = now_us - took_us;
+        let taken = RequestTimestamps {
+            api_key: 1,
+            received_us,
+            begun_us: received_us,
+            handled_us: received_us,
+            ready_us: now_us,
+        };
         (taken, now_us)
     }
 
@@ -280,29 +292,29 @@ mod tests {
         let workers = [Latencies::default(), Latencies::default()];
         for took_ms in 1..=1_000 {
             let (request, now_us) = fetch(took_ms * 1_000, 1_000_000);
-            workers[took_ms as usize % 2].count(request, now_us);
+            workers[took_ms as usize % 2].record(request, now_us);
         }
         let all = summary(&workers, 1_000_000);
-        let [total, ..] = &all.measured;
+        let [total, ..] = &all.histograms;
         assert_eq!((all.count, total.mean_ms), (1_000, 500.5));
-        for (share, ms) in [(0.5, 500.0), (0.99, 990.0), (0.999, 999.0)] {
-            let told = total.quantile_ms(share);
-            assert!((told - ms).abs() < ms / 16.0, "{share}: {told}");
+        for (quantile, ms) in [(0.5, 500.0), (0.99, 990.0), (0.999, 999.0)] {
+            let told = total.quantile_ms(quantile);
+            assert!((told - ms).abs() < ms / 16.0, "{quantile}: {told}");
         }
     }
 
     #[test]
     fn percentiles_cover_only_recent_requests() {
         let worker = [Latencies::default()];
-        let count = |(request, now_us)| worker[0].count(request, now_us);
-        let total = |now_us| summary(&worker, now_us).measured[0].clone();
-        count(fetch(1_000_000, SPAN_US - 1));
-        assert!(total(2 * SPAN_US - 1).quantile_ms(0.5) > 900.0);
-        assert_eq!(total(2 * SPAN_US).quantile_ms(0.5), 0.0, "none of late");
-        count(fetch(1_000, 2 * SPAN_US));
-        let after = total(2 * SPAN_US);
+        let count = |(request, now_us)| worker[0].record(request, now_us);
+        let total = |now_us| summary(&worker, now_us).histograms[0].clone();
+        count(fetch(1_000_000, WINDOW_US - 1));
+        assert!(total(2 * WINDOW_US - 1).quantile_ms(0.5) > 900.0);
+        assert_eq!(total(2 * WINDOW_US).quantile_ms(0.5), 0.0, "none of late");
+        count(fetch(1_000, 2 * WINDOW_US));
+        let after = total(2 * WINDOW_US);
         assert!(after.quantile_ms(0.999) < 2.0, "the old one has made room");
-        assert_eq!((summary(&worker, 2 * SPAN_US).count, after.mean_ms), (2, 500.5));
+        assert_eq!((summary(&worker, 2 * WINDOW_US).count, after.mean_ms), (2, 500.5));
     }
 
     #[test]
@@ -311,16 +323,16 @@ mod tests {
         worker[0].begin_wait(1);
         assert_eq!((summary(&worker, 0).waiting, summary(&worker, 0).count), (1, 0));
         worker[0].end_wait(1);
-        let taken = Taken {
+        let taken = RequestTimestamps {
             api_key: 1,
-            came_us: 1_000,
+            received_us: 1_000,
             begun_us: 2_000,
             handled_us: 5_000,
             ready_us: 20_000,
         };
-        worker[0].count(taken, 30_000);
+        worker[0].record(taken, 30_000);
         let told = summary(&worker, 30_000);
-        assert_eq!(told.measured.map(|one| one.mean_ms), [29.0, 1.0, 3.0, 15.0, 10.0]);
+        assert_eq!(told.histograms.map(|one| one.mean_ms), [29.0, 1.0, 3.0, 15.0, 10.0]);
         assert_eq!(told.waiting, 0);
     }
 }

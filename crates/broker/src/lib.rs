@@ -8,7 +8,7 @@
 //!
 //! Start reading at `start.rs`, then `worker.rs` and `connection.rs`. `shared.rs` delivers the node's effects. The
 //! crate decides nothing about requests, and does not know what an API does. A test changes clocks, connections and
-//! requests through `Interference`, and the disk through a `Disk` around the real one.
+//! requests through `InjectedFaults`, and the disk through a `Disk` around the real one.
 //!
 //! ## Threads
 //!
@@ -52,46 +52,45 @@
 
 mod acceptor;
 mod admin;
+mod admission_queue;
 mod applier;
-mod appointments;
 mod audit;
 mod broker;
 mod changes;
 mod clock;
 mod commits;
+mod compat;
 mod connection;
+mod connection_quotas;
 mod control;
+mod controlled_shutdown;
 mod dial;
-mod facts;
-mod failed_folders;
+mod dry_run;
+mod events;
+mod failed_log_dirs;
+mod faults;
 mod first_users;
-mod folder_check;
 mod frame_budget;
-mod hand_over;
 mod hanging_disks;
 mod idleness;
-mod interference;
 mod jobs;
 mod jwks;
 mod latency;
-mod lobby;
+mod log_dir_check;
 mod logins;
 mod mailbox;
 mod membership;
 mod metadata;
 mod metric_help;
 mod metrics;
-mod minimum;
+mod min_isr;
 mod mirror;
 mod named_hosts;
 mod options;
 mod peers;
-mod places;
 mod process;
 mod readiness;
 mod receive;
-mod rehearsal;
-mod repeats;
 mod replica_changes;
 mod schemas;
 mod security;
@@ -101,22 +100,27 @@ mod start;
 pub mod testing;
 mod throttle;
 mod tier;
+mod timers;
 mod trust;
 mod volumes;
+mod warning_limiter;
 mod worker;
 
 pub use acceptor::ListenError;
 pub use broker::{Broker, StopError};
+pub use dry_run::{StartCheck, check_log_dirs, check_start};
 pub use headwater_metadata::config::{ServerConfig, ServerConfigError};
 pub use headwater_node::{RequestContext, authorizer};
 pub use options::{BrokerOptions, GetLogLevel, SetLogLevel};
-pub use rehearsal::{StartCheck, check_log_folders, check_start};
 #[doc(hidden)]
 pub use security::check_certificates;
 pub use start::StartError;
 #[doc(hidden)]
 pub use trust::check_security;
 pub use volumes::use_kafka_volume;
+
+// Former names, which released programs use.
+pub use self::check_log_dirs as check_log_folders;
 
 /// For our own crates. Any release may change it.
 #[doc(hidden)]

@@ -50,7 +50,7 @@ impl Logins {
                 tracing::warn!(listener = name, "{warning}");
             }
             jwks::fetch_first(&listener.server).await.map_err(|error| of_listener(name, &error))?;
-            timers.spawn_local(jwks::keep_fresh(name.to_owned(), Arc::clone(&listener.server)));
+            timers.spawn_local(jwks::refresh_loop(name.to_owned(), Arc::clone(&listener.server)));
         }
         Ok(())
     }
@@ -64,7 +64,7 @@ impl Logins {
     }
 
     /// Makes a new connection log in, if its listener asks for that. After an error the caller must close it.
-    pub fn guard(&self, connection: &mut Connection) -> Result<(), getrandom::Error> {
+    pub fn require_login(&self, connection: &mut Connection) -> Result<(), getrandom::Error> {
         if let Some(listener) = self.of(&connection.context.listener) {
             let mut random = Random::default();
             getrandom::fill(&mut random)?;

@@ -1,6 +1,6 @@
 //! Passes messages from other threads to a worker, with a queue and a wake-up.
 
-use crate::places::Place;
+use crate::connection_quotas::ConnectionSlot;
 use headwater_node::Ticket;
 use headwater_node::internal::Wake;
 use parking_lot::Mutex;
@@ -20,12 +20,12 @@ pub(crate) enum Message {
         /// The client's address.
         peer: SocketAddr,
         /// Its slot under the connection limits.
-        place: Place,
+        slot: ConnectionSlot,
     },
     /// Wakes a parked request.
     Resume(Ticket, Wake),
     /// Recheck every connection and every deadline, for example after a test has injected a fault.
-    LookAgain,
+    Recheck,
     /// Send the responses that can be sent, close the connections and exit.
     Stop,
 }

@@ -11,30 +11,30 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 /// The heartbeat interval after a heartbeat that got no response, or showed that the broker is fenced.
-const SOON: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How often a starting broker checks whether it is active.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+const POLL_EVERY: Duration = Duration::from_millis(5);
 
 /// How long a heartbeat may take.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Sends heartbeats for as long as the broker runs. The first ones make it active.
-pub(crate) async fn keep_session(shared: Arc<Shared>) {
+pub(crate) async fn heartbeat_loop(shared: Arc<Shared>) {
     let Some(controller) = shared.controller.get().cloned() else { return };
     let mut last = None;
     loop {
-        shared.interference.until_resumed().await;
+        shared.faults.until_resumed().await;
         let begun = Instant::now();
         let view = shared.node.view();
         let Some(own) = shared.node.own_registration(&view.image) else {
-            return shared.cannot_go_on(
+            return shared.set_fatal_error(
                 "the cluster has removed this broker, or another process has registered with its node.id",
             );
         };
         let applied = view.image.position().end;
         let heartbeat = Heartbeat { broker: own.id, epoch: own.epoch, applied };
-        let state = beat(&controller, heartbeat).await;
+        let state = send_heartbeat(&controller, heartbeat).await;
         if let Ok(state) = state
             && last.replace(state) != Some(state)
         {
@@ -44,13 +44,13 @@ pub(crate) async fn keep_session(shared: Arc<Shared>) {
             }
         }
         if state == Ok(SessionState::Fenced) && controller.disk().hangs() && !is_fenced(&shared) {
-            send_clients_away(&shared);
+            disconnect_clients(&shared);
         }
         let every = Duration::from_millis(view.settings.broker_heartbeat_interval_ms);
-        let next = begun + if state == Ok(SessionState::Active) { every } else { SOON };
+        let next = begun + if state == Ok(SessionState::Active) { every } else { RETRY_INTERVAL };
         drop(view);
         loop {
-            tokio::time::sleep(SOON).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
             // A broker that was frozen learns from its metadata that it is fenced, and sends a heartbeat at once.
             if Instant::now() >= next || is_fenced(&shared) {
                 break;
@@ -61,22 +61,22 @@ pub(crate) async fn keep_session(shared: Arc<Shared>) {
 
 /// Closes all connections of a broker that cannot apply its own fencing. It still believes that it is a leader, so its
 /// consumers would wait in vain, and records with acks=1 would be lost.
-fn send_clients_away(shared: &Shared) {
-    shared.interference.cut();
+fn disconnect_clients(shared: &Shared) {
+    shared.faults.disconnect_all();
     for mailbox in &shared.mailboxes {
-        mailbox.send([Message::LookAgain]);
+        mailbox.send([Message::Recheck]);
     }
 }
 
 /// Waits until this broker is active in its cluster, and the voters that are brokers have registered. Otherwise the
 /// first topics of a new cluster would get too few replicas.
 pub(crate) async fn until_active(shared: &Shared) {
-    while is_fenced(shared) || misses_voter(shared) {
-        tokio::time::sleep(LOOK_EVERY).await;
+    while is_fenced(shared) || has_unregistered_voter(shared) {
+        tokio::time::sleep(POLL_EVERY).await;
     }
 }
 
-fn misses_voter(shared: &Shared) -> bool {
+fn has_unregistered_voter(shared: &Shared) -> bool {
     let image = &shared.node.view().image;
     let is_missing =
         |node| image.broker(node).is_none() && image.member(node).is_none_or(|one| one.is_broker);
@@ -87,7 +87,7 @@ fn is_fenced(shared: &Shared) -> bool {
     shared.node.view().image.broker(shared.node.me()).is_none_or(|own| own.fenced)
 }
 
-async fn beat(
+async fn send_heartbeat(
     controller: &ControllerHandle,
     heartbeat: Heartbeat,
 ) -> Result<SessionState, CommandError> {
@@ -98,7 +98,7 @@ async fn beat(
             let _ = answer.send(state);
         }),
     );
-    match tokio::time::timeout(ANSWER_TIMEOUT, answered).await {
+    match tokio::time::timeout(RESPONSE_TIMEOUT, answered).await {
         Ok(Ok(state)) => state,
         Ok(Err(_)) | Err(_) => Err(CommandError::bare(ErrorCode::RequestTimedOut)),
     }

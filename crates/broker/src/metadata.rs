@@ -6,9 +6,9 @@
 use crate::acceptor::BoundListener;
 use crate::changes;
 use crate::first_users;
-use crate::minimum;
+use crate::min_isr;
 use crate::shared::Shared;
-use crate::start::{Prepared, StartError, endpoints};
+use crate::start::{PreparedBroker, StartError, endpoints};
 use crate::trust::guards;
 use headwater_controller::core::SnapshotEvery;
 use headwater_controller::first_start::Profile;
@@ -16,7 +16,7 @@ use headwater_controller::{
     Committed, ControllerHandle, ControllerOptions, QuorumNetwork, QuorumOptions, QuorumTimeouts,
     VoterStatus,
 };
-use headwater_log::{Disk, FolderError, survey_folder};
+use headwater_log::{Disk, LogDirError, inspect_log_dir};
 use headwater_metadata::command::{Command, CommandError, CommandReply};
 use headwater_metadata::config::{BrokerConfig, Layers, ServerConfig};
 use headwater_metadata::image::{Endpoint, Image, Vote};
@@ -30,7 +30,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// The backoff before a broker retries a request that the quorum could not serve.
-const ASK_AGAIN: Duration = Duration::from_millis(100);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Reads the quorum's state from the controller, once there is one.
 #[derive(Default)]
@@ -103,22 +103,22 @@ pub(crate) fn controller_options(
 
 /// Starts the controller and follows its metadata. Without other voters, the node has all metadata when this returns.
 pub(crate) fn start_controller(
-    prepared: &mut Prepared,
+    prepared: &mut PreparedBroker,
     quorum: &QuorumView,
 ) -> Result<std::thread::JoinHandle<()>, StartError> {
     let mut listeners = std::mem::take(&mut prepared.controller_listeners).into_iter();
     let member =
         prepared.is_member.then(|| quorum_options(prepared, listeners.next())).transpose()?;
     let endpoint = member.as_ref().and_then(|member| member.profile.endpoint.clone());
-    let Prepared { shared, server, disk, cluster_id, .. } = prepared;
+    let PreparedBroker { shared, server, disk, cluster_id, .. } = prepared;
     let options = controller_options(server, disk, cluster_id);
     let follower = Arc::clone(shared);
     let (controller, thread) = match member {
         None => {
             let on_committed = Box::new(move |committed: &Committed| {
                 // Metadata that arrives before the controller handle is set was committed by an earlier run.
-                let is_news = follower.controller.get().is_some();
-                follow(&follower, committed, is_news);
+                let should_log = follower.controller.get().is_some();
+                apply_metadata(&follower, committed, should_log);
             });
             ControllerHandle::start(options, on_committed)?
         }
@@ -127,19 +127,19 @@ pub(crate) fn start_controller(
                 // Wait for the handle, because the node may send the controller a command at once.
                 shared.controller.wait();
                 // Until this broker has registered, it only catches up on changes made without it.
-                let is_news = is_registered(shared);
-                follow(shared, committed, is_news);
+                let should_log = is_registered(shared);
+                apply_metadata(shared, committed, should_log);
             };
             let mut network = quorum_network(server, listeners);
             (network.credentials, network.guards) =
-                (shared.trust.controllers.clone(), guards(shared)?);
+                (shared.peer_security.controllers.clone(), guards(shared)?);
             shared.applier.start(shared, apply).map_err(StartError::Thread)?;
             let on_committed =
                 Box::new(move |committed: &Committed| follower.applier.apply(committed.clone()));
             ControllerHandle::start_member_with(options, member, network, on_committed)?
         }
     };
-    let directory = shared.node.folders().first().map_or(DirectoryId::ZERO, |one| one.id());
+    let directory = shared.node.log_dirs().first().map_or(DirectoryId::ZERO, |one| one.id());
     // Set once: this is the only place that starts a controller.
     let _ = quorum.source.set(Source {
         controller: controller.clone(),
@@ -152,14 +152,14 @@ pub(crate) fn start_controller(
 }
 
 /// Applies committed metadata to the node.
-fn follow(shared: &Arc<Shared>, committed: &Committed, is_news: bool) {
+fn apply_metadata(shared: &Arc<Shared>, committed: &Committed, should_log: bool) {
     let mut out = Outbox::new();
-    if is_news {
-        changes::tell(&shared.node.view().image, &committed.image, &committed.delta);
+    if should_log {
+        changes::log_changes(&shared.node.view().image, &committed.image, &committed.delta);
     }
     // Before the registration the metadata may be old.
     if shared.node.incarnation().is_some() {
-        minimum::warn(shared.node.server(), &shared.node.view().image, &committed.image);
+        min_isr::warn(shared.node.server(), &shared.node.view().image, &committed.image);
     }
     shared.node.apply_image(Arc::clone(&committed.image), &committed.delta, &mut out);
     shared.deliver(&mut out);
@@ -167,26 +167,26 @@ fn follow(shared: &Arc<Shared>, committed: &Committed, is_news: bool) {
 
 /// Whether any log directory has belonged to a cluster. Such a node must not bootstrap a new one, even if its metadata
 /// directory is empty, because that cluster would have the old id and none of the topics.
-fn was_in_cluster(server: &ServerConfig, disk: &dyn Disk) -> Result<bool, FolderError> {
+fn was_in_cluster(server: &ServerConfig, disk: &dyn Disk) -> Result<bool, LogDirError> {
     server.log_dirs.iter().try_fold(false, |was, path| {
-        let folder = survey_folder(disk, path)?;
-        Ok(was || folder.partitions > 0 || (folder.cluster_id.is_some() && folder.has_own_files))
+        let log_dir = inspect_log_dir(disk, path)?;
+        Ok(was || log_dir.partitions > 0 || (log_dir.cluster_id.is_some() && log_dir.has_own_files))
     })
 }
 
 /// How this node finds its quorum, and its role in it.
 fn quorum_options(
-    prepared: &Prepared,
+    prepared: &PreparedBroker,
     listener: Option<BoundListener>,
 ) -> Result<QuorumOptions, StartError> {
-    let Prepared { shared, server, disk, .. } = prepared;
+    let PreparedBroker { shared, server, disk, .. } = prepared;
     let settings = BrokerConfig::resolve(Layers::at_start(server));
-    let folders = shared.node.folders();
+    let log_dirs = shared.node.log_dirs();
     let of_metadata =
-        server.log_dirs.iter().zip(folders).find(|(path, _)| **path == server.metadata_log_dir);
+        server.log_dirs.iter().zip(log_dirs).find(|(path, _)| **path == server.metadata_log_dir);
     let wants_vote = server.quorum.auto_join_enable || server.voters.contains_key(&server.node_id);
     let profile = Profile {
-        directory: of_metadata.map_or(DirectoryId::ZERO, |(_, folder)| folder.id()),
+        directory: of_metadata.map_or(DirectoryId::ZERO, |(_, log_dir)| log_dir.id()),
         endpoint: endpoints(server.advertised_controller.as_slice(), listener.as_slice()).pop(),
         is_broker: server.is_broker(),
         vote: match (server.is_controller(), wants_vote) {
@@ -194,9 +194,9 @@ fn quorum_options(
             (true, false) => Vote::OnRequest,
             (true, true) => Vote::Wanted,
         },
-        cluster_id: folders
+        cluster_id: log_dirs
             .iter()
-            .find_map(|one| one.log_folder().cluster_id())
+            .find_map(|one| one.storage().cluster_id())
             .or_else(|| server.cluster_id.clone()),
         ..Profile::default()
     };
@@ -234,16 +234,16 @@ fn quorum_network(
 }
 
 /// Registers a standalone broker with its own controller. When this returns, the node's image has the registration.
-pub(crate) async fn register(prepared: &Prepared) -> Result<(), StartError> {
-    let Prepared { shared, endpoints, incarnation_id, .. } = prepared;
+pub(crate) async fn register(prepared: &PreparedBroker) -> Result<(), StartError> {
+    let PreparedBroker { shared, endpoints, incarnation_id, .. } = prepared;
     let Some(controller) = shared.controller.get() else { return Err(StartError::Panicked) };
-    minimum::warn(&prepared.server, &Image::default(), &shared.node.view().image);
+    min_isr::warn(&prepared.server, &Image::default(), &shared.node.view().image);
     let registration = start::registration(&shared.node, endpoints.clone(), *incarnation_id);
-    let outcome = ask(controller, Command::RegisterBroker(registration)).await;
+    let outcome = submit(controller, Command::RegisterBroker(registration)).await;
     outcome.map_err(StartError::Refused)?;
     first_users::warn_of_missing(&shared.node);
     // There are no other replicas that could have the records.
-    start::note_begun(&shared.node)?;
+    start::mark_losses_reported(&shared.node)?;
     Ok(())
 }
 
@@ -252,19 +252,19 @@ pub(crate) async fn register(prepared: &Prepared) -> Result<(), StartError> {
 /// fenced until its first heartbeats. A controller-only node does not register.
 ///
 /// Cancel-safe.
-pub(crate) async fn join(prepared: &Prepared) -> Result<(), StartError> {
-    let Prepared { shared, endpoints, incarnation_id, cluster_id, server, .. } = prepared;
+pub(crate) async fn join(prepared: &PreparedBroker) -> Result<(), StartError> {
+    let PreparedBroker { shared, endpoints, incarnation_id, cluster_id, server, .. } = prepared;
     let Some(controller) = shared.controller.get() else { return Err(StartError::Panicked) };
     // The response may arrive before the metadata has caught up. The log directories must not be checked against stale
     // metadata.
-    let committed = match insist(shared, controller, Command::DescribeQuorum).await? {
+    let committed = match submit_with_retries(shared, controller, Command::DescribeQuorum).await? {
         OpenReply::Plain(CommandReply::Quorum(quorum)) => quorum.high_watermark,
         other => return Err(StartError::CannotJoin(format!("the controller answers {other:?}"))),
     };
     let is_current =
         |image: &Image| image.cluster_id().is_some() && image.position().end >= committed;
     while !is_current(&shared.node.view().image) {
-        tokio::time::sleep(ASK_AGAIN).await;
+        tokio::time::sleep(RETRY_BACKOFF).await;
     }
     start::adopt_cluster(&shared.node, cluster_id.clone())?;
     let quorum = controller.quorum();
@@ -274,7 +274,7 @@ pub(crate) async fn join(prepared: &Prepared) -> Result<(), StartError> {
              begin a new cluster; list all controllers in controller.quorum.bootstrap.servers"
         );
     }
-    minimum::warn(server, &Image::default(), &shared.node.view().image);
+    min_isr::warn(server, &Image::default(), &shared.node.view().image);
     first_users::warn_of_missing(&shared.node);
     if !server.is_broker() {
         return Ok(());
@@ -293,28 +293,29 @@ pub(crate) async fn join(prepared: &Prepared) -> Result<(), StartError> {
     registration.fenced = !is_alone;
     // The same incarnation may register twice, so a lost response is harmless.
     let command = || start::registration_command(&shared.node, registration.clone());
-    while let Err(error) = insist(shared, controller, command()).await {
+    while let Err(error) = submit_with_retries(shared, controller, command()).await {
         // A delayed registration from an earlier process may have arrived first.
         if !matches!(&error, StartError::Refused(refusal) if refusal.code == ErrorCode::StaleBrokerEpoch)
         {
             return Err(error);
         }
-        if shared.repeats.is_news("repeated registrations", shared.clock.monotonic_ms()) {
+        if shared.warning_limiter.should_log("repeated registrations", shared.clock.monotonic_ms())
+        {
             tracing::warn!(%error, "another process has just registered with this node.id; this broker registers again");
         }
-        tokio::time::sleep(ASK_AGAIN).await;
+        tokio::time::sleep(RETRY_BACKOFF).await;
     }
     while !is_registered(shared) {
-        tokio::time::sleep(ASK_AGAIN).await;
+        tokio::time::sleep(RETRY_BACKOFF).await;
     }
     for problem in start::missing_copies(&shared.node) {
         tracing::error!("{problem}");
     }
     // The broker is fenced, so no replica in an empty log directory can have been elected yet.
     if let Some(lost) = start::lost_directories(&shared.node).filter(|_| !is_alone) {
-        insist(shared, controller, Command::LoseDirectories(lost)).await?;
+        submit_with_retries(shared, controller, Command::LoseDirectories(lost)).await?;
     }
-    start::note_begun(&shared.node)?;
+    start::mark_losses_reported(&shared.node)?;
     Ok(())
 }
 
@@ -326,7 +327,7 @@ pub(crate) fn is_alone(node: &Node, quorum: &headwater_controller::QuorumStatus)
 }
 
 /// Completes with an error when the configured timeout for [`join`] expires.
-pub(crate) async fn time_to_join(shared: &Shared) -> StartError {
+pub(crate) async fn join_timeout(shared: &Shared) -> StartError {
     let limit = shared.node.view().settings.initial_broker_registration_timeout_set_ms;
     let Some(ms) = limit.filter(|_| shared.node.server().is_broker()) else {
         return std::future::pending().await;
@@ -353,31 +354,31 @@ fn is_registered(shared: &Shared) -> bool {
 }
 
 /// Retries a command until an active controller responds, and waits until the node has applied the result.
-pub(crate) async fn insist(
+pub(crate) async fn submit_with_retries(
     shared: &Shared,
     controller: &ControllerHandle,
     command: impl Into<OpenCommand>,
 ) -> Result<OpenReply, StartError> {
     let command: OpenCommand = command.into();
     loop {
-        match ask(controller, command.clone()).await {
+        match submit(controller, command.clone()).await {
             Ok(reply) => {
-                let (told, applied) = oneshot::channel();
+                let (sender, applied) = oneshot::channel();
                 shared.applier.then(move || {
-                    let _ = told.send(());
+                    let _ = sender.send(());
                 });
                 // The sender is dropped only after a fatal error, which is reported elsewhere.
                 let _ = applied.await;
                 return Ok(reply);
             }
-            Err(error) if is_temporary(error.code) => tokio::time::sleep(ASK_AGAIN).await,
+            Err(error) if is_retriable(error.code) => tokio::time::sleep(RETRY_BACKOFF).await,
             Err(error) => return Err(StartError::Refused(error)),
         }
     }
 }
 
 /// Whether a retry may succeed after this error from the quorum.
-fn is_temporary(code: ErrorCode) -> bool {
+fn is_retriable(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::NotController | ErrorCode::RequestTimedOut | ErrorCode::ThrottlingQuotaExceeded
@@ -385,17 +386,17 @@ fn is_temporary(code: ErrorCode) -> bool {
 }
 
 /// Submits a command to the active controller.
-pub(crate) async fn ask(
+pub(crate) async fn submit(
     controller: &ControllerHandle,
     command: impl Into<OpenCommand>,
 ) -> OpenOutcome {
-    let (answer, answered) = oneshot::channel();
+    let (sender, receiver) = oneshot::channel();
     controller.submit_open_to_leader(
         command.into(),
         Box::new(move |outcome| {
-            let _ = answer.send(outcome);
+            let _ = sender.send(outcome);
         }),
     );
     let stopped = CommandError::bare(ErrorCode::NotController);
-    answered.await.unwrap_or(Err(stopped))
+    receiver.await.unwrap_or(Err(stopped))
 }

@@ -2,8 +2,8 @@
 
 /// The help text of a metric.
 pub(crate) fn help(name: &str) -> Option<&'static str> {
-    let place = HELP.binary_search_by_key(&name, |(metric, _)| metric).ok()?;
-    HELP.get(place).map(|(_, help)| *help)
+    let index = HELP.binary_search_by_key(&name, |(metric, _)| metric).ok()?;
+    HELP.get(index).map(|(_, help)| *help)
 }
 
 const HELP: &[(&str, &str)] = &[

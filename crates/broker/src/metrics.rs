@@ -12,7 +12,7 @@ mod share_states;
 pub(crate) mod shares;
 mod transactions;
 
-use crate::latency::{Latencies, MEASURED};
+use crate::latency::{Latencies, TIME_METRICS};
 use crate::metric_help::help;
 use crate::process;
 use crate::shared::Shared;
@@ -53,7 +53,7 @@ impl TopicSums {
         self.failed_fetch += counters.failed_fetch;
     }
 
-    fn figures(&self) -> [(&'static str, u64); 8] {
+    fn metrics(&self) -> [(&'static str, u64); 8] {
         [
             ("kafka_server_brokertopicmetrics_messagesin_total", self.messages_in),
             ("kafka_server_brokertopicmetrics_bytesin_total", self.bytes_in),
@@ -125,12 +125,12 @@ fn topics(text: &mut String, statuses: &Statuses) {
         all.add(status);
         by_topic.entry(topic).or_default().add(status);
     }
-    for (index, (name, total)) in all.figures().into_iter().enumerate() {
+    for (index, (name, total)) in all.metrics().into_iter().enumerate() {
         let mut page = Page::default();
         let family = page.family(name);
         family.add(&[], total);
         for (topic, sums) in &by_topic {
-            if let Some((_, value)) = sums.figures().get(index) {
+            if let Some((_, value)) = sums.metrics().get(index) {
                 family.add(&[("topic", topic)], *value);
             }
         }
@@ -139,13 +139,13 @@ fn topics(text: &mut String, statuses: &Statuses) {
 }
 
 /// Reads one metric of a partition, if it is known.
-type Figure = fn(&PartitionStatus) -> Option<i64>;
+type PartitionMetric = fn(&PartitionStatus) -> Option<i64>;
 
 fn partitions(page: &mut Page, statuses: &Statuses) {
     if statuses.len() > LISTED_PARTITIONS_MAX {
         return;
     }
-    let figures: [(&str, Figure); 5] = [
+    let stats: [(&str, PartitionMetric); 5] = [
         ("kafka_log_log_size", |status| i64::try_from(status.size_bytes?).ok()),
         ("kafka_log_log_numlogsegments", |status| i64::try_from(status.segments?).ok()),
         ("kafka_log_log_logstartoffset", |status| Some(status.ends?.log_start.0)),
@@ -154,7 +154,7 @@ fn partitions(page: &mut Page, statuses: &Statuses) {
             status.ends.map(|ends| ends.high_watermark.0 - ends.last_stable.0)
         }),
     ];
-    for (name, figure) in figures {
+    for (name, figure) in stats {
         let family = page.family(name);
         for (topic, partition, status) in statuses {
             if let Some(value) = figure(status) {
@@ -185,17 +185,17 @@ fn cluster(page: &mut Page, shared: &Shared, statuses: &Statuses) {
     page.add("headwater_log_evicted_bytes_total", &[], shared.node.evicted_bytes());
     page.add("headwater_log_scrubbed_bytes_total", &[], shared.node.scrubbed_bytes());
     let name = "kafka_log_logmanager_offlinelogdirectorycount";
-    let failed = shared.node.folders().iter().filter(|folder| folder.has_failed()).count();
+    let failed = shared.node.log_dirs().iter().filter(|log_dir| log_dir.has_failed()).count();
     page.add(name, &[], failed);
     space(page, shared);
 }
 
 /// The disk space of each log directory that can report it.
 fn space(page: &mut Page, shared: &Shared) {
-    let folders = shared.node.folders();
-    let known = folders.iter().filter(|folder| !folder.has_failed()).filter_map(|folder| {
-        let space = folder.log_folder().space().ok()?;
-        Some((folder.path().display().to_string(), space))
+    let log_dirs = shared.node.log_dirs();
+    let known = log_dirs.iter().filter(|log_dir| !log_dir.has_failed()).filter_map(|log_dir| {
+        let space = log_dir.storage().space().ok()?;
+        Some((log_dir.path().display().to_string(), space))
     });
     let known: Vec<_> = known.collect();
     let family = page.family("headwater_log_dir_total_bytes");
@@ -211,30 +211,30 @@ fn space(page: &mut Page, shared: &Shared) {
 /// Compaction: Kafka's LogCleaner and LogCleanerManager.
 fn cleaning(page: &mut Page, shared: &Shared) {
     let now = shared.clock.now();
-    let figures = shared.node.cleaning_figures();
+    let stats = shared.node.cleaner_metrics();
     let percent = |share: f64| (share * 100.0) as u64;
-    let since_look_ms = now.monotonic_ms.saturating_sub(figures.looked_ms);
+    let since_look_ms = now.monotonic_ms.saturating_sub(stats.looked_ms);
     for (name, value) in [
-        ("kafka_log_logcleanermanager_max_dirty_percent", percent(figures.dirty_ratio_max)),
+        ("kafka_log_logcleanermanager_max_dirty_percent", percent(stats.dirty_ratio_max)),
         ("kafka_log_logcleanermanager_time_since_last_run_ms", since_look_ms),
-        ("kafka_log_logcleaner_cleaner_recopy_percent", percent(figures.recopied)),
-        ("kafka_log_logcleaner_max_buffer_utilization_percent", percent(figures.buffer_use_max)),
-        ("kafka_log_logcleaner_max_clean_time_secs", figures.took_ms_max / 1_000),
-        ("kafka_log_logcleaner_max_compaction_delay_secs", figures.overdue_ms_max / 1_000),
-        ("kafka_log_logcleaner_deadthreadcount", figures.dead),
+        ("kafka_log_logcleaner_cleaner_recopy_percent", percent(stats.recopied)),
+        ("kafka_log_logcleaner_max_buffer_utilization_percent", percent(stats.buffer_use_max)),
+        ("kafka_log_logcleaner_max_clean_time_secs", stats.took_ms_max / 1_000),
+        ("kafka_log_logcleaner_max_compaction_delay_secs", stats.overdue_ms_max / 1_000),
+        ("kafka_log_logcleaner_deadthreadcount", stats.dead),
     ] {
         page.add(name, &[], value);
     }
-    let folders = shared.node.folders();
-    let (mut counts, mut bytes) = (vec![0; folders.len()], vec![0; folders.len()]);
+    let log_dirs = shared.node.log_dirs();
+    let (mut counts, mut bytes) = (vec![0; log_dirs.len()], vec![0; log_dirs.len()]);
     for partition in shared.node.view().partitions.values() {
         let Some(compaction) = partition.compaction(now).filter(|one| one.is_uncleanable) else {
             continue;
         };
-        let folder = partition.folder();
-        let place = folders.iter().position(|one| Arc::ptr_eq(one, &folder));
+        let log_dir = partition.log_dir();
+        let index = log_dirs.iter().position(|one| Arc::ptr_eq(one, &log_dir));
         for (sums, more) in [(&mut counts, 1), (&mut bytes, compaction.dirty_bytes)] {
-            if let Some(sum) = place.and_then(|place| sums.get_mut(place)) {
+            if let Some(sum) = index.and_then(|index| sums.get_mut(index)) {
                 *sum += more;
             }
         }
@@ -244,15 +244,15 @@ fn cleaning(page: &mut Page, shared: &Shared) {
         ("kafka_log_logcleanermanager_uncleanable_bytes", bytes),
     ] {
         let family = page.family(name);
-        for (folder, sum) in folders.iter().zip(sums) {
-            let path = folder.path().display().to_string();
+        for (log_dir, sum) in log_dirs.iter().zip(sums) {
+            let path = log_dir.path().display().to_string();
             family.add(&[("logdirectory", &path)], sum);
         }
     }
 }
 
 /// Reads one metric of a committed offset, if it is known.
-type OffsetFigure = fn(&OffsetStatus) -> Option<i64>;
+type OffsetMetric = fn(&OffsetStatus) -> Option<i64>;
 
 /// Per-group metrics use the names of the common lag exporters, and group counts use those of Kafka's MBeans.
 fn groups(page: &mut Page, statuses: &GroupStatuses) {
@@ -268,11 +268,11 @@ fn groups(page: &mut Page, statuses: &GroupStatuses) {
     }
     let with_offsets =
         || statuses.groups.iter().filter_map(|group| Some((&group.group, group.offsets.as_ref()?)));
-    let figures: [(&str, OffsetFigure); 2] = [
+    let stats: [(&str, OffsetMetric); 2] = [
         ("kafka_consumergroup_current_offset", |offset| Some(offset.committed)),
         ("kafka_consumergroup_lag", |offset| offset.lag),
     ];
-    for (name, figure) in figures {
+    for (name, figure) in stats {
         let family = page.family(name);
         for (group, offset) in
             with_offsets().flat_map(|(group, offsets)| offsets.iter().map(move |one| (group, one)))
@@ -337,11 +337,19 @@ fn requests(page: &mut Page, shared: &Shared) {
     for (api, error, count) in shared.node.error_counts() {
         family.add(&[("request", api), ("error", error)], count);
     }
-    page.add("headwater_network_refused_connections_total", &[], shared.refused.load(Relaxed));
-    page.add("headwater_topic_auto_creation_failures_total", &[], shared.uncreated.load(Relaxed));
+    page.add(
+        "headwater_network_refused_connections_total",
+        &[],
+        shared.refused_connections.load(Relaxed),
+    );
+    page.add(
+        "headwater_topic_auto_creation_failures_total",
+        &[],
+        shared.failed_auto_creations.load(Relaxed),
+    );
     page.add("kafka_network_requestchannel_requestqueuesize", &[], 0);
     // One worker thread does the work of both Kafka's network threads and its request handlers.
-    let idle = shared.idleness.share(Duration::from_micros(shared.clock.elapsed_us()));
+    let idle = shared.idleness.ratio(Duration::from_micros(shared.clock.elapsed_us()));
     for name in [
         "kafka_network_socketserver_networkprocessoravgidle_percent",
         "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent",
@@ -372,11 +380,11 @@ fn latencies(page: &mut Page, shared: &Shared) {
     // Kafka distinguishes consumer fetches from follower fetches. Here every Fetch is reported as a consumer fetch.
     let fetches = summaries.iter().find(|(api, _)| *api == "Fetch").cloned();
     summaries.extend(fetches.map(|(_, summary)| ("FetchConsumer", summary)));
-    for (of, measured) in MEASURED.into_iter().enumerate() {
+    for (of, measured) in TIME_METRICS.into_iter().enumerate() {
         let told = || {
             summaries
                 .iter()
-                .filter_map(move |(api, all)| Some((*api, all.count, all.measured.get(of)?)))
+                .filter_map(move |(api, all)| Some((*api, all.count, all.histograms.get(of)?)))
         };
         let name = format!("kafka_network_requestmetrics_{measured}");
         let family = page.family(&name);
@@ -406,7 +414,7 @@ fn latencies(page: &mut Page, shared: &Shared) {
 fn process(page: &mut Page, shared: &Shared) {
     // 3 is Kafka's broker state RUNNING.
     page.add("kafka_server_kafkaserver_brokerstate", &[], 3);
-    for (name, value) in process::figures() {
+    for (name, value) in process::collect() {
         page.add(name, &[], value);
     }
     page.add("process_start_time_seconds", &[], shared.clock.started_ms() as f64 / 1e3);

@@ -1,6 +1,6 @@
 //! The options for starting a broker.
 
-use crate::interference::Interference;
+use crate::faults::InjectedFaults;
 use crate::schemas::EmbeddedRegistry;
 use headwater_log::Disk;
 use headwater_metadata::config::{ServerConfig, ServerConfigError};
@@ -38,7 +38,7 @@ pub struct BrokerOptions {
     #[doc(hidden)]
     pub open_cloud_store: Option<OpenStore>,
     /// The faults that a test injects.
-    pub(crate) interference: Arc<Interference>,
+    pub(crate) faults: Arc<InjectedFaults>,
     /// A test's wrapper around the disk.
     pub(crate) wrap_disk: Option<Arc<WrapDisk>>,
 }
@@ -64,7 +64,7 @@ impl From<ServerConfig> for BrokerOptions {
             get_log_level: None,
             embedded_registry: None,
             open_cloud_store: None,
-            interference: Arc::default(),
+            faults: Arc::default(),
             wrap_disk: None,
         }
     }

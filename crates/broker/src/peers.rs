@@ -58,7 +58,7 @@ impl Peers {
             Entry::Vacant(place) => match start(shared, traffic) {
                 Ok(thread) => place.insert(thread),
                 Err(_) => {
-                    return shared.cannot_go_on("a thread for other brokers cannot be started");
+                    return shared.set_fatal_error("a thread for other brokers cannot be started");
                 }
             },
         };
@@ -95,7 +95,7 @@ fn run(shared: &Weak<Shared>, requests: mpsc::UnboundedReceiver<Box<OutboundRequ
         Ok(runtime) => runtime.block_on(serve(shared, requests)),
         Err(_) => {
             if let Some(shared) = shared.upgrade() {
-                shared.cannot_go_on("the thread for other brokers has no runtime");
+                shared.set_fatal_error("the thread for other brokers has no runtime");
             }
         }
     }
@@ -107,7 +107,7 @@ async fn serve(shared: &Weak<Shared>, mut requests: mpsc::UnboundedReceiver<Box<
     while let Some(request) = requests.recv().await {
         let queue = queues.entry(request.id.key()).or_insert_with(|| {
             let (queue, receiver) = mpsc::unbounded_channel();
-            tokio::spawn(carry(Weak::clone(shared), receiver));
+            tokio::spawn(run_connection(Weak::clone(shared), receiver));
             queue
         });
         let _ = queue.send(request);
@@ -115,14 +115,17 @@ async fn serve(shared: &Weak<Shared>, mut requests: mpsc::UnboundedReceiver<Box<
 }
 
 /// Sends the requests of one connection. A newer request replaces one that is still in flight.
-async fn carry(shared: Weak<Shared>, mut requests: mpsc::UnboundedReceiver<Box<OutboundRequest>>) {
+async fn run_connection(
+    shared: Weak<Shared>,
+    mut requests: mpsc::UnboundedReceiver<Box<OutboundRequest>>,
+) {
     let (mut connection, mut last) = (None, 0);
     let mut next = next_request(&mut requests, &mut last).await;
     let Some(broker) = shared.upgrade() else { return };
-    let interference = Arc::clone(&broker.interference);
+    let faults = Arc::clone(&broker.faults);
     drop(broker);
     while let Some(request) = next.take() {
-        interference.until_resumed().await;
+        faults.until_resumed().await;
         let Some(target) = shared.upgrade().map(|shared| Target::of(&shared, request.id.broker))
         else {
             return;
@@ -133,12 +136,12 @@ async fn carry(shared: Weak<Shared>, mut requests: mpsc::UnboundedReceiver<Box<O
             let timeout = Duration::from_millis(request.timeout_ms);
             let exchanging = exchange(&mut connection, target, &request, newer);
             let outcome = tokio::time::timeout(timeout, exchanging).await;
-            outcome.unwrap_or(Err(PeerError::Silent)).inspect_err(|_| connection = None)
+            outcome.unwrap_or(Err(PeerError::Timeout)).inspect_err(|_| connection = None)
         } else {
             exchange(&mut connection, target, &request, newer).await
         };
         let answer = match outcome {
-            Ok(Exchange::Answered(response)) => Ok(response),
+            Ok(Exchange::Response(response)) => Ok(response),
             Ok(Exchange::Replaced(newer)) => {
                 next = newer;
                 continue;
@@ -189,7 +192,7 @@ fn handle_response(
         shared.deliver(&mut out);
     }));
     if handled.is_err() {
-        shared.cannot_go_on("an answer of another broker could not be carried out");
+        shared.set_fatal_error("an answer of another broker could not be carried out");
     }
 }
 
@@ -198,10 +201,10 @@ fn log_failure(shared: &Shared, id: RequestId, response: &Result<PeerResponse, P
     let broker = id.broker;
     let is_news = |outcome: &str| {
         let what = format!("requests of share groups to broker {broker} that {outcome}");
-        shared.repeats.is_news(&what, shared.clock.monotonic_ms())
+        shared.warning_limiter.should_log(&what, shared.clock.monotonic_ms())
     };
     match response {
-        Err(error @ PeerError::Stranger { .. }) => error.tell_of_stranger(broker, shared),
+        Err(error @ PeerError::WrongNode { .. }) => error.warn_if_wrong_node(broker, shared),
         _ if !id.connection.is_for_share_groups() => {}
         Ok(response) if response.denies_share_request() && is_news("were denied") => {
             tracing::error!(
@@ -217,18 +220,18 @@ fn log_failure(shared: &Shared, id: RequestId, response: &Result<PeerResponse, P
 }
 
 /// A connection, and the address that it leads to.
-type Open = (Address, Connection);
+type OpenConnection = (Address, Connection);
 
 /// The outcome of a request that has not failed.
 enum Exchange {
-    Answered(PeerResponse),
+    Response(PeerResponse),
     /// A newer request arrived before the response, or the broker is stopping.
     Replaced(Option<Box<OutboundRequest>>),
 }
 
 /// Sends a request, and waits for its response or for a `newer` request. Afterwards no request is in flight on `open`.
 async fn exchange(
-    open: &mut Option<Open>,
+    open: &mut Option<OpenConnection>,
     target: Option<Target>,
     request: &OutboundRequest,
     newer: impl Future<Output = Option<Box<OutboundRequest>>>,
@@ -244,13 +247,13 @@ async fn exchange(
             newer = &mut newer => return Ok(Exchange::Replaced(newer)),
         },
     };
-    let mut answer = pin!(send(&connection, request));
+    let mut response = pin!(send(&connection, request));
     let (kept, outcome) = tokio::select! {
-        answer = &mut answer => (connection.clone(), answer.map(Exchange::Answered)),
+        response = &mut response => (connection.clone(), response.map(Exchange::Response)),
         // The other broker may hold the old request for a while, so a new connection is faster. Keep the old connection
         // until the new one is open, because connecting may be slow or fail.
         newer = newer => tokio::select! {
-            _ = answer => (connection.clone(), Ok(Exchange::Replaced(newer))),
+            _ = response => (connection.clone(), Ok(Exchange::Replaced(newer))),
             Ok(opened) = dial() => (opened, Ok(Exchange::Replaced(newer))),
         },
     };
@@ -336,7 +339,7 @@ mod tests {
     }
 
     /// Plays a leader of release 0.1.0 that answers every fetch in the same way, until the follower closes the connection.
-    async fn lead(mut socket: TcpStream, answer: FetchResponse) -> std::io::Result<()> {
+    async fn fake_leader(mut socket: TcpStream, response: FetchResponse) -> std::io::Result<()> {
         let apis = [
             (ApiKey::Fetch, FETCH_VERSION),
             (ApiKey::DescribeConfigs, 4),
@@ -356,7 +359,7 @@ mod tests {
             let RequestHeader { api_key, api_version, correlation_id, .. } =
                 RequestHeader::decode(&mut Reader::new(request.into())).unwrap();
             let frame = match ApiKey::from_code(api_key).unwrap() {
-                ApiKey::Fetch => encoded::<FetchRequest>(&answer, api_version, correlation_id),
+                ApiKey::Fetch => encoded::<FetchRequest>(&response, api_version, correlation_id),
                 ApiKey::DescribeCluster => {
                     encoded::<DescribeClusterRequest>(&cluster, api_version, correlation_id)
                 }
@@ -377,21 +380,21 @@ mod tests {
         let records = Some(Records::in_memory(vec![7; 10_000].into()));
         let partitions = vec![PartitionData { records, ..PartitionData::default() }];
         let responses = vec![FetchableTopicResponse { partitions, ..Default::default() }];
-        let answer = FetchResponse { responses, ..FetchResponse::default() };
-        let answer_bytes = encoded::<FetchRequest>(&answer, FETCH_VERSION, 0).len();
+        let response = FetchResponse { responses, ..FetchResponse::default() };
+        let answer_bytes = encoded::<FetchRequest>(&response, FETCH_VERSION, 0).len();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let leader = Some(target(&listener.local_addr().unwrap().to_string()));
         tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
-                tokio::spawn(lead(socket, answer.clone()));
+                tokio::spawn(fake_leader(socket, response.clone()));
             }
         });
         let mut open = None;
         let mut fetch = async |response_bytes_max| {
-            let answer =
+            let response =
                 exchange(&mut open, leader.clone(), &fetch(response_bytes_max), pending()).await;
-            answer
-                .map(|answer| matches!(answer, Exchange::Answered(PeerResponse::Fetch(it)) if it.responses.len() == 1))
+            response
+                .map(|response| matches!(response, Exchange::Response(PeerResponse::Fetch(it)) if it.responses.len() == 1))
                 .map_err(|error| error.to_string())
         };
         for bound in [1_000, answer_bytes - 1] {
@@ -406,13 +409,13 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let leader = Some(target(&listener.local_addr().unwrap().to_string()));
         // The leader serves its first connection only.
-        tokio::spawn(
-            async move { lead(listener.accept().await?.0, FetchResponse::default()).await },
-        );
+        tokio::spawn(async move {
+            fake_leader(listener.accept().await?.0, FetchResponse::default()).await
+        });
         let (mut open, request) = (None, fetch(1_000));
         for _ in 0..2 {
             let answered = exchange(&mut open, leader.clone(), &request, pending()).await;
-            assert!(matches!(answered, Ok(Exchange::Answered(_))));
+            assert!(matches!(answered, Ok(Exchange::Response(_))));
             let newer = async { Some(Box::new(fetch(1_000))) };
             let replaced = exchange(&mut open, leader.clone(), &request, newer).await;
             assert!(matches!(replaced, Ok(Exchange::Replaced(Some(_)))));

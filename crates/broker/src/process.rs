@@ -5,25 +5,25 @@ use rustix::time::{ClockId, clock_gettime};
 use std::fs;
 
 /// One metric: its name in Prometheus' own client libraries, and its value.
-pub(crate) type Figure = (&'static str, f64);
+pub(crate) type Metric = (&'static str, f64);
 
 /// The process metrics that this platform provides. Linux provides all of them.
-pub(crate) fn figures() -> Vec<Figure> {
+pub(crate) fn collect() -> Vec<Metric> {
     let cpu = clock_gettime(ClockId::ProcessCPUTime);
-    let mut figures =
+    let mut metrics =
         vec![("process_cpu_seconds_total", cpu.tv_sec as f64 + cpu.tv_nsec as f64 / 1e9)];
     if let Some([virtual_bytes, resident_bytes]) = memory_bytes() {
-        figures.push(("process_virtual_memory_bytes", virtual_bytes));
-        figures.push(("process_resident_memory_bytes", resident_bytes));
+        metrics.push(("process_virtual_memory_bytes", virtual_bytes));
+        metrics.push(("process_resident_memory_bytes", resident_bytes));
     }
     if let Ok(open) = fs::read_dir("/dev/fd") {
         // Do not count the descriptor that reads this directory.
-        figures.push(("process_open_fds", open.count().saturating_sub(1) as f64));
+        metrics.push(("process_open_fds", open.count().saturating_sub(1) as f64));
     }
     if let Some(limit) = getrlimit(Resource::Nofile).current {
-        figures.push(("process_max_fds", limit as f64));
+        metrics.push(("process_max_fds", limit as f64));
     }
-    figures
+    metrics
 }
 
 /// Virtual and resident memory.
@@ -41,8 +41,8 @@ mod tests {
     #[cfg(target_os = "linux")]
     #[test]
     fn linux_provides_every_process_metric() {
-        let figures = figures();
-        assert_eq!(figures.len(), 5, "{figures:?}");
-        assert!(figures.iter().all(|(_, value)| *value > 0.0), "{figures:?}");
+        let metrics = collect();
+        assert_eq!(metrics.len(), 5, "{metrics:?}");
+        assert!(metrics.iter().all(|(_, value)| *value > 0.0), "{metrics:?}");
     }
 }

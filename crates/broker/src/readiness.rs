@@ -4,33 +4,35 @@ use crate::shared::Shared;
 use headwater_metadata::image::PartitionImage;
 
 /// Why the node is not ready, if it is not.
-pub(crate) fn obstacle(shared: &Shared) -> Option<String> {
+pub(crate) fn not_ready_reason(shared: &Shared) -> Option<String> {
     if let Some(failure) = shared.controller.get().and_then(|controller| controller.failure()) {
         return Some(format!("the controller has stopped: {failure}"));
     }
-    if let Some(obstacle) = shared.disks.obstacle() {
-        return Some(obstacle);
+    if let Some(reason) = shared.disks.not_ready_reason() {
+        return Some(reason);
     }
     let quorum = shared.node.quorum();
     let is_alone = quorum.voters.iter().all(|voter| voter.node == shared.node.me());
     if quorum.leader.is_none() && !is_alone {
         return Some("no controller is active".to_owned());
     }
-    if let Some(obstacle) = shared.controller.get().and_then(|controller| controller.obstacle()) {
-        return Some(obstacle);
+    if let Some(reason) =
+        shared.controller.get().and_then(|controller| controller.not_ready_reason())
+    {
+        return Some(reason);
     }
-    shared.node.server().is_broker().then(|| broker_obstacle(shared))?
+    shared.node.server().is_broker().then(|| broker_not_ready_reason(shared))?
 }
 
-fn broker_obstacle(shared: &Shared) -> Option<String> {
+fn broker_not_ready_reason(shared: &Shared) -> Option<String> {
     let (view, me) = (shared.node.view(), shared.node.me());
     match view.image.broker(me) {
         None => return Some("not registered yet".to_owned()),
         Some(own) if !own.is_active() => return Some("fenced, or about to stop".to_owned()),
         Some(_) => {}
     }
-    let failed = shared.node.folders().iter().filter(|folder| folder.has_failed());
-    let failed: Vec<_> = failed.map(|folder| folder.path().display().to_string()).collect();
+    let failed = shared.node.log_dirs().iter().filter(|log_dir| log_dir.has_failed());
+    let failed: Vec<_> = failed.map(|log_dir| log_dir.path().display().to_string()).collect();
     if !failed.is_empty() {
         return Some(format!("log directories out of service: {}", failed.join(", ")));
     }

@@ -14,15 +14,15 @@ use tokio::net::TcpStream;
 /// The size of one read into the shared buffer.
 const READ_BYTES: usize = 64 * 1024;
 /// The bytes of a frame that must arrive before the rest is read into a dedicated buffer: its length and its API key.
-const BEGINNING_BYTES: usize = PREFIX_BYTES + 2;
+const FRAME_HEAD_BYTES: usize = PREFIX_BYTES + 2;
 
 /// The unfinished frame of one connection.
 #[derive(Debug, Default)]
 pub(crate) struct Receiver {
     /// The bytes received so far, including the length prefix. Empty between frames.
     partial: BytesMut,
-    /// The size of the whole frame, including the prefix. 0 until [`BEGINNING_BYTES`] have arrived.
-    wanted: usize,
+    /// The size of the whole frame, including the prefix. 0 until [`FRAME_HEAD_BYTES`] have arrived.
+    expected_bytes: usize,
     /// Whether the last read filled the shared buffer, so that more bytes probably wait.
     is_behind: bool,
 }
@@ -51,12 +51,12 @@ impl Receiver {
     /// The length of the partly received frame, or 0 if unknown. The caller must reserve memory for it before reading
     /// more.
     pub fn frame_bytes(&self) -> usize {
-        self.wanted
+        self.expected_bytes
     }
 
     /// The received part of the current frame, without its prefix. It includes the API key once
     /// [`frame_bytes`](Self::frame_bytes) is known.
-    pub fn begun(&self) -> &[u8] {
+    pub fn partial_frame(&self) -> &[u8] {
         self.partial.get(PREFIX_BYTES..).unwrap_or_default()
     }
 
@@ -75,15 +75,15 @@ impl Receiver {
         frames: &mut Vec<Bytes>,
     ) -> Result<Received, ReceiveError> {
         // If more bytes are waiting, read the rest of a short frame together with the following frames, to save a read.
-        let goes_on = std::mem::take(&mut self.is_behind) && self.wanted <= READ_BYTES / 2;
-        if self.wanted > 0 && !goes_on {
-            let missing = self.wanted.saturating_sub(self.partial.len());
+        let goes_on = std::mem::take(&mut self.is_behind) && self.expected_bytes <= READ_BYTES / 2;
+        if self.expected_bytes > 0 && !goes_on {
+            let missing = self.expected_bytes.saturating_sub(self.partial.len());
             self.partial.reserve(missing);
             return match read_once(stream, tls, &mut self.partial, missing) {
                 Ok(0) => Ok(Received::End),
                 Ok(_) => {
-                    if self.partial.len() == self.wanted {
-                        self.wanted = 0;
+                    if self.partial.len() == self.expected_bytes {
+                        self.expected_bytes = 0;
                         let mut frame = std::mem::take(&mut self.partial);
                         frame.advance(PREFIX_BYTES);
                         frames.push(frame.freeze());
@@ -96,18 +96,18 @@ impl Receiver {
         shared.clear();
         shared.reserve(READ_BYTES);
         shared.extend_from_slice(&self.partial);
-        let room = READ_BYTES.saturating_sub(shared.len());
-        match read_once(stream, tls, shared, room) {
+        let capacity = READ_BYTES.saturating_sub(shared.len());
+        match read_once(stream, tls, shared, capacity) {
             Ok(0) => return Ok(Received::End),
-            Ok(count) => self.is_behind = count == room,
+            Ok(count) => self.is_behind = count == capacity,
             Err(error) => return blocked_or(error),
         }
-        self.wanted = 0;
-        self.cut(shared, frame_bytes_max, frames)?;
+        self.expected_bytes = 0;
+        self.split_frames(shared, frame_bytes_max, frames)?;
         Ok(Received::Some)
     }
 
-    fn cut(
+    fn split_frames(
         &mut self,
         shared: &mut BytesMut,
         frame_bytes_max: usize,
@@ -117,8 +117,8 @@ impl Receiver {
             let length = FrameLen::parse(prefix, frame_bytes_max)?.bytes();
             let whole = PREFIX_BYTES + length;
             if shared.len() < whole {
-                if shared.len() >= BEGINNING_BYTES {
-                    self.wanted = whole;
+                if shared.len() >= FRAME_HEAD_BYTES {
+                    self.expected_bytes = whole;
                 }
                 break;
             }
@@ -140,15 +140,15 @@ fn read_once(
     stream: &TcpStream,
     tls: Option<&mut Session>,
     buffer: &mut BytesMut,
-    room: usize,
+    capacity: usize,
 ) -> io::Result<usize> {
     match tls {
-        None => read_socket(stream, buffer, room),
-        Some(tls) => tls.read(stream, buffer, room),
+        None => read_socket(stream, buffer, capacity),
+        Some(tls) => tls.read(stream, buffer, capacity),
     }
 }
 
-/// Reads up to `room` bytes. `buffer` must have capacity for them.
+/// Reads up to `capacity` bytes. `buffer` must have capacity for them.
 ///
 /// A short read has drained the socket, so this clears its readiness. Otherwise the next read would waste a system
 /// call, the fourth for a small request. Only the reading thread receives readiness events, so none can be lost in
@@ -156,10 +156,10 @@ fn read_once(
 pub(crate) fn read_socket(
     stream: &TcpStream,
     buffer: &mut BytesMut,
-    room: usize,
+    capacity: usize,
 ) -> io::Result<usize> {
-    let count = stream.try_read_buf(&mut buffer.limit(room))?;
-    if (1..room).contains(&count) {
+    let count = stream.try_read_buf(&mut buffer.limit(capacity))?;
+    if (1..capacity).contains(&count) {
         let emptied = || Err::<(), _>(io::ErrorKind::WouldBlock.into());
         let _ = stream.try_io(Interest::READABLE, emptied);
     }
@@ -191,13 +191,13 @@ mod tests {
         for chunk in bytes.chunks(piece) {
             let mut chunk = chunk;
             while !chunk.is_empty() {
-                if receiver.wanted > 0 {
-                    let missing = receiver.wanted - receiver.partial.len();
+                if receiver.expected_bytes > 0 {
+                    let missing = receiver.expected_bytes - receiver.partial.len();
                     let (now, later) = chunk.split_at(missing.min(chunk.len()));
                     receiver.partial.extend_from_slice(now);
                     chunk = later;
-                    if receiver.partial.len() == receiver.wanted {
-                        receiver.wanted = 0;
+                    if receiver.partial.len() == receiver.expected_bytes {
+                        receiver.expected_bytes = 0;
                         let mut frame = std::mem::take(&mut receiver.partial);
                         frame.advance(PREFIX_BYTES);
                         frames.push(frame.freeze());
@@ -206,7 +206,7 @@ mod tests {
                     let mut shared = std::mem::take(&mut receiver.partial);
                     shared.extend_from_slice(chunk);
                     chunk = &[];
-                    receiver.cut(&mut shared, 1 << 20, &mut frames).expect("good frames");
+                    receiver.split_frames(&mut shared, 1 << 20, &mut frames).expect("good frames");
                 }
             }
         }
@@ -228,8 +228,8 @@ mod tests {
         for came in 1..bytes.len() {
             let mut receiver = Receiver::default();
             let mut shared = BytesMut::from(&bytes[..came]);
-            receiver.cut(&mut shared, 100, &mut Vec::new()).expect("a good frame");
-            let told = (receiver.frame_bytes(), receiver.begun().first_chunk());
+            receiver.split_frames(&mut shared, 100, &mut Vec::new()).expect("a good frame");
+            let told = (receiver.frame_bytes(), receiver.partial_frame().first_chunk());
             let expected = if came < 6 { (0, None) } else { (9, Some(&[0, 18])) };
             assert_eq!(told, expected, "{came} bytes have come");
             assert!(receiver.is_within_frame());
@@ -241,7 +241,7 @@ mod tests {
         let mut receiver = Receiver::default();
         for prefix in [-1i32, 101] {
             let mut shared = BytesMut::from(&prefix.to_be_bytes()[..]);
-            assert!(receiver.cut(&mut shared, 100, &mut Vec::new()).is_err(), "{prefix}");
+            assert!(receiver.split_frames(&mut shared, 100, &mut Vec::new()).is_err(), "{prefix}");
         }
     }
 }

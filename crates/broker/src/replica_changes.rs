@@ -22,15 +22,15 @@ pub(crate) struct ReplicaChanges {
 enum Change {
     Elected,
     ElectedUncleanly,
-    Left(BrokerId),
-    Joined(BrokerId),
+    LeftIsr(BrokerId),
+    JoinedIsr(BrokerId),
     Added(BrokerId),
     Removed(BrokerId),
 }
 
 impl ReplicaChanges {
     /// Logs one line for each kind of change in new metadata.
-    pub fn note(&self, node: &Node, delta: &Delta) {
+    pub fn record(&self, node: &Node, delta: &Delta) {
         let me = node.me();
         // Until it has registered, the broker reads the metadata of its earlier runs.
         if node.own_registration(&node.view().image).is_none() {
@@ -51,11 +51,11 @@ impl ReplicaChanges {
             }
         }
         for (change, (count, names)) in found {
-            self.tell(change, count, &names.join(","));
+            self.report(change, count, &names.join(","));
         }
     }
 
-    fn tell(&self, change: Change, count: u64, partitions: &str) {
+    fn report(&self, change: Change, count: u64, partitions: &str) {
         match change {
             Change::Elected => {
                 tracing::info!(count, partitions, "this broker has become the leader")
@@ -68,11 +68,11 @@ impl ReplicaChanges {
                     "unclean election: acknowledged records may be lost"
                 );
             }
-            Change::Left(broker) => {
+            Change::LeftIsr(broker) => {
                 self.shrinks.fetch_add(count, Relaxed);
                 tracing::info!(%broker, count, partitions, "a replica has left the ISR");
             }
-            Change::Joined(broker) => {
+            Change::JoinedIsr(broker) => {
                 self.expands.fetch_add(count, Relaxed);
                 tracing::info!(%broker, count, partitions, "a replica has joined the ISR");
             }
@@ -94,9 +94,9 @@ fn changes(old: &PartitionImage, new: &PartitionImage) -> Vec<Change> {
         changes.push(if is_unclean { Change::ElectedUncleanly } else { Change::Elected });
     }
     changes.extend(
-        only_in(&old.isr, &new.isr).filter(|id| new.replicas.contains(id)).map(Change::Left),
+        only_in(&old.isr, &new.isr).filter(|id| new.replicas.contains(id)).map(Change::LeftIsr),
     );
-    changes.extend(only_in(&new.isr, &old.isr).map(Change::Joined));
+    changes.extend(only_in(&new.isr, &old.isr).map(Change::JoinedIsr));
     changes.extend(only_in(&new.replicas, &old.replicas).map(Change::Added));
     changes.extend(only_in(&old.replicas, &new.replicas).map(Change::Removed));
     changes

@@ -1,29 +1,29 @@
 //! The state that all threads of one broker share, and the delivery of the node's effects.
 
 use crate::applier::Applier;
-use crate::appointments::Appointments;
 use crate::clock::Clock;
+use crate::connection_quotas::ConnectionQuotas;
+use crate::faults::InjectedFaults;
 use crate::frame_budget::FrameBudget;
 use crate::hanging_disks::HangingDisks;
 use crate::idleness::Idleness;
-use crate::interference::Interference;
-use crate::jobs::Jobs;
+use crate::jobs::JobPool;
 use crate::latency::Latencies;
 use crate::logins::Logins;
 use crate::mailbox::{Mailbox, Message};
 use crate::mirror::Mirrors;
 use crate::peers::Peers;
-use crate::places::Places;
-use crate::repeats::Repeats;
 use crate::schemas::Lookups;
 use crate::security::{Certificates, reload};
 use crate::tier::Tier;
-use crate::trust::Trust;
+use crate::timers::Timers;
+use crate::trust::PeerSecurity;
+use crate::warning_limiter::WarningLimiter;
 use headwater_controller::ControllerHandle;
 use headwater_metadata::command::{Command, CommandReply};
 use headwater_metadata::internal::{OpenCommand, OpenOutcome, OpenReply};
 use headwater_node::internal::{OutboundRequest, Shell, Wake};
-use headwater_node::{Asker, Due, Node, Outbox, Pool, Task, Ticket};
+use headwater_node::{Node, Outbox, Pool, Requester, Task, Ticket, Timer};
 use headwater_types::ErrorCode;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -32,7 +32,7 @@ use std::sync::{Arc, OnceLock};
 
 /// Why a connection was refused.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Complaint {
+pub(crate) struct RefusalReason {
     /// The category under which repeats are counted together.
     pub kind: &'static str,
     /// The detailed message, which may include values that the client sent.
@@ -43,7 +43,7 @@ pub(crate) struct Complaint {
 pub(crate) struct Shared {
     pub node: Arc<Node>,
     pub clock: Clock,
-    pub interference: Arc<Interference>,
+    pub faults: Arc<InjectedFaults>,
     pub mailboxes: Vec<Arc<Mailbox>>,
     /// Each worker's connection count, for assigning new connections to the least loaded.
     pub loads: Vec<AtomicUsize>,
@@ -56,30 +56,30 @@ pub(crate) struct Shared {
     pub disks: HangingDisks,
     /// Set when the node has joined its cluster and serves.
     pub has_started: AtomicBool,
-    pub jobs: Jobs,
+    pub jobs: JobPool,
     /// Opens logs.
-    pub opening: Jobs,
+    pub opening: JobPool,
     /// Moves replicas between log directories.
-    pub moving: Jobs,
+    pub moving: JobPool,
     /// Compacts logs.
-    pub cleaning: Jobs,
+    pub cleaning: JobPool,
     pub certificates: Certificates,
     pub logins: Logins,
     pub schema_lookups: Lookups,
     pub mirrors: Mirrors,
     pub tier: Arc<Tier>,
     pub budget: FrameBudget,
-    pub places: Places,
-    pub appointments: Appointments,
+    pub connection_quotas: ConnectionQuotas,
+    pub timers: Timers,
     /// Reaches other brokers.
     pub peers: Peers,
-    pub trust: Trust,
+    pub peer_security: PeerSecurity,
     /// Connections that were rejected, or closed because of what the client sent.
-    pub refused: AtomicU64,
+    pub refused_connections: AtomicU64,
     /// Automatic topic creations that the controller has rejected.
-    pub uncreated: AtomicU64,
+    pub failed_auto_creations: AtomicU64,
     /// Rate-limits repeated warnings, such as for rejected connections and failed topic creations.
-    pub repeats: Repeats,
+    pub warning_limiter: WarningLimiter,
     /// The fatal error that stops the broker, if any.
     pub fatal: OnceLock<&'static str>,
 }
@@ -101,7 +101,7 @@ impl Shared {
         // Any number of groups may be due, one after the other.
         while !out.is_empty() {
             let (wakes, due) = (BTreeMap::new(), Vec::new());
-            let mut round = Round { shared: self, worker, own: &mut own, wakes, due };
+            let mut round = Delivery { shared: self, worker, own: &mut own, wakes, due };
             out.deliver_to(&mut round);
             for (worker, messages) in round.wakes {
                 if let Some(mailbox) = self.mailboxes.get(usize::from(worker)) {
@@ -109,24 +109,24 @@ impl Shared {
                 }
             }
             for due in round.due {
-                self.node.run_due(due, self.clock.now(), out);
+                self.node.run_timer(due, self.clock.now(), out);
             }
         }
         own
     }
 
     /// Counts and logs a connection that was rejected, or closed because of what the client sent.
-    pub fn tell_refused(&self, peer: IpAddr, complaint: &Complaint) {
-        self.refused.fetch_add(1, Ordering::Relaxed);
-        let Complaint { kind, reason } = complaint;
+    pub fn report_refused(&self, peer: IpAddr, refusal_reason: &RefusalReason) {
+        self.refused_connections.fetch_add(1, Ordering::Relaxed);
+        let RefusalReason { kind, reason } = refusal_reason;
         let what = format!("refused connections from {peer} ({kind})");
-        if self.repeats.is_news(&what, self.clock.monotonic_ms()) {
+        if self.warning_limiter.should_log(&what, self.clock.monotonic_ms()) {
             tracing::warn!(%peer, reason, "a connection was refused");
         }
     }
 
     /// Logs which topics could not be created automatically, and why.
-    fn tell_uncreated(&self, topics: &[String], outcome: OpenOutcome) {
+    fn report_failed_auto_creation(&self, topics: &[String], outcome: OpenOutcome) {
         let Ok(OpenReply::Plain(CommandReply::TopicsCreated(results))) = outcome else { return };
         for (topic, result) in topics.iter().zip(results) {
             // TOPIC_ALREADY_EXISTS is no failure, because several clients may request the same topic at once.
@@ -134,30 +134,30 @@ impl Shared {
             if error.code == ErrorCode::TopicAlreadyExists {
                 continue;
             }
-            self.uncreated.fetch_add(1, Ordering::Relaxed);
+            self.failed_auto_creations.fetch_add(1, Ordering::Relaxed);
             let what = format!("failed automatic creations of topics ({})", error.code.name());
-            if self.repeats.is_news(&what, self.clock.monotonic_ms()) {
+            if self.warning_limiter.should_log(&what, self.clock.monotonic_ms()) {
                 tracing::warn!(topic, %error, "a topic could not be created automatically");
             }
         }
     }
 
     /// Logs how often earlier warnings have recurred.
-    pub fn tell_repeats(&self) {
-        for (what, count) in self.repeats.take_due(self.clock.monotonic_ms()) {
+    pub fn log_suppressed(&self) {
+        for (what, count) in self.warning_limiter.take_due(self.clock.monotonic_ms()) {
             tracing::warn!("{count} more {what} in the last minute");
         }
     }
 
     /// Records a fatal error. The control thread then stops the broker.
-    pub fn cannot_go_on(&self, why: &'static str) {
+    pub fn set_fatal_error(&self, why: &'static str) {
         // The first reason is the one that counts.
         let _ = self.fatal.set(why);
     }
 }
 
 /// One delivery of an outbox.
-struct Round<'a> {
+struct Delivery<'a> {
     shared: &'a Arc<Shared>,
     /// The worker whose thread runs this delivery. Its wakes go into `own`.
     worker: Option<u16>,
@@ -165,10 +165,10 @@ struct Round<'a> {
     /// The wakes for other workers, grouped so that each is woken once.
     wakes: BTreeMap<u16, Vec<Message>>,
     /// Work that the node is to do now.
-    due: Vec<Due>,
+    due: Vec<Timer>,
 }
 
-impl Shell for Round<'_> {
+impl Shell for Delivery<'_> {
     fn wake(&mut self, ticket: Ticket, wake: Wake) {
         if self.worker == Some(ticket.worker.0) {
             return self.own.push((ticket, wake));
@@ -176,7 +176,7 @@ impl Shell for Round<'_> {
         self.wakes.entry(ticket.worker.0).or_default().push(Message::Resume(ticket, wake));
     }
 
-    fn submit(&mut self, command: OpenCommand, asker: Option<Asker>) {
+    fn submit(&mut self, command: OpenCommand, asker: Option<Requester>) {
         let shared = Arc::clone(self.shared);
         // No request waits for an automatic topic creation, so keep the names to log its failures.
         let asked_about = match &command {
@@ -191,9 +191,9 @@ impl Shell for Round<'_> {
                 shared.node.handle_command_reply(asker, outcome, &mut out);
                 shared.deliver(&mut out);
             }),
-            None => shared.tell_uncreated(&asked_about, outcome),
+            None => shared.report_failed_auto_creation(&asked_about, outcome),
         };
-        if reload::is_concerned(self.shared, &command) {
+        if reload::applies_to(self.shared, &command) {
             reload::submit(self.shared, command, reply);
         } else if let Some(controller) = self.shared.controller.get() {
             controller.submit_open_to_leader(command, Box::new(reply));
@@ -211,10 +211,10 @@ impl Shell for Round<'_> {
         jobs.run_task(task, move |out| shared.deliver(out));
     }
 
-    fn schedule(&mut self, due: Due, at_ms: Option<u64>) {
+    fn schedule(&mut self, due: Timer, at_ms: Option<u64>) {
         match at_ms.filter(|at_ms| *at_ms > self.shared.clock.monotonic_ms()) {
-            Some(at_ms) => self.shared.appointments.make(due, at_ms),
-            None if due == Due::SchemaLookups => self.shared.schema_lookups.are_due.notify_one(),
+            Some(at_ms) => self.shared.timers.schedule(due, at_ms),
+            None if due == Timer::SchemaLookups => self.shared.schema_lookups.are_due.notify_one(),
             None => self.due.push(due),
         }
     }

@@ -211,7 +211,7 @@ fn copy_part(part: &ReplyPart, room: &mut [u8]) -> io::Result<usize> {
         ReplyPart::File(slice) => {
             let into = room.get_mut(..slice.length as usize).ok_or_else(no_room)?;
             let read = slice.file.read_at(into, slice.position).map_err(io::Error::other)?;
-            if read < into.len() { Err(shorter_than_promised()) } else { Ok(read) }
+            if read < into.len() { Err(short_range_error()) } else { Ok(read) }
         }
     }
 }
@@ -248,7 +248,7 @@ fn send_file(stream: &TcpStream, slice: &mut FileSlice) -> io::Result<FileSent> 
             Ok(rustix::fs::sendfile(stream, file, Some(&mut position), slice.length as usize)?)
         })?;
         if sent == 0 {
-            return Err(shorter_than_promised());
+            return Err(short_range_error());
         }
         slice.consume(sent);
         return Ok(FileSent::Some);
@@ -256,7 +256,7 @@ fn send_file(stream: &TcpStream, slice: &mut FileSlice) -> io::Result<FileSent> 
     let wanted = (slice.length as usize).min(COPY_CHUNK_BYTES);
     let bytes = slice.read(wanted).map_err(io::Error::other)?;
     if bytes.is_empty() {
-        return Err(shorter_than_promised());
+        return Err(short_range_error());
     }
     slice.consume(bytes.len());
     Ok(FileSent::ReadInstead(bytes))
@@ -264,6 +264,6 @@ fn send_file(stream: &TcpStream, slice: &mut FileSlice) -> io::Result<FileSent> 
 
 /// The error for a file range that ends early. The response's length has already been announced, so the connection must
 /// close.
-pub(crate) fn shorter_than_promised() -> io::Error {
+pub(crate) fn short_range_error() -> io::Error {
     io::Error::new(io::ErrorKind::UnexpectedEof, "a log file is shorter than it was")
 }

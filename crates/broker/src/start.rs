@@ -2,32 +2,32 @@
 
 use crate::acceptor::{BoundListener, ListenError, bind};
 use crate::applier::Applier;
-use crate::appointments::Appointments;
 use crate::clock::Clock;
-use crate::folder_check;
+use crate::connection_quotas::ConnectionQuotas;
 use crate::frame_budget::FrameBudget;
 use crate::hanging_disks::HangingDisks;
 use crate::idleness::Idleness;
-use crate::jobs::{JobOptions, Jobs};
+use crate::jobs::{JobOptions, JobPool};
 use crate::latency::Latencies;
+use crate::log_dir_check;
 use crate::logins::Logins;
 use crate::mailbox::Mailbox;
 use crate::mirror::Mirrors;
 use crate::options::BrokerOptions;
 use crate::peers::Peers;
-use crate::places::Places;
-use crate::repeats::Repeats;
 use crate::schemas::{self, Lookups};
 use crate::security::Certificates;
 use crate::shared::Shared;
 use crate::tier::{Bucket, Tier};
-use crate::trust::Trust;
-use headwater_log::{Disk, DiskOptions, FolderError, FolderOptions, LogFolder, RealDisk};
+use crate::timers::Timers;
+use crate::trust::PeerSecurity;
+use crate::warning_limiter::WarningLimiter;
+use headwater_log::{Disk, DiskOptions, LogDir, LogDirError, LogDirOptions, RealDisk};
 use headwater_metadata::config::{BrokerConfig, Layers, Listener, MetricsListener, ServerConfig};
 use headwater_metadata::image::{Endpoint, SecurityProtocol};
 use headwater_node::quorum::QuorumSource;
-use headwater_node::start::{self, OpenFoldersError, OpenedFolders};
-use headwater_node::{CLEANERS_MAX, Folder, Node, NodeStart};
+use headwater_node::start::{self, OpenLogDirsError, OpenedLogDirs};
+use headwater_node::{BrokerLogDir, CLEANERS_MAX, Node, NodeStart};
 use headwater_types::Uuid;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -61,10 +61,10 @@ pub enum StartError {
     Listen(#[from] ListenError),
     /// The log directories cannot be used.
     #[error(transparent)]
-    Folders(#[from] OpenFoldersError),
+    Folders(#[from] OpenLogDirsError),
     /// A log directory cannot be written.
     #[error(transparent)]
-    Folder(#[from] FolderError),
+    Folder(#[from] LogDirError),
     /// The metadata cannot be read or written.
     #[error("the metadata cannot be used: {0}")]
     Controller(#[from] headwater_controller::StartError),
@@ -96,7 +96,7 @@ pub enum StartError {
 
 /// The handle's view of a running broker.
 #[derive(Debug)]
-pub(crate) struct Started {
+pub(crate) struct StartedBroker {
     pub addresses: Vec<(String, SocketAddr)>,
     pub metrics: Option<SocketAddr>,
     pub log_dirs: Vec<PathBuf>,
@@ -108,7 +108,7 @@ pub(crate) struct Started {
 }
 
 /// The parts of a broker before its threads run.
-pub(crate) struct Prepared {
+pub(crate) struct PreparedBroker {
     pub shared: Arc<Shared>,
     pub listeners: Vec<BoundListener>,
     /// The listener for metrics and health checks, if enabled.
@@ -131,25 +131,26 @@ pub(crate) struct Prepared {
 pub(crate) fn prepare(
     options: &BrokerOptions,
     quorum: Arc<dyn QuorumSource>,
-) -> Result<Prepared, StartError> {
+) -> Result<PreparedBroker, StartError> {
     let mut server = options.server.clone();
     let temporary = match options.temporary {
         true => Some(tempfile::tempdir().map_err(StartError::Temporary)?),
         false => None,
     };
-    if let Some(folder) = &temporary {
-        server.log_dirs = vec![folder.path().to_owned()];
-        server.metadata_log_dir = folder.path().to_owned();
+    if let Some(log_dir) = &temporary {
+        server.log_dirs = vec![log_dir.path().to_owned()];
+        server.metadata_log_dir = log_dir.path().to_owned();
     }
     server.first_credentials = crate::first_users::gather(&server)?;
     let server = Arc::new(server);
     let certificates = Certificates::load(&server).map_err(StartError::CannotJoin)?;
     certificates.warnings(&server).iter().for_each(|text| tracing::warn!("{text}"));
     let logins = Logins::new(&server).map_err(StartError::CannotJoin)?;
-    let trust = Trust::new(&server, &certificates, &logins).map_err(StartError::CannotJoin)?;
+    let peer_security =
+        PeerSecurity::new(&server, &certificates, &logins).map_err(StartError::CannotJoin)?;
     schemas::checked_settings(&server).map_err(StartError::CannotJoin)?;
     let bucket = Bucket::open(&server, options.open_cloud_store).map_err(StartError::CannotJoin)?;
-    trust.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    peer_security.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     // Bind the ports first, so that a broker that cannot listen writes nothing to disk.
     let backlog = BrokerConfig::resolve(Layers::at_start(&server)).socket_listen_backlog_size;
     let listeners = server
@@ -164,7 +165,7 @@ pub(crate) fn prepare(
         .transpose()?;
     let controller_listeners = open_controller_listeners(&server, backlog)?;
     let is_member = !controller_listeners.is_empty() || !server.is_controller();
-    let clock = Clock::start(Arc::clone(&options.interference.ahead_ms));
+    let clock = Clock::start(Arc::clone(&options.faults.ahead_ms));
     let completes_to: Arc<OnceLock<Weak<Shared>>> = Arc::new(OnceLock::new());
     let disk: Arc<dyn Disk> = Arc::new(
         RealDisk::start(DiskOptions {
@@ -179,22 +180,22 @@ pub(crate) fn prepare(
         None => disk,
     };
     // Do these fallible steps before opening the log directories, because any later failure must restore them.
-    let start_jobs = |options| Jobs::start(options).map_err(StartError::Thread);
+    let start_jobs = |options| JobPool::start(options).map_err(StartError::Thread);
     let (jobs, opening) = (start_jobs(JOBS)?, start_jobs(OPENING)?);
     let (moving, cleaning) = (start_jobs(MOVING)?, start_jobs(CLEANING)?);
     let (seed, incarnation_id) = (random_u64()?, random_uuid()?);
-    if let Some(warning) = folder_check::check(&server, &*disk)? {
+    if let Some(warning) = log_dir_check::check(&server, &*disk)? {
         tracing::warn!("{warning}");
     }
-    let (folders, cluster_id) = open_folders(&server, &disk)?;
-    for folder in &folders {
-        tell_of_replay(folder.log_folder());
+    let (log_dirs, cluster_id) = open_log_dirs(&server, &disk)?;
+    for log_dir in &log_dirs {
+        log_replay(log_dir.storage());
     }
     let workers = worker_count(&server);
     let node = Node::new(NodeStart {
         me: server.node_id,
         server: Arc::clone(&server),
-        folders,
+        folders: log_dirs,
         authorizer: Arc::clone(&options.authorizer),
         quorum,
         seed,
@@ -204,7 +205,7 @@ pub(crate) fn prepare(
         tier: Tier::new(shared.clone(), clock.clone(), settings, bucket),
         node: Arc::new(node),
         clock,
-        interference: Arc::clone(&options.interference),
+        faults: Arc::clone(&options.faults),
         mailboxes: (0..workers).map(|_| Arc::new(Mailbox::default())).collect(),
         loads: (0..workers).map(|_| AtomicUsize::new(0)).collect(),
         latencies: (0..workers).map(|_| Latencies::default()).collect(),
@@ -222,20 +223,20 @@ pub(crate) fn prepare(
         schema_lookups: Lookups::default(),
         mirrors: Mirrors::default(),
         budget: FrameBudget::new(),
-        places: Places::default(),
-        appointments: Appointments::default(),
+        connection_quotas: ConnectionQuotas::default(),
+        timers: Timers::default(),
         peers: Peers::default(),
-        trust,
-        refused: AtomicU64::new(0),
-        uncreated: AtomicU64::new(0),
-        repeats: Repeats::default(),
+        peer_security,
+        refused_connections: AtomicU64::new(0),
+        failed_auto_creations: AtomicU64::new(0),
+        warning_limiter: WarningLimiter::default(),
         fatal: OnceLock::new(),
     });
     shared.node.set_remote_tier(Arc::clone(&shared.tier) as _);
     // The disk holds only a weak reference, so it does not keep the broker alive.
     let _ = completes_to.set(Arc::downgrade(&shared));
     let endpoints = endpoints(&server.advertised_listeners, &listeners);
-    Ok(Prepared {
+    Ok(PreparedBroker {
         shared,
         listeners,
         admin,
@@ -299,7 +300,7 @@ fn worker_count(server: &ServerConfig) -> usize {
 }
 
 /// Logs a log directory's damaged files, and its journal replay after a crash.
-fn tell_of_replay(folder: &LogFolder) {
+fn log_replay(folder: &LogDir) {
     for name in folder.damaged_files() {
         tracing::error!(
             file = %folder.path().join(name).display(),
@@ -308,7 +309,7 @@ fn tell_of_replay(folder: &LogFolder) {
         );
     }
     let headwater_log::ReplaySummary { frames, partitions, restored_bytes } = folder.replayed();
-    if frames > 0 && folder.clean_stop().is_none() {
+    if frames > 0 && folder.clean_shutdown().is_none() {
         tracing::info!(
             folder = %folder.path().display(),
             frames,
@@ -320,18 +321,19 @@ fn tell_of_replay(folder: &LogFolder) {
 }
 
 /// Opens every log directory. Generates a cluster id if neither they nor the settings have one.
-pub(crate) fn open_folders(
+pub(crate) fn open_log_dirs(
     server: &ServerConfig,
     disk: &Arc<dyn Disk>,
-) -> Result<(Vec<Arc<Folder>>, String), StartError> {
+) -> Result<(Vec<Arc<BrokerLogDir>>, String), StartError> {
     let mut ids = Vec::new();
     for _ in &server.log_dirs {
         ids.push(random_uuid()?);
     }
     let mut ids = ids.into_iter();
-    let OpenedFolders { folders, cluster_id } = start::open_folders(server, disk, || {
-        FolderOptions::new(server.node_id, None, ids.next().unwrap_or(Uuid::ZERO))
-    })?;
+    let OpenedLogDirs { folders: log_dirs, cluster_id } =
+        start::open_log_dirs(server, disk, || {
+            LogDirOptions::new(server.node_id, None, ids.next().unwrap_or(Uuid::ZERO))
+        })?;
     let cluster_id = match (cluster_id, &server.cluster_id) {
         (Some(id), wanted) => {
             if let Some(wanted) = wanted.as_ref().filter(|wanted| **wanted != id) {
@@ -342,7 +344,7 @@ pub(crate) fn open_folders(
         (None, Some(wanted)) => wanted.clone(),
         (None, None) => random_uuid()?.to_string(),
     };
-    Ok((folders, cluster_id))
+    Ok((log_dirs, cluster_id))
 }
 
 /// The endpoints to advertise. The bound port replaces port 0, and this machine's name replaces an empty host.

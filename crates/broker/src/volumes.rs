@@ -9,7 +9,7 @@ use std::path::Path;
 
 /// The default log directories of the Confluent, Bitnami and Apache images, each with the highest ancestor that users
 /// mount for it.
-const FOLDERS: [(&str, &str); 4] = [
+const IMAGE_LOG_DIRS: [(&str, &str); 4] = [
     ("/var/lib/kafka/data", "/var/lib/kafka"),
     ("/bitnami/kafka/data", "/bitnami"),
     ("/tmp/kraft-combined-logs", "/tmp/kraft-combined-logs"),
@@ -29,20 +29,20 @@ pub fn use_kafka_volume(
     choose(settings, &mounted(&String::from_utf8_lossy(&table), begins_device))
 }
 
-fn begins_device(folder: &Path) -> bool {
-    let device = |folder: &Path| folder.metadata().ok().map(|found| found.dev());
-    device(folder).is_some_and(|own| Some(own) != folder.parent().and_then(device))
+fn begins_device(dir: &Path) -> bool {
+    let device = |dir: &Path| dir.metadata().ok().map(|found| found.dev());
+    device(dir).is_some_and(|own| Some(own) != dir.parent().and_then(device))
 }
 
-/// The entries of [`FOLDERS`] that are on a mounted volume.
+/// The entries of [`IMAGE_LOG_DIRS`] that are on a mounted volume.
 fn mounted(table: &str, begins_device: fn(&Path) -> bool) -> Vec<&'static str> {
     let points: Vec<_> =
         table.lines().filter_map(|line| line.split(' ').nth(4)).map(Path::new).collect();
-    let on_volume = FOLDERS.into_iter().filter(|(folder, highest)| {
-        let mut above = Path::new(folder).ancestors().take_while(|one| one.starts_with(highest));
+    let on_volume = IMAGE_LOG_DIRS.into_iter().filter(|(dir, highest)| {
+        let mut above = Path::new(dir).ancestors().take_while(|one| one.starts_with(highest));
         above.any(|one| points.contains(&one) || begins_device(one))
     });
-    on_volume.map(|(folder, _)| folder).collect()
+    on_volume.map(|(dir, _)| dir).collect()
 }
 
 fn choose(

@@ -1,15 +1,15 @@
 //! A worker thread: one runtime, its connections, and the node's worker behind them.
 
 use crate::connection::serve;
+use crate::connection_quotas::ConnectionSlot;
+use crate::faults::InjectedFaults;
 use crate::frame_budget::FrameBudget;
-use crate::interference::Interference;
-use crate::latency::Taken;
+use crate::latency::RequestTimestamps;
 use crate::logins::LOGIN_FRAME_BYTES_MAX;
 use crate::mailbox::{Mailbox, Message};
-use crate::places::Place;
 use crate::receive::{ReceiveError, Received, Receiver};
 use crate::security::{Session, handshake};
-use crate::shared::{Complaint, Shared};
+use crate::shared::{RefusalReason, Shared};
 use bytes::{Bytes, BytesMut};
 use headwater_node::internal::Wake;
 use headwater_node::{
@@ -31,7 +31,7 @@ use tokio::sync::Notify;
 /// How often connections check whether they have been idle or slow for too long.
 const SWEEP_EVERY: Duration = Duration::from_secs(5);
 /// The minimum sweep interval. A short `connections.max.idle.ms` lowers the interval to no less than this.
-const SWEEP_LEAST: Duration = Duration::from_millis(100);
+const SWEEP_INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// How long a stopping broker waits for ready responses to be sent.
 const STOP_TIME_MAX: Duration = Duration::from_secs(5);
 /// How long a TLS handshake may take, unless `connections.max.idle.ms` is less.
@@ -44,7 +44,7 @@ pub(crate) struct WorkerShell {
     worker: RefCell<Worker>,
     out: RefCell<Outbox>,
     /// Notified when a connection has work other than socket I/O.
-    bells: RefCell<BTreeMap<ConnectionId, Rc<Notify>>>,
+    wakeups: RefCell<BTreeMap<ConnectionId, Rc<Notify>>>,
     /// The read buffer that all of this worker's connections share.
     buffer: RefCell<BytesMut>,
     /// When the request deadline timer fires, on the monotonic clock. It may be early, but never late.
@@ -58,7 +58,7 @@ pub(crate) struct WorkerShell {
 
 /// The body of a worker thread. Runs until it receives `Message::Stop`.
 pub(crate) fn run(shared: Arc<Shared>, index: u16) -> std::io::Result<()> {
-    let _ends = shared.mailboxes.get(usize::from(index)).map(|mine| EndsMailbox(Arc::clone(mine)));
+    let _ends = shared.mailboxes.get(usize::from(index)).map(|mine| MailboxGuard(Arc::clone(mine)));
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_io().enable_time().build_local(LocalOptions::default())?;
     shared.idleness.watch(runtime.metrics());
@@ -67,7 +67,7 @@ pub(crate) fn run(shared: Arc<Shared>, index: u16) -> std::io::Result<()> {
         index: usize::from(index),
         worker: RefCell::new(Worker::new(WorkerId(index))),
         out: RefCell::default(),
-        bells: RefCell::default(),
+        wakeups: RefCell::default(),
         buffer: RefCell::default(),
         timer_ms: Cell::new(u64::MAX),
         deadline_changed: Notify::new(),
@@ -81,7 +81,7 @@ pub(crate) fn run(shared: Arc<Shared>, index: u16) -> std::io::Result<()> {
     // broker.
     runtime.block_on(async {
         tokio::select! {
-            () = receive_mail(Rc::clone(&shell)) => {}
+            () = receive_messages(Rc::clone(&shell)) => {}
             () = expire_deadlines(Rc::clone(&shell)) => {}
             () = sweep(Rc::clone(&shell)) => {}
         }
@@ -90,37 +90,37 @@ pub(crate) fn run(shared: Arc<Shared>, index: u16) -> std::io::Result<()> {
 }
 
 /// Ensures that a worker gets no new connections after it exits, for whatever reason.
-struct EndsMailbox(Arc<Mailbox>);
+struct MailboxGuard(Arc<Mailbox>);
 
-impl Drop for EndsMailbox {
+impl Drop for MailboxGuard {
     fn drop(&mut self) {
         self.0.end();
     }
 }
 
-async fn receive_mail(shell: Rc<WorkerShell>) {
+async fn receive_messages(shell: Rc<WorkerShell>) {
     let Some(mailbox) = shell.shared.mailboxes.get(shell.index).map(Arc::clone) else { return };
     let mut messages = Vec::new();
     loop {
         mailbox.receive(&mut messages).await;
         for message in messages.drain(..) {
             match message {
-                Message::Accepted { stream, listener, peer, place } => {
-                    shell.accept(stream, listener, peer, place);
+                Message::Accepted { stream, listener, peer, slot } => {
+                    shell.accept(stream, listener, peer, slot);
                 }
                 Message::Resume(ticket, wake) => shell.resume(ticket, wake),
-                Message::LookAgain => {
+                Message::Recheck => {
                     shell.deadline_changed.notify_one();
-                    shell.ring_all();
+                    shell.wake_all_connections();
                 }
                 Message::Stop => shell.stopping.set(true),
             }
         }
         shell.end_round();
         if shell.stopping.get() {
-            shell.ring_all();
+            shell.wake_all_connections();
             let drained = async {
-                while !shell.bells.borrow().is_empty() {
+                while !shell.wakeups.borrow().is_empty() {
                     shell.drained.notified().await;
                 }
             };
@@ -151,11 +151,12 @@ async fn expire_deadlines(shell: Rc<WorkerShell>) {
 }
 
 async fn sweep(shell: Rc<WorkerShell>) {
-    let every = SWEEP_EVERY.min(Duration::from_millis(shell.idle_max_ms / 4).max(SWEEP_LEAST));
+    let every =
+        SWEEP_EVERY.min(Duration::from_millis(shell.idle_max_ms / 4).max(SWEEP_INTERVAL_MIN));
     let mut turns = tokio::time::interval(every);
     loop {
         turns.tick().await;
-        shell.ring_all();
+        shell.wake_all_connections();
     }
 }
 
@@ -165,7 +166,7 @@ impl WorkerShell {
         stream: std::net::TcpStream,
         listener: Arc<str>,
         peer: std::net::SocketAddr,
-        place: Place,
+        slot: ConnectionSlot,
     ) {
         let stream = match TcpStream::from_std(stream) {
             Ok(stream) => stream,
@@ -180,32 +181,35 @@ impl WorkerShell {
             .worker
             .borrow_mut()
             .connect(|id| RequestContext::anonymous(id, listener, peer.ip()));
-        let guarded =
-            self.worker.borrow_mut().connection(id).map(|new| self.shared.logins.guard(new));
+        let guarded = self
+            .worker
+            .borrow_mut()
+            .connection(id)
+            .map(|new| self.shared.logins.require_login(new));
         if let Some(Err(error)) = guarded {
             tracing::warn!(%error, "the system gives no random numbers for a login");
-            return self.forget(id);
+            return self.remove_connection(id);
         }
-        self.bells.borrow_mut().insert(id, Rc::new(Notify::new()));
+        self.wakeups.borrow_mut().insert(id, Rc::new(Notify::new()));
         let shell = Rc::clone(self);
         tokio::task::spawn_local(async move {
             serve(shell, id, stream, tls, peer.ip()).await;
-            drop(place);
+            drop(slot);
         });
     }
 
     /// Completes the TLS handshake of a new connection, and gives it the principal of its certificate.
-    pub async fn secure(
+    pub async fn accept_tls(
         &self,
         id: ConnectionId,
         stream: TcpStream,
         tls: Arc<ListenerTls>,
         peer: IpAddr,
     ) -> Option<(TcpStream, Box<Session>)> {
-        let bell = self.bell(id)?;
+        let wakeup = self.wakeup(id)?;
         let stop = async {
             while !self.is_stopping() {
-                bell.notified().await;
+                wakeup.notified().await;
             }
         };
         let time_max = Duration::from_millis(self.idle_max_ms.min(HANDSHAKE_TIME_MAX_MS));
@@ -216,9 +220,12 @@ impl WorkerShell {
         // On SASL_SSL only the login gives the principal.
         if self.login_frame_bytes_max(id).is_none() {
             let principal = tls.principal(session.peer_certificates()).inspect_err(|error| {
-                self.tell_refused(
+                self.report_refused(
                     peer,
-                    &Complaint { kind: "certificates without a user", reason: error.to_string() },
+                    &RefusalReason {
+                        kind: "certificates without a user",
+                        reason: error.to_string(),
+                    },
                 );
             });
             self.worker.borrow_mut().connection(id)?.context.principal =
@@ -231,8 +238,8 @@ impl WorkerShell {
     pub fn handle(&self, id: ConnectionId, frame: Bytes) -> Result<(), FrameError> {
         let now = self.shared.clock.now();
         let mut worker = self.worker.borrow_mut();
-        if let Some(refusal) = self.shared.interference.refusal_of(&frame) {
-            return worker.answer(id, refusal);
+        if let Some(refusal) = self.shared.faults.refusal_of(&frame) {
+            return worker.respond(id, refusal);
         }
         let begun = worker.has_quotas().then(Instant::now);
         let handled =
@@ -273,7 +280,7 @@ impl WorkerShell {
         }));
         ended.unwrap_or_else(|_| {
             // The panic may have left anything undone, even a sync.
-            self.shared.cannot_go_on("a round of requests could not be ended");
+            self.shared.set_fatal_error("a round of requests could not be ended");
             Vec::new()
         })
     }
@@ -299,15 +306,15 @@ impl WorkerShell {
         match (resumed, waits) {
             (Ok(ready), _) => {
                 if let Some(id) = ready {
-                    self.ring(id);
+                    self.wake_connection(id);
                 }
             }
             (Err(_), Some(id)) => {
                 tracing::error!(connection = id.0, "a request panicked when it was resumed");
                 self.worker.borrow_mut().abandon(id, ticket);
-                self.ring(id);
+                self.wake_connection(id);
             }
-            (Err(_), None) => self.shared.cannot_go_on("a wake of no request panicked"),
+            (Err(_), None) => self.shared.set_fatal_error("a wake of no request panicked"),
         }
     }
 
@@ -322,25 +329,25 @@ impl WorkerShell {
         self.end_round();
     }
 
-    fn ring(&self, id: ConnectionId) {
-        if let Some(bell) = self.bells.borrow().get(&id) {
-            bell.notify_one();
+    fn wake_connection(&self, id: ConnectionId) {
+        if let Some(wakeup) = self.wakeups.borrow().get(&id) {
+            wakeup.notify_one();
         }
     }
 
-    fn ring_all(&self) {
-        for bell in self.bells.borrow().values() {
-            bell.notify_one();
+    fn wake_all_connections(&self) {
+        for wakeup in self.wakeups.borrow().values() {
+            wakeup.notify_one();
         }
     }
 
-    pub fn bell(&self, id: ConnectionId) -> Option<Rc<Notify>> {
-        self.bells.borrow().get(&id).cloned()
+    pub fn wakeup(&self, id: ConnectionId) -> Option<Rc<Notify>> {
+        self.wakeups.borrow().get(&id).cloned()
     }
 
     /// Passes the responses that are next in order to `take`. Returns how many requests remain, and whether the node
     /// wants the connection closed because a request cannot be answered.
-    pub fn take_answers(&self, id: ConnectionId, take: impl FnMut(Reply)) -> (usize, bool) {
+    pub fn take_responses(&self, id: ConnectionId, take: impl FnMut(Reply)) -> (usize, bool) {
         let mut worker = self.worker.borrow_mut();
         let Some(connection) = worker.connection(id) else { return (0, false) };
         std::iter::from_fn(|| connection.pop_ready()).for_each(take);
@@ -348,7 +355,7 @@ impl WorkerShell {
     }
 
     /// Whether another request may be read.
-    pub fn has_room(&self, id: ConnectionId) -> bool {
+    pub fn has_capacity(&self, id: ConnectionId) -> bool {
         self.worker.borrow_mut().connection(id).is_some_and(|connection| connection.has_room())
     }
 
@@ -370,9 +377,9 @@ impl WorkerShell {
     }
 
     /// The reason why a closing connection's login failed, if it did.
-    pub fn login_complaint(&self, id: ConnectionId) -> Option<Complaint> {
+    pub fn login_refusal_reason(&self, id: ConnectionId) -> Option<RefusalReason> {
         let reason = self.worker.borrow_mut().connection(id)?.login_failure()?;
-        Some(Complaint { kind: "failed logins", reason })
+        Some(RefusalReason { kind: "failed logins", reason })
     }
 
     pub fn in_flight(&self, id: ConnectionId) -> usize {
@@ -396,19 +403,19 @@ impl WorkerShell {
         &self.shared.budget
     }
 
-    pub fn interference(&self) -> &Interference {
-        &self.shared.interference
+    pub fn faults(&self) -> &InjectedFaults {
+        &self.shared.faults
     }
 
     /// Logs why a connection was rejected or closed.
-    pub fn tell_refused(&self, peer: IpAddr, complaint: &Complaint) {
-        self.shared.tell_refused(peer, complaint);
+    pub fn report_refused(&self, peer: IpAddr, refusal_reason: &RefusalReason) {
+        self.shared.report_refused(peer, refusal_reason);
     }
 
     /// Records the latencies of requests whose responses have just been sent.
-    pub fn count_answered(&self, answered: impl Iterator<Item = Taken>, now_us: u64) {
+    pub fn record_latencies(&self, answered: impl Iterator<Item = RequestTimestamps>, now_us: u64) {
         if let Some(latencies) = self.shared.latencies.get(self.index) {
-            answered.for_each(|request| latencies.count(request, now_us));
+            answered.for_each(|request| latencies.record(request, now_us));
         }
     }
 
@@ -445,9 +452,9 @@ impl WorkerShell {
     }
 
     /// Removes the state of a connection whose task is ending.
-    pub fn forget(&self, id: ConnectionId) {
+    pub fn remove_connection(&self, id: ConnectionId) {
         self.worker.borrow_mut().disconnect_into(&self.shared.node, id, &mut self.out.borrow_mut());
-        self.bells.borrow_mut().remove(&id);
+        self.wakeups.borrow_mut().remove(&id);
         let has_work = !self.out.borrow().is_empty();
         if has_work {
             self.end_round();

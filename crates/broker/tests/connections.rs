@@ -46,16 +46,16 @@ fn good_frame() -> Vec<u8> {
 /// Sends a request and reads the whole response.
 fn is_served(mut stream: &TcpStream) -> bool {
     stream.write_all(&good_frame()).expect("sent");
-    is_answered(stream)
+    gets_response(stream)
 }
 
 /// Reads one whole response.
-fn is_answered(mut stream: &TcpStream) -> bool {
+fn gets_response(mut stream: &TcpStream) -> bool {
     let mut length = [0; 4];
     stream.read_exact(&mut length).expect("an answer in time");
-    let mut answer = vec![0; u32::from_be_bytes(length) as usize];
-    stream.read_exact(&mut answer).expect("all of it");
-    answer[..4] == 7i32.to_be_bytes()
+    let mut response = vec![0; u32::from_be_bytes(length) as usize];
+    stream.read_exact(&mut response).expect("all of it");
+    response[..4] == 7i32.to_be_bytes()
 }
 
 /// Whether the peer has closed the connection without sending more bytes.
@@ -147,7 +147,7 @@ async fn a_large_request_reserves_no_memory_before_its_turn() {
     let create =
         CreateTopicsRequest { topics: vec![topic], timeout_ms: 60_000, ..Default::default() };
     admin.write_all(&framed(&create, 5)).expect("sent");
-    assert!(is_answered(&admin));
+    assert!(gets_response(&admin));
 
     // These topics do not exist.
     let large = delete(&vec!["x".repeat(200).as_str(); 12_000]);
@@ -165,15 +165,15 @@ async fn a_large_request_reserves_no_memory_before_its_turn() {
     assert!(is_served(&admin));
     let mut other = connect(&broker);
     other.write_all(&large).expect("sent");
-    assert!(is_answered(&other), "nobody holds its room");
+    assert!(gets_response(&other), "nobody holds its room");
 
     // Deleting the topic completes the fetches.
     admin.write_all(&delete(&["quiet"])).expect("sent");
-    assert!(is_answered(&admin));
+    assert!(gets_response(&admin));
     for mut stream in waiting {
-        assert!(is_answered(&stream), "the fetch");
+        assert!(gets_response(&stream), "the fetch");
         stream.write_all(&large[begun_bytes..]).expect("sent");
-        assert!(is_answered(&stream), "the large request, whose turn has come");
+        assert!(gets_response(&stream), "the large request, whose turn has come");
     }
     broker.shutdown().await.expect("stopped cleanly");
 }
@@ -203,11 +203,11 @@ async fn a_thousand_idle_connections_do_not_block_an_active_one() {
 
 #[test]
 fn a_connection_beyond_the_limit_waits_for_a_free_slot() {
-    waits_for_a_place("max.connections");
-    waits_for_a_place("listener.name.plaintext.max.connections");
+    waits_for_a_slot("max.connections");
+    waits_for_a_slot("listener.name.plaintext.max.connections");
 }
 
-fn waits_for_a_place(limit: &str) {
+fn waits_for_a_slot(limit: &str) {
     let broker = headwater_broker::testing::TestBroker::start_with([(limit, "1")]);
     let [first, mut second] =
         [0; 2].map(|_| TcpStream::connect(broker.bootstrap()).expect("it listens"));
@@ -219,14 +219,14 @@ fn waits_for_a_place(limit: &str) {
     drop(first);
     second.set_nonblocking(false).expect("set");
     second.set_read_timeout(Some(PATIENCE)).expect("a timeout");
-    assert!(is_answered(&second));
+    assert!(gets_response(&second));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_at_the_limit_do_not_keep_other_brokers_out() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a folder");
     let server = headwater_broker::ServerConfig::embedded()
-        .set("log.dirs", &folder.path().display().to_string())
+        .set("log.dirs", &dir.path().display().to_string())
         .set("listeners", "CLIENTS://127.0.0.1:0,BROKERS://127.0.0.1:0")
         .set("listener.security.protocol.map", "CLIENTS:PLAINTEXT,BROKERS:PLAINTEXT")
         .set("inter.broker.listener.name", "BROKERS")

@@ -16,6 +16,7 @@
 //! connections between nodes.
 
 pub mod calls;
+mod compat;
 pub mod core;
 pub mod metrics;
 #[cfg(feature = "net")]
@@ -49,6 +50,6 @@ pub mod internal {
     #[cfg(feature = "net")]
     pub use crate::net::backoff::ExponentialBackoff;
     #[cfg(feature = "tls")]
-    pub use crate::net::token_answer::TokenAnswer;
+    pub use crate::net::token_response::TokenResponse;
     pub use crate::prometheus::{CONTENT_TYPE as METRICS_CONTENT_TYPE, Family, Page};
 }

@@ -7,7 +7,7 @@
 mod fake;
 mod sessions;
 
-use fake::{Asked, Handler, Memory, Reply, api_versions, handler, metadata};
+use fake::{Handler, MemoryTransport, ReceivedRequest, Reply, api_versions, handler, metadata};
 use headwater_client::core::admin::{
     CreateTopics, DescribeCluster, ListOffsets, NewTopic, OffsetSpec, PartitionKey,
 };
@@ -53,37 +53,42 @@ fn config(bootstrap: &[&str]) -> ClientConfig {
     }
 }
 
-fn client(brokers: &Memory, bootstrap: &[&str]) -> Client {
+fn client(brokers: &MemoryTransport, bootstrap: &[&str]) -> Client {
     Client::with_transport(config(bootstrap), Box::new(brokers.clone()))
 }
 
-async fn open(brokers: &Memory, config: ConnectionConfig) -> Result<Connection, CallError> {
+async fn open(
+    brokers: &MemoryTransport,
+    config: ConnectionConfig,
+) -> Result<Connection, CallError> {
     Connection::open(brokers, &address("one:1"), None, config, SECOND).await
 }
 
 /// A broker that offers these APIs and answers Metadata; `answer` does the rest.
 fn broker(
     apis: &'static [ApiKey],
-    answer: impl Fn(&Asked) -> Reply + Send + Sync + 'static,
+    answer: impl Fn(&ReceivedRequest) -> Reply + Send + Sync + 'static,
 ) -> Handler {
-    handler(move |asked| match asked.api {
-        ApiKey::ApiVersions => api_versions(asked, apis),
-        ApiKey::Metadata => metadata(asked),
-        _ => answer(asked),
+    handler(move |received| match received.api {
+        ApiKey::ApiVersions => api_versions(received, apis),
+        ApiKey::Metadata => metadata(received),
+        _ => answer(received),
     })
 }
 
 const DESCRIBE: &[ApiKey] = &[ApiKey::Metadata, ApiKey::DescribeCluster];
 
-fn described(asked: &Asked, id: &'static str) -> Reply {
-    asked
-        .answer(&DescribeClusterResponse { cluster_id: Str::from_static(id), ..Default::default() })
+fn described(received: &ReceivedRequest, id: &'static str) -> Reply {
+    received.respond(&DescribeClusterResponse {
+        cluster_id: Str::from_static(id),
+        ..Default::default()
+    })
 }
 
-fn created(asked: &Asked) -> Reply {
-    let request: CreateTopicsRequest = asked.decode();
+fn created(received: &ReceivedRequest) -> Reply {
+    let request: CreateTopicsRequest = received.decode();
     let result = |name: Str| CreatableTopicResult { name, ..Default::default() };
-    asked.answer(&CreateTopicsResponse {
+    received.respond(&CreateTopicsResponse {
         topics: request.topics.into_iter().map(|topic| result(topic.name)).collect(),
         ..Default::default()
     })
@@ -98,11 +103,11 @@ fn creation(topics: &[&str]) -> CreateTopics {
 async fn requests_of_many_callers_share_one_connection_in_order() {
     let count = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&count);
-    let brokers = Memory::default().with(
+    let brokers = MemoryTransport::default().with(
         "one:1",
-        broker(DESCRIBE, move |asked| {
+        broker(DESCRIBE, move |received| {
             let number = counted.fetch_add(1, Ordering::Relaxed);
-            asked.answer(&DescribeClusterResponse {
+            received.respond(&DescribeClusterResponse {
                 controller_id: i32::try_from(number).unwrap(),
                 ..Default::default()
             })
@@ -136,7 +141,8 @@ async fn requests_of_many_callers_share_one_connection_in_order() {
 
 #[tokio::test(start_paused = true)]
 async fn dropping_one_caller_does_not_affect_other_responses() {
-    let brokers = Memory::default().with("one:1", broker(DESCRIBE, |asked| described(asked, "c")));
+    let brokers = MemoryTransport::default()
+        .with("one:1", broker(DESCRIBE, |received| described(received, "c")));
     let connection = open(&brokers, ConnectionConfig::default()).await.unwrap();
     let request = DescribeClusterRequest::default();
     let first = connection.send(&request, 0, SECOND).await.unwrap();
@@ -148,7 +154,8 @@ async fn dropping_one_caller_does_not_affect_other_responses() {
 
 #[tokio::test(start_paused = true)]
 async fn a_pending_response_outlives_its_connection_handle() {
-    let brokers = Memory::default().with("one:1", broker(DESCRIBE, |asked| described(asked, "c")));
+    let brokers = MemoryTransport::default()
+        .with("one:1", broker(DESCRIBE, |received| described(received, "c")));
     let connection = open(&brokers, ConnectionConfig::default()).await.unwrap();
     let pending = connection.send(&DescribeClusterRequest::default(), 0, SECOND).await.unwrap();
     drop(connection);
@@ -157,7 +164,7 @@ async fn a_pending_response_outlives_its_connection_handle() {
 
 #[tokio::test(start_paused = true)]
 async fn a_timeout_on_a_silent_broker_fails_all_pending_requests() {
-    let brokers = Memory::default().with("one:1", broker(DESCRIBE, |_| Reply::Silence));
+    let brokers = MemoryTransport::default().with("one:1", broker(DESCRIBE, |_| Reply::Silence));
     let connection = open(&brokers, ConnectionConfig::default()).await.unwrap();
     let request = DescribeClusterRequest::default();
     let patient = connection.send(&request, 0, 60 * SECOND).await.unwrap();
@@ -179,10 +186,10 @@ async fn a_timeout_on_a_silent_broker_fails_all_pending_requests() {
 
 #[tokio::test(start_paused = true)]
 async fn a_broker_that_never_negotiates_is_a_failure_to_connect() {
-    let brokers = Memory::default().with("one:1", handler(|_| Reply::Silence));
+    let brokers = MemoryTransport::default().with("one:1", handler(|_| Reply::Silence));
     let error = open(&brokers, ConnectionConfig::default()).await.unwrap_err();
     assert!(error.is_unreachable(), "{error}");
-    let brokers = Memory::default().with("one:1", handler(|_| Reply::Close));
+    let brokers = MemoryTransport::default().with("one:1", handler(|_| Reply::Close));
     let error = open(&brokers, ConnectionConfig::default()).await.unwrap_err();
     assert!(error.is_unreachable(), "{error}");
     assert!(error.remedy().unwrap().contains("TLS"), "{:?}", error.remedy());
@@ -191,16 +198,16 @@ async fn a_broker_that_never_negotiates_is_a_failure_to_connect() {
 #[tokio::test(start_paused = true)]
 async fn an_unsupported_api_versions_request_is_retried_at_a_lower_version() {
     // Kafka before 3.9 supports ApiVersions up to version 3, and reports that in a version 0 response.
-    let old = handler(|asked| match asked.api {
-        ApiKey::ApiVersions if asked.version > 3 => {
+    let old = handler(|received| match received.api {
+        ApiKey::ApiVersions if received.version > 3 => {
             let mut answer = vec![0, 35, 0, 0, 0, 1];
             answer.extend([0, 18, 0, 0, 0, 3]);
             Reply::Body(answer)
         }
-        ApiKey::ApiVersions => api_versions(asked, DESCRIBE),
-        _ => described(asked, "old"),
+        ApiKey::ApiVersions => api_versions(received, DESCRIBE),
+        _ => described(received, "old"),
     });
-    let brokers = Memory::default().with("one:1", old);
+    let brokers = MemoryTransport::default().with("one:1", old);
     let connection = open(&brokers, ConnectionConfig::default()).await.unwrap();
     let answer = connection.call(&DescribeClusterRequest::default(), 0, SECOND).await.unwrap();
     assert_eq!(&*answer.cluster_id, "old");
@@ -210,7 +217,8 @@ async fn an_unsupported_api_versions_request_is_retried_at_a_lower_version() {
 #[tokio::test(start_paused = true)]
 async fn a_non_kafka_server_gives_a_fatal_error_with_advice() {
     let http = b"HTTP/1.1 400 Bad Request\r\n\r\n".to_vec();
-    let brokers = Memory::default().with("one:1", handler(move |_| Reply::Raw(http.clone())));
+    let brokers =
+        MemoryTransport::default().with("one:1", handler(move |_| Reply::Raw(http.clone())));
     let error = open(&brokers, ConnectionConfig::default()).await.unwrap_err();
     assert_eq!(error.disposition(), Disposition::Fatal);
     assert!(error.remedy().unwrap().contains("PLAINTEXT listener"));
@@ -218,7 +226,7 @@ async fn a_non_kafka_server_gives_a_fatal_error_with_advice() {
 
 #[tokio::test(start_paused = true)]
 async fn an_oversized_answer_is_refused() {
-    let brokers = Memory::default()
+    let brokers = MemoryTransport::default()
         .with("one:1", broker(DESCRIBE, |_| Reply::Raw(i32::MAX.to_be_bytes().to_vec())));
     let connection = open(&brokers, ConnectionConfig::default()).await.unwrap();
     let error = connection.call(&DescribeClusterRequest::default(), 0, SECOND).await.unwrap_err();
@@ -232,14 +240,14 @@ async fn an_oversized_answer_is_refused() {
 #[tokio::test(start_paused = true)]
 async fn create_topics_goes_to_the_controller_and_survives_a_broken_connection() {
     let apis = &[ApiKey::Metadata, ApiKey::CreateTopics];
-    let brokers = Memory::default()
+    let brokers = MemoryTransport::default()
         .with("one:1", broker(apis, |_| panic!("broker 1 is not the controller")))
         .with(
             "two:2",
-            broker(apis, |asked| match asked.connection {
+            broker(apis, |received| match received.connection {
                 0 => Reply::Close,
                 1 => Reply::Raw(vec![0, 0, 0, 40, 1, 2, 3]),
-                _ => created(asked),
+                _ => created(received),
             }),
         );
     // The second attempt ends when its request times out, the third one is answered.
@@ -257,8 +265,8 @@ async fn create_topics_goes_to_the_controller_and_survives_a_broken_connection()
 async fn list_offsets_goes_to_each_partition_leader() {
     let apis = &[ApiKey::Metadata, ApiKey::ListOffsets];
     let leader = |id: i64| {
-        broker(apis, move |asked| {
-            let request: ListOffsetsRequest = asked.decode();
+        broker(apis, move |received| {
+            let request: ListOffsetsRequest = received.decode();
             let answered = |partition_index: i32| ListOffsetsPartitionResponse {
                 partition_index,
                 offset: id * 100 + i64::from(partition_index),
@@ -274,10 +282,10 @@ async fn list_offsets_goes_to_each_partition_leader() {
                 ..Default::default()
             });
             let topics = topics.collect();
-            asked.answer(&ListOffsetsResponse { topics, ..Default::default() })
+            received.respond(&ListOffsetsResponse { topics, ..Default::default() })
         })
     };
-    let brokers = Memory::default().with("one:1", leader(1)).with("two:2", leader(2));
+    let brokers = MemoryTransport::default().with("one:1", leader(1)).with("two:2", leader(2));
     let client = client(&brokers, &["one:1"]);
     let admin = AdminClient::on(client.clone());
     let ask = || ListOffsets {
@@ -307,7 +315,7 @@ async fn list_offsets_goes_to_each_partition_leader() {
 
 #[tokio::test(start_paused = true)]
 async fn unreachable_bootstrap_servers_are_named_in_the_error() {
-    let brokers = Memory::default();
+    let brokers = MemoryTransport::default();
     let config = ClientConfig { bootstrap_attempts_max: 1, ..config(&["one:1", "two:2"]) };
     let admin = AdminClient::on(Client::with_transport(config, Box::new(brokers.clone())));
     let error = admin.describe_cluster(DescribeCluster::default()).await.unwrap_err();
@@ -326,7 +334,8 @@ async fn unreachable_bootstrap_servers_are_named_in_the_error() {
 
 #[tokio::test(start_paused = true)]
 async fn an_idle_connection_is_closed_and_opened_again_when_it_is_needed() {
-    let brokers = Memory::default().with("one:1", broker(DESCRIBE, |asked| described(asked, "c")));
+    let brokers = MemoryTransport::default()
+        .with("one:1", broker(DESCRIBE, |received| described(received, "c")));
     let admin = AdminClient::on(client(&brokers, &["one:1"]));
     admin.describe_cluster(DescribeCluster::default()).await.unwrap();
     let connection = admin.client().connection(Route::AnyBroker).await.unwrap();
@@ -364,9 +373,9 @@ async fn a_slow_network_is_given_more_time() {
 #[tokio::test(start_paused = true)]
 async fn a_bootstrap_server_that_is_not_kafka_is_skipped() {
     let http = b"HTTP/1.1 400 Bad Request\r\n\r\n".to_vec();
-    let brokers = Memory::default()
+    let brokers = MemoryTransport::default()
         .with("one:1", handler(move |_| Reply::Raw(http.clone())))
-        .with("two:2", broker(DESCRIBE, |asked| described(asked, "c")));
+        .with("two:2", broker(DESCRIBE, |received| described(received, "c")));
     let admin = AdminClient::on(client(&brokers, &["one:1", "two:2"]));
     admin.describe_cluster(DescribeCluster::default()).await.unwrap();
     let admin = AdminClient::on(client(&brokers, &["one:1"]));
@@ -377,7 +386,7 @@ async fn a_bootstrap_server_that_is_not_kafka_is_skipped() {
 #[tokio::test(start_paused = true)]
 async fn a_bootstrap_server_that_closes_the_connection_is_skipped() {
     // A proxy in front of a dead broker behaves like this.
-    let brokers = Memory::default()
+    let brokers = MemoryTransport::default()
         .with("one:1", handler(|_| Reply::Close))
         .with("two:2", broker(&[ApiKey::Metadata], metadata));
     let client = client(&brokers, &["one:1", "two:2"]);
@@ -387,7 +396,7 @@ async fn a_bootstrap_server_that_closes_the_connection_is_skipped() {
 
 #[tokio::test(start_paused = true)]
 async fn a_frozen_broker_is_skipped_after_the_request_timeout() {
-    let brokers = Memory::default()
+    let brokers = MemoryTransport::default()
         .with("one:1", handler(|_| Reply::Silence))
         .with("two:2", broker(&[ApiKey::Metadata], metadata));
     let config = client(&brokers, &["one:1", "two:2"]).config().clone().request_timeout(SECOND);
@@ -402,32 +411,34 @@ async fn a_frozen_broker_is_skipped_after_the_request_timeout() {
 async fn unchanged_metadata_makes_the_client_try_another_broker_if_it_responds() {
     // The other broker is healthy, or freezes after the handshake, or before it.
     for (shakes_hands, answers) in [(true, true), (true, false), (false, false)] {
-        let asked = Arc::new(AtomicUsize::new(0));
-        let counter = Arc::clone(&asked);
-        let other = handler(move |asked| match asked.api {
-            ApiKey::ApiVersions if shakes_hands => api_versions(asked, DESCRIBE),
+        let received = Arc::new(AtomicUsize::new(0));
+        let counter = Arc::clone(&received);
+        let other = handler(move |received| match received.api {
+            ApiKey::ApiVersions if shakes_hands => api_versions(received, DESCRIBE),
             _ if !answers => Reply::Silence,
             _ => {
                 counter.fetch_add(1, Ordering::Relaxed);
-                metadata(asked)
+                metadata(received)
             }
         });
-        let brokers =
-            Memory::default().with("one:1", broker(DESCRIBE, metadata)).with("two:2", other);
+        let brokers = MemoryTransport::default()
+            .with("one:1", broker(DESCRIBE, metadata))
+            .with("two:2", other);
         let client = client(&brokers, &["one:1"]);
         for opened in [0, 0, 0, 1] {
             client.refresh(&MetadataRequestFor::NoTopics).await.unwrap();
             assert_eq!(brokers.opened("two:2"), opened);
             tokio::time::advance(SECOND).await;
         }
-        assert_eq!(asked.load(Ordering::Relaxed), if answers { 2 } else { 0 });
+        assert_eq!(received.load(Ordering::Relaxed), if answers { 2 } else { 0 });
         assert!(client.now_ms() < 5_000, "it has not waited for the request timeout");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_bootstrap_server_that_is_down_is_skipped() {
-    let brokers = Memory::default().with("two:2", broker(DESCRIBE, |asked| described(asked, "c")));
+    let brokers = MemoryTransport::default()
+        .with("two:2", broker(DESCRIBE, |received| described(received, "c")));
     let admin = AdminClient::on(client(&brokers, &["one:1", "two:2"]));
     let cluster = admin.describe_cluster(DescribeCluster::default()).await.unwrap();
     assert_eq!(cluster.cluster_id.as_deref(), Some("c"));
@@ -436,7 +447,7 @@ async fn a_bootstrap_server_that_is_down_is_skipped() {
 #[tokio::test(start_paused = true)]
 async fn admin_calls_fall_back_to_metadata_on_an_older_broker() {
     let older = || broker(&[ApiKey::Metadata], |_| panic!("was not offered"));
-    let brokers = Memory::default().with("one:1", older()).with("two:2", older());
+    let brokers = MemoryTransport::default().with("one:1", older()).with("two:2", older());
     let admin = AdminClient::on(client(&brokers, &["one:1"]));
     let cluster = admin.describe_cluster(DescribeCluster::default()).await.unwrap();
     assert_eq!(cluster.controller, Some(BrokerId(2)));
@@ -454,15 +465,15 @@ async fn admin_calls_fall_back_to_metadata_on_an_older_broker() {
 #[tokio::test(start_paused = true)]
 async fn a_throttled_client_pauses_requests_on_that_connection() {
     let apis = &[ApiKey::Metadata, ApiKey::CreateTopics];
-    let brokers = Memory::default().with("one:1", broker(apis, created)).with(
+    let brokers = MemoryTransport::default().with("one:1", broker(apis, created)).with(
         "two:2",
-        broker(apis, |asked| {
-            let request: CreateTopicsRequest = asked.decode();
+        broker(apis, |received| {
+            let request: CreateTopicsRequest = received.decode();
             let results = request
                 .topics
                 .into_iter()
                 .map(|topic| CreatableTopicResult { name: topic.name, ..Default::default() });
-            asked.answer(&CreateTopicsResponse {
+            received.respond(&CreateTopicsResponse {
                 throttle_time_ms: 3_000,
                 topics: results.collect(),
                 ..Default::default()
@@ -479,13 +490,12 @@ async fn a_throttled_client_pauses_requests_on_that_connection() {
 
 #[tokio::test(start_paused = true)]
 async fn a_broken_connection_is_reopened_for_the_next_call() {
-    let brokers =
-        Memory::default().with(
-            "one:1",
-            broker(DESCRIBE, |asked| {
-                if asked.connection == 0 { Reply::Close } else { described(asked, "c") }
-            }),
-        );
+    let brokers = MemoryTransport::default().with(
+        "one:1",
+        broker(DESCRIBE, |received| {
+            if received.connection == 0 { Reply::Close } else { described(received, "c") }
+        }),
+    );
     let client = client(&brokers, &["one:1"]);
     let request = DescribeClusterRequest::default();
     let first = client.call(&Destination::AnyBroker, &request).await.unwrap_err();
@@ -497,7 +507,8 @@ async fn a_broken_connection_is_reopened_for_the_next_call() {
 
 #[tokio::test(start_paused = true)]
 async fn concurrent_callers_open_only_one_connection() {
-    let brokers = Memory::default().with("one:1", broker(DESCRIBE, |asked| described(asked, "c")));
+    let brokers = MemoryTransport::default()
+        .with("one:1", broker(DESCRIBE, |received| described(received, "c")));
     let client = client(&brokers, &["one:1"]);
     let mut tasks = tokio::task::JoinSet::new();
     for _ in 0..50 {
@@ -510,7 +521,7 @@ async fn concurrent_callers_open_only_one_connection() {
 
 #[tokio::test(start_paused = true)]
 async fn a_refresh_keeps_the_metadata_of_other_topics() {
-    let brokers = Memory::default().with("one:1", broker(DESCRIBE, |_| Reply::Close));
+    let brokers = MemoryTransport::default().with("one:1", broker(DESCRIBE, |_| Reply::Close));
     let client = client(&brokers, &["one:1"]);
     for topic in ["a", "b"] {
         client.refresh(&MetadataRequestFor::Topics(vec![topic.to_owned()])).await.unwrap();
@@ -524,7 +535,7 @@ async fn a_refresh_keeps_the_metadata_of_other_topics() {
 
 /// A transport that closes its first connection once `after` bytes have passed in one direction.
 struct Cut {
-    brokers: Memory,
+    brokers: MemoryTransport,
     after: usize,
     outgoing: bool,
     cut: std::sync::atomic::AtomicBool,
@@ -561,9 +572,9 @@ impl Transport for Cut {
 async fn a_call_recovers_from_a_disconnect_at_any_byte() {
     for outgoing in [false, true] {
         for after in 0..400 {
-            let describe = broker(DESCRIBE, |asked| described(asked, "c"));
+            let describe = broker(DESCRIBE, |received| described(received, "c"));
             let transport = Cut {
-                brokers: Memory::default().with("one:1", describe),
+                brokers: MemoryTransport::default().with("one:1", describe),
                 after,
                 outgoing,
                 cut: false.into(),
@@ -596,7 +607,8 @@ async fn dropped_after<F: Future>(polls: usize, future: F) -> bool {
 
 #[tokio::test(start_paused = true)]
 async fn a_call_may_be_dropped_at_every_poll() {
-    let brokers = Memory::default().with("one:1", broker(DESCRIBE, |asked| described(asked, "c")));
+    let brokers = MemoryTransport::default()
+        .with("one:1", broker(DESCRIBE, |received| described(received, "c")));
     let client = client(&brokers, &["one:1"]);
     let request = DescribeClusterRequest::default();
     let mut ended = false;
@@ -617,7 +629,7 @@ async fn a_call_may_be_dropped_at_every_poll() {
 async fn an_admin_call_may_be_dropped_at_every_poll() {
     let apis = &[ApiKey::Metadata, ApiKey::CreateTopics];
     for polls in 0..20 {
-        let brokers = Memory::default()
+        let brokers = MemoryTransport::default()
             .with("one:1", broker(apis, created))
             .with("two:2", broker(apis, created));
         let admin = AdminClient::on(client(&brokers, &["one:1"]));
@@ -630,7 +642,7 @@ async fn an_admin_call_may_be_dropped_at_every_poll() {
 
 #[tokio::test(start_paused = true)]
 async fn callers_waiting_for_a_slot_fail_when_the_connection_closes() {
-    let brokers = Memory::default().with("one:1", broker(DESCRIBE, |_| Reply::Silence));
+    let brokers = MemoryTransport::default().with("one:1", broker(DESCRIBE, |_| Reply::Silence));
     let config = ConnectionConfig { in_flight_max: 1, ..Default::default() };
     let connection = open(&brokers, config).await.unwrap();
     let mut tasks = tokio::task::JoinSet::new();
@@ -646,7 +658,7 @@ async fn callers_waiting_for_a_slot_fail_when_the_connection_closes() {
 #[tokio::test(start_paused = true)]
 async fn an_unreachable_advertised_address_is_explained() {
     let apis = &[ApiKey::Metadata, ApiKey::CreateTopics];
-    let brokers = Memory::default().with("one:1", broker(apis, created));
+    let brokers = MemoryTransport::default().with("one:1", broker(apis, created));
     let config = ClientConfig { attempts_max: 2, ..config(&["one:1"]) };
     let admin = AdminClient::on(Client::with_transport(config, Box::new(brokers)));
     let outcomes = admin.create_topics(creation(&["a"])).await;
@@ -658,7 +670,7 @@ async fn an_unreachable_advertised_address_is_explained() {
 #[tokio::test(start_paused = true)]
 async fn a_broker_is_listed_as_unreachable_until_it_is_back() {
     let any = || broker(&[ApiKey::Metadata], created);
-    let brokers = Memory::default().with("one:1", any());
+    let brokers = MemoryTransport::default().with("one:1", any());
     let client = client(&brokers, &["one:1"]);
     client.refresh(&MetadataRequestFor::NoTopics).await.unwrap();
     assert_eq!(client.unreachable_brokers(), [].into());
@@ -675,16 +687,16 @@ async fn a_broker_is_listed_as_unreachable_until_it_is_back() {
 async fn a_broker_may_send_the_client_back_to_the_bootstrap_servers() {
     // Broker 1 has left its cluster, and answers the second Metadata request with REBOOTSTRAP_REQUIRED.
     let asked_before = AtomicUsize::new(0);
-    let leaving = handler(move |asked: &Asked| match asked.api {
-        ApiKey::ApiVersions => api_versions(asked, DESCRIBE),
+    let leaving = handler(move |received: &ReceivedRequest| match received.api {
+        ApiKey::ApiVersions => api_versions(received, DESCRIBE),
         ApiKey::Metadata if asked_before.fetch_add(1, Ordering::Relaxed) == 1 => {
             let error_code = ErrorCode::RebootstrapRequired.code();
-            asked.answer(&MetadataResponse { error_code, ..Default::default() })
+            received.respond(&MetadataResponse { error_code, ..Default::default() })
         }
-        ApiKey::Metadata => metadata(asked),
-        _ => described(asked, "c"),
+        ApiKey::Metadata => metadata(received),
+        _ => described(received, "c"),
     });
-    let brokers = Memory::default().with("one:1", leaving);
+    let brokers = MemoryTransport::default().with("one:1", leaving);
     let client = client(&brokers, &["one:1"]);
     client.refresh(&MetadataRequestFor::NoTopics).await.unwrap();
     assert_eq!(client.cluster().brokers().len(), 2);
@@ -698,7 +710,7 @@ async fn a_broker_may_send_the_client_back_to_the_bootstrap_servers() {
 
 #[tokio::test(start_paused = true)]
 async fn callers_who_wait_for_one_attempt_share_its_failure() {
-    let brokers = Memory::default();
+    let brokers = MemoryTransport::default();
     let client = client(&brokers, &["one:1"]);
     let begin = tokio::time::Instant::now();
     let mut tasks = tokio::task::JoinSet::new();

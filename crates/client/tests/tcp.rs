@@ -17,9 +17,9 @@ use tokio::net::{TcpListener, TcpSocket};
 async fn listen(piece: usize) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
-    let handler = handler(|asked| match asked.api {
-        ApiKey::ApiVersions => api_versions(asked, &[ApiKey::DescribeCluster]),
-        _ => asked.answer(&DescribeClusterResponse {
+    let handler = handler(|received| match received.api {
+        ApiKey::ApiVersions => api_versions(received, &[ApiKey::DescribeCluster]),
+        _ => received.respond(&DescribeClusterResponse {
             cluster_id: Str::from_static("c"),
             ..Default::default()
         }),

@@ -3,7 +3,7 @@
 use crate::config::{ConfigError, Login, plain};
 use crate::failure::{Failure, Outcome};
 use axum::http::StatusCode;
-use headwater_client::http::{Authorization, Call, Response, ServiceClient, Streamed};
+use headwater_client::http::{Authorization, Call, Response, ServiceClient, StreamingResponse};
 use headwater_http::Principal;
 use headwater_http::internal::{ON_BEHALF_OF, WHOAMI, on_behalf_of};
 use headwater_registry_client::RegistryClient;
@@ -179,7 +179,7 @@ impl Link {
     }
 
     /// Posts a request whose answer comes in pieces. The caller bounds them.
-    pub async fn open(&self, path: &str, body: &Value) -> Outcome<Streamed> {
+    pub async fn open(&self, path: &str, body: &Value) -> Outcome<StreamingResponse> {
         let call = self.request("POST", path, Some(body));
         let mut answer = self.client.open(call).await.map_err(|it| self.away(it))?;
         if answer.status < 300 {

@@ -11,9 +11,9 @@ use headwater_consumer::{
 };
 use std::error::Error;
 
-struct Told;
+struct PrintingListener;
 
-impl RebalanceListener for Told {
+impl RebalanceListener for PrintingListener {
     fn assigned(&mut self, _: &ConsumerHandle, partitions: &[TopicPartition]) {
         partitions.iter().for_each(|partition| println!("+ {partition}"));
     }
@@ -38,7 +38,7 @@ pub(crate) async fn consume(
 ) -> Result<(), Box<dyn Error>> {
     let config = ConsumerConfig::new(bootstrap)?.group(group).offset_reset(OffsetReset::Earliest);
     let mut consumer = Consumer::new(config)?;
-    consumer.on_rebalance(Told);
+    consumer.on_rebalance(PrintingListener);
     consumer.subscribe([topic])?;
     loop {
         // Polling again marks the previous batch as processed, so that it can be auto-committed.

@@ -1,7 +1,7 @@
 //! Performs a [`Call`] and returns its [`Outcome`], over any kind of connection. Both the tokio shell and the
 //! simulation send the core's requests through here.
 
-use crate::core::{Call, Farewell, GroupAnswer, GroupCall, Outcome};
+use crate::core::{Call, Farewell, GroupCall, GroupResponse, Outcome};
 use headwater_client::calls::{Brokers, Link, connection, connection_to, refresh, run};
 use headwater_client::core::{CallError, Destination, Route, SendError, Unsupported, VersionRange};
 use headwater_membership::calls::{self as classic, forget_if_moved};
@@ -16,6 +16,10 @@ use headwater_types::BrokerId;
 use std::sync::Arc;
 use std::time::Duration;
 
+// Former names, which released programs use.
+pub use self::Connections as Lanes;
+pub use self::execute as carry_out;
+
 /// The first version of Fetch that names topics by id.
 const FETCH_BY_ID_FROM: i16 = 13;
 /// The first version of Fetch that reports a diverging epoch.
@@ -26,7 +30,8 @@ const HEARTBEAT_FROM: i16 = 1;
 /// Separate connections for each kind of request. Brokers respond in order, so a long poll would block the requests
 /// after it.
 #[derive(Clone, Debug)]
-pub struct Lanes<B> {
+#[doc(alias = "Lanes")]
+pub struct Connections<B> {
     /// For requests that are answered at once.
     pub plain: B,
     /// For Fetch requests.
@@ -38,24 +43,25 @@ pub struct Lanes<B> {
 }
 
 /// Sends a call and waits for its outcome.
-pub async fn carry_out<B: Brokers>(lanes: Lanes<B>, call: Call) -> Outcome {
+#[doc(alias = "carry_out")]
+pub async fn execute<B: Brokers>(connections: Connections<B>, call: Call) -> Outcome {
     match call {
-        Call::Refresh(topics) => Outcome::Refreshed(refresh(&lanes.plain, &topics).await),
+        Call::Refresh(topics) => Outcome::Refreshed(refresh(&connections.plain, &topics).await),
         Call::Fetch { broker, request } => {
-            Outcome::Fetched(broker, fetch(&lanes.fetching, broker, request).await)
+            Outcome::Fetched(broker, fetch(&connections.fetching, broker, request).await)
         }
         Call::ListOffsets { ticket, mut call } => {
-            let timeout = lanes.plain.config().request_timeout;
+            let timeout = connections.plain.config().request_timeout;
             call.timeout_ms = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
-            Outcome::ListedOffsets(ticket, run(&lanes.plain, call).await)
+            Outcome::ListedOffsets(ticket, run(&connections.plain, call).await)
         }
         Call::FetchOffsets { ticket, call } => {
-            Outcome::FetchedOffsets(ticket, run(&lanes.plain, call).await)
+            Outcome::FetchedOffsets(ticket, run(&connections.plain, call).await)
         }
-        Call::Commit(call) => Outcome::Committed(run(&lanes.plain, call).await),
+        Call::Commit(call) => Outcome::Committed(run(&connections.plain, call).await),
         Call::Group { member, call } => {
-            let group = lanes.group_id.as_deref().unwrap_or_default();
-            Outcome::Group(member, coordinate(&lanes.group, group, call).await)
+            let group = connections.group_id.as_deref().unwrap_or_default();
+            Outcome::Group(member, coordinate(&connections.group, group, call).await)
         }
     }
 }
@@ -89,11 +95,11 @@ pub async fn streams_heartbeat<B: Brokers>(
     request: &StreamsGroupHeartbeatRequest,
 ) -> Result<StreamsGroupHeartbeatResponse, CallError> {
     let coordinator = Destination::Coordinator { group: request.group_id.to_string() };
-    let answer = headwater_client::calls::call(brokers, &coordinator, request).await;
-    if !answer.as_ref().is_ok_and(|answer| answer.error_code == 0) {
+    let response = headwater_client::calls::call(brokers, &coordinator, request).await;
+    if !response.as_ref().is_ok_and(|response| response.error_code == 0) {
         brokers.update_cluster(|cluster| cluster.without_coordinator(&request.group_id));
     }
-    answer
+    response
 }
 
 /// Sends a member's request to the coordinator of its group.
@@ -104,26 +110,26 @@ pub async fn coordinate<B: Brokers>(
     brokers: &B,
     group: &str,
     call: GroupCall,
-) -> Result<GroupAnswer, CallError> {
+) -> Result<GroupResponse, CallError> {
     let call = match call {
         GroupCall::ConsumerHeartbeat(request) => {
-            let answer = consumer_heartbeat(brokers, group, &request).await;
-            forget_if_moved(brokers, group, answer.as_ref().ok().map(GroupAnswer::code));
-            return answer;
+            let response = consumer_heartbeat(brokers, group, &request).await;
+            forget_if_moved(brokers, group, response.as_ref().ok().map(GroupResponse::code));
+            return response;
         }
         GroupCall::Join { request, wait_ms } => ClassicCall::Join { request, wait_ms },
         GroupCall::Sync { request, wait_ms } => ClassicCall::Sync { request, wait_ms },
         GroupCall::Heartbeat(request) => ClassicCall::Heartbeat(request),
         GroupCall::Leave(Farewell { group, member_id }) => ClassicCall::Leave { group, member_id },
     };
-    classic::coordinate(brokers, group, call).await.map(GroupAnswer::classic)
+    classic::coordinate(brokers, group, call).await.map(GroupResponse::classic)
 }
 
 async fn consumer_heartbeat<B: Brokers>(
     brokers: &B,
     group: &str,
     request: &ConsumerGroupHeartbeatRequest,
-) -> Result<GroupAnswer, CallError> {
+) -> Result<GroupResponse, CallError> {
     let connection =
         connection_to(brokers, &Destination::Coordinator { group: group.to_owned() }).await?;
     let version = connection.version::<ConsumerGroupHeartbeatRequest>()?;
@@ -135,5 +141,5 @@ async fn consumer_heartbeat<B: Brokers>(
         return Err(CallError::Send { broker: connection.broker().clone(), api, cause });
     }
     let timeout = brokers.config().request_timeout;
-    connection.call(request, version, timeout).await.map(GroupAnswer::ConsumerHeartbeat)
+    connection.call(request, version, timeout).await.map(GroupResponse::ConsumerHeartbeat)
 }

@@ -17,6 +17,7 @@
 //!   also while it closes.
 
 pub mod calls;
+mod compat;
 pub mod core;
 #[cfg(feature = "net")]
 mod net;
@@ -28,7 +29,7 @@ pub mod internal {
     /// The share consumer without I/O or clock, and the function that carries out its calls.
     pub mod share {
         pub use crate::core::share::{Acknowledged, Action, Call, Consumer, Options, Outcome};
-        pub use crate::share_calls::carry_out;
+        pub use crate::share_calls::execute;
     }
 }
 

@@ -1,6 +1,6 @@
 //! Carries out the calls of a share consumer.
 
-use crate::calls::Lanes;
+use crate::calls::Connections;
 use crate::core::share::{Call, Outcome};
 use headwater_client::calls::{self, Brokers, Link, connection, refresh};
 use headwater_client::core::{CallError, Destination, Route};
@@ -17,22 +17,23 @@ const ACQUIRE_MODE_FROM: i16 = 2;
 
 /// Carries a call out. A share session ends with its connection, so both of its requests use
 /// `lanes.fetching`.
-pub async fn carry_out<B: Brokers>(lanes: Lanes<B>, call: Call) -> Outcome {
+pub async fn execute<B: Brokers>(connections: Connections<B>, call: Call) -> Outcome {
     match call {
-        Call::Refresh(topics) => Outcome::Refreshed(refresh(&lanes.plain, &topics).await),
+        Call::Refresh(topics) => Outcome::Refreshed(refresh(&connections.plain, &topics).await),
         Call::Heartbeat(request) => {
             let coordinator = Destination::Coordinator { group: request.group_id.to_string() };
-            let answer = calls::call(&lanes.group, &coordinator, &request).await;
-            let code = answer.as_ref().ok().map(|answer| answer.error_code);
-            forget_if_moved(&lanes.group, &request.group_id, code);
-            Outcome::Heartbeat(answer)
+            let response = calls::call(&connections.group, &coordinator, &request).await;
+            let code = response.as_ref().ok().map(|response| response.error_code);
+            forget_if_moved(&connections.group, &request.group_id, code);
+            Outcome::Heartbeat(response)
         }
         Call::Fetch(broker, request) => {
-            Outcome::Fetched(broker, fetch(&lanes.fetching, broker, request).await)
+            Outcome::Fetched(broker, fetch(&connections.fetching, broker, request).await)
         }
-        Call::Acknowledge(broker, request) => {
-            Outcome::Acknowledged(broker, acknowledge(&lanes.fetching, broker, &request).await)
-        }
+        Call::Acknowledge(broker, request) => Outcome::Acknowledged(
+            broker,
+            acknowledge(&connections.fetching, broker, &request).await,
+        ),
     }
 }
 

@@ -4,7 +4,7 @@
 
 mod common;
 
-use common::{Brittle, broker, client, create, numbers, read, soon, text, write};
+use common::{DisconnectingTransport, broker, client, create, numbers, read, soon, text, write};
 use headwater_broker::{Broker, BrokerOptions, ServerConfig};
 use headwater_client::Client;
 use headwater_client_tests::Kafka;
@@ -55,7 +55,7 @@ async fn members_come_and_go(
     let owners = Owners::default();
     let (seen, mut seeing) = watch::channel(vec![BTreeSet::new(); PARTITIONS as usize]);
     let member = |mut stop: watch::Receiver<bool>| {
-        let transport = Box::new(Brittle { life_bytes });
+        let transport = Box::new(DisconnectingTransport { life_bytes });
         let client = Client::with_transport(config.client.clone(), transport);
         let mut consumer = Consumer::on(client, config.settings.clone());
         consumer.on_rebalance(owners.clone());
@@ -152,12 +152,12 @@ async fn long_work_does_not_end_the_membership() {
 }
 
 /// A listener that seeks to externally stored offsets, and commits manually.
-struct ByHand {
+struct ManualOffsetsListener {
     start: Option<i64>,
     assigned: watch::Sender<usize>,
 }
 
-impl RebalanceListener for ByHand {
+impl RebalanceListener for ManualOffsetsListener {
     fn assigned(&mut self, consumer: &ConsumerHandle, partitions: &[TopicPartition]) {
         for partition in partitions.iter().filter(|_| self.start.is_some()) {
             consumer.seek(partition, StartAt::Offset(self.start.unwrap())).unwrap();
@@ -183,7 +183,7 @@ async fn listeners_seek_and_commit(bootstrap: &str, protocol: GroupProtocol, top
     let member = |start| {
         let (assigned, assigning) = watch::channel(0);
         let mut consumer = Consumer::new(config.clone()).unwrap();
-        consumer.on_rebalance(ByHand { start, assigned });
+        consumer.on_rebalance(ManualOffsetsListener { start, assigned });
         consumer.subscribe([topic]).unwrap();
         (consumer, assigning)
     };

@@ -67,9 +67,9 @@ async fn interceptors_and_metrics_show_what_a_consumer_does() {
 }
 
 /// Cannot be shared between threads.
-struct Silent(PhantomData<Cell<u8>>);
+struct NonSyncListener(PhantomData<Cell<u8>>);
 
-impl RebalanceListener for Silent {}
+impl RebalanceListener for NonSyncListener {}
 
 /// A compile-time check that all futures and streams of a consumer are `Send`, even if its listener is not `Sync`.
 #[tokio::test]
@@ -78,7 +78,7 @@ async fn all_consumer_futures_are_send() {
     fn may_be_shared<T: Send + Sync>(_: &T) {}
     let at = || TopicPartition::new("t", 0);
     let mut consumer = Consumer::new(ConsumerConfig::new("h:1").unwrap()).unwrap();
-    consumer.on_rebalance(Silent(PhantomData));
+    consumer.on_rebalance(NonSyncListener(PhantomData));
     may_be_shared(&consumer);
     may_be_spawned(consumer.poll_batch());
     may_be_spawned(consumer.poll_one());

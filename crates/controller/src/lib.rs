@@ -22,7 +22,7 @@
 //! The crate does not know partitions' data or clients' requests. One Raft entry is one batch of one record.
 //! `docs/contributing/metadata-log.md` describes the files and their rules.
 //!
-//! - Only `grpc/line.rs` connects to a controller. Only introductions may reach a controller of another cluster, so
+//! - Only `grpc/dial.rs` connects to a controller. Only introductions may reach a controller of another cluster, so
 //!   that a node learns of its mistake.
 //! - The controller checks `CLUSTER_ACTION` at each read and write of a connection. So no gRPC call can forget the
 //!   check, and open streams end when the permission does.
@@ -47,7 +47,7 @@ pub use self::core::{
     VERSION_FEATURE, VoterStatus,
 };
 pub use self::driver::{
-    ControllerOptions, DiskJob, Driver, EndedJob, Membership, PieceJob, Surroundings,
+    ChunkJob, ControllerOptions, DiskJob, Driver, DriverEnvironment, EndedJob, Membership,
 };
 pub use self::sessions::{Heartbeat, SessionState};
 #[cfg(feature = "net")]
@@ -62,6 +62,10 @@ pub use headwater_metadata as metadata;
 /// Offsets, epochs, ids and Kafka's error codes.
 pub use headwater_types as types;
 
+// Former names, which released programs use.
+pub use self::ChunkJob as PieceJob;
+pub use self::DriverEnvironment as Surroundings;
+
 pub mod messages {
     //! The messages between members of a quorum, for programs with their own transport.
     pub use crate::generated::controller::{
@@ -73,7 +77,7 @@ pub mod messages {
 #[doc(hidden)]
 pub mod internal {
     //! Items for Headwater's own crates. Any release may change them.
-    pub use crate::shell::handle::OpenAnswer;
+    pub use crate::shell::handle::CommandCallback;
 }
 
 mod generated {

@@ -6,9 +6,9 @@
 
 use crate::core::{CoreError, SnapshotMark, node_of, raft_id_of};
 use crate::driver::Membership;
-use crate::first_start::{FolderRecord, RecordError, Report, Stage, Voter, VoterSet};
+use crate::first_start::{MetadataDirRecord, RecordError, Report, Stage, Voter, VoterSet};
 use crate::storage::{
-    METADATA_TOPIC, Opened, Storage, StorageError, has_votes, rival_term, salvage,
+    METADATA_TOPIC, Opened, Storage, StorageError, has_hard_state, rival_term, salvage,
 };
 use headwater_log::Disk;
 use headwater_metadata::image::{Image, ImageBuilder};
@@ -55,7 +55,7 @@ pub struct Recovery {
     disk: Arc<dyn Disk>,
     storage: Storage,
     node: BrokerId,
-    folder: Uuid,
+    directory_id: Uuid,
     cluster_id: String,
     image: Image,
     term: u64,
@@ -67,31 +67,32 @@ pub struct Recovery {
 
 impl Recovery {
     /// Reads the metadata directory within a log directory. A single node's directory has no id yet, and gets
-    /// `new_folder`.
+    /// `new_directory_id`.
     ///
     /// # Errors
     /// The metadata directory belongs to no quorum or to another node, is damaged, or is newer than this program.
     pub fn open(
         disk: Arc<dyn Disk>,
-        log_folder: &Path,
+        log_dir: &Path,
         node: BrokerId,
-        new_folder: Uuid,
+        new_directory_id: Uuid,
         now_ms: i64,
     ) -> Result<Self, RecoveryError> {
-        let path = log_folder.join(format!("{METADATA_TOPIC}-0"));
-        let (folder, membership, recovered_term) = match FolderRecord::load(&*disk, &path)? {
-            Some(FolderRecord { folder, stage: Stage::Committed(set), .. }) => {
-                (folder, set.membership(node, folder), set.recovered_term)
+        let path = log_dir.join(format!("{METADATA_TOPIC}-0"));
+        let (dir, membership, recovered_term) = match MetadataDirRecord::load(&*disk, &path)? {
+            Some(MetadataDirRecord { folder: dir, stage: Stage::Committed(set), .. }) => {
+                (dir, set.membership(node, dir), set.recovered_term)
             }
-            None | Some(FolderRecord { stage: Stage::Empty, .. }) if has_votes(&*disk, &path)? => {
-                (new_folder, Membership::alone(node), 0)
+            None | Some(MetadataDirRecord { stage: Stage::Empty, .. })
+                if has_hard_state(&*disk, &path)? =>
+            {
+                (new_directory_id, Membership::alone(node), 0)
             }
             _ => return Err(RecoveryError::NoQuorum(path)),
         };
         // Salvage the readable entries. Opening the storage then discards those that remain lost.
-        salvage(&*disk, log_folder)?;
-        let Opened { storage, restored, .. } =
-            Storage::open(Arc::clone(&disk), log_folder, now_ms)?;
+        salvage(&*disk, log_dir)?;
+        let Opened { storage, restored, .. } = Storage::open(Arc::clone(&disk), log_dir, now_ms)?;
         let Membership { raft_id, voters, report, .. } = membership;
         if !voters.contains(&raft_id) && !restored.members(&voters).contains(&raft_id) {
             return Err(RecoveryError::OtherNode(node));
@@ -109,7 +110,7 @@ impl Recovery {
             disk,
             storage,
             node,
-            folder,
+            directory_id: dir,
             cluster_id,
             image,
             term,
@@ -149,10 +150,19 @@ impl Recovery {
     /// # Errors
     /// A counter cannot jump, or the disk fails.
     pub fn carry_out(self, now_ms: i64) -> Result<(), RecoveryError> {
-        let Self { disk, mut storage, node, folder, cluster_id, image, term, last_index, .. } =
-            self;
+        let Self {
+            disk,
+            mut storage,
+            node,
+            directory_id: folder,
+            cluster_id,
+            image,
+            term,
+            last_index,
+            ..
+        } = self;
         // The counters must also jump past those of any earlier recovered quorum that this node has met.
-        let rival = rival_term(&*disk, storage.folder()).map_err(StorageError::from)?;
+        let rival = rival_term(&*disk, storage.metadata_dir()).map_err(StorageError::from)?;
         let step = u64::from(EPOCH_JUMP.unsigned_abs());
         let jumps = 1 + (rival / step).saturating_sub(term / step);
         let jump = |number: u64| {
@@ -175,8 +185,8 @@ impl Recovery {
             voters: vec![Voter { node, folder }],
             recovered_term: term,
         };
-        FolderRecord { folder, cluster_id, stage: Stage::Committed(set) }
-            .save(&*disk, storage.folder())?;
+        MetadataDirRecord { folder, cluster_id, stage: Stage::Committed(set) }
+            .save(&*disk, storage.metadata_dir())?;
         // The next start finds a snapshot beyond the log end, and restarts the log after it.
         let mark =
             SnapshotMark { index, term, voters: vec![raft_id_of(node)], learners: Vec::new() };

@@ -1,13 +1,17 @@
 //! A dry run of startup: opens a member's metadata directory without contacting the other members.
 
 use crate::core::{Committed, QuorumStatus};
-use crate::driver::{ControllerOptions, Driver, OpenError, Surroundings};
-use crate::first_start::{FirstStart, FirstVoters, FolderError, Profile, Stage, VoterFolder};
+use crate::driver::{ControllerOptions, Driver, DriverEnvironment, OpenError};
+use crate::first_start::{FirstStart, FirstVoters, MetadataDir, MetadataDirError, Profile, Stage};
 use crate::storage::SnapshotJob;
 use headwater_metadata::command::{CommandError, CommandReply};
 use headwater_metadata::image::{Image, Vote};
 use headwater_types::Uuid;
 use std::sync::Arc;
+
+// Former names, which released programs use.
+pub use self::DryRunError as RehearsalError;
+pub use self::dry_run as rehearse;
 
 /// The cluster as a member last knew it.
 #[derive(Debug)]
@@ -26,10 +30,12 @@ pub struct LastKnown {
 ///
 /// # Errors
 /// Startup would reject the metadata directory.
-pub fn rehearse(mut options: ControllerOptions) -> Result<Option<LastKnown>, RehearsalError> {
-    let new = (Uuid::from_random(Nobody.random_id()), options.initialize.cluster_id.clone());
+#[doc(alias = "rehearse")]
+pub fn dry_run(mut options: ControllerOptions) -> Result<Option<LastKnown>, DryRunError> {
+    let new =
+        (Uuid::from_random(NoopEnvironment.random_id()), options.initialize.cluster_id.clone());
     let (_, record) =
-        VoterFolder::open(Arc::clone(&options.disk), &options.log_folder, options.node, new)?;
+        MetadataDir::open(Arc::clone(&options.disk), &options.log_folder, options.node, new)?;
     let Stage::Committed(set) = record.stage.clone() else { return Ok(None) };
     options.initialize.cluster_id = set.cluster_id.clone();
     let start = FirstStart::with_profile(
@@ -38,7 +44,7 @@ pub fn rehearse(mut options: ControllerOptions) -> Result<Option<LastKnown>, Reh
         record,
         Profile { vote: Vote::OnRequest, ..Profile::default() },
     );
-    let driver = Driver::open_member(options, start.membership(&set), 0, &mut Nobody)?;
+    let driver = Driver::open_member(options, start.membership(&set), 0, &mut NoopEnvironment)?;
     let quorum = driver.quorum();
     let is_voter = quorum.voters.iter().any(|voter| voter.raft_id == driver.raft_id());
     Ok(Some(LastKnown { image: Arc::clone(driver.image()), quorum, is_voter }))
@@ -47,19 +53,20 @@ pub fn rehearse(mut options: ControllerOptions) -> Result<Option<LastKnown>, Reh
 /// The reason why startup would reject a metadata directory.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum RehearsalError {
+#[doc(alias = "RehearsalError")]
+pub enum DryRunError {
     /// The record of its quorum cannot be used.
     #[error(transparent)]
-    Folder(#[from] FolderError),
+    Folder(#[from] MetadataDirError),
     /// Its log cannot be used.
     #[error(transparent)]
     Open(#[from] OpenError),
 }
 
 /// Surroundings that ignore all of the driver's effects.
-struct Nobody;
+struct NoopEnvironment;
 
-impl Surroundings for Nobody {
+impl DriverEnvironment for NoopEnvironment {
     type Ticket = ();
 
     fn now_ms(&mut self) -> i64 {

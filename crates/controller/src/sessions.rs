@@ -23,7 +23,7 @@ const REFUSAL_TICKS: u32 = 20;
 
 /// Ticks within which a new active controller hears from every live node. The nodes respond to Raft's heartbeats, and a
 /// broken connection needs half a second to reconnect.
-const ROLL_CALL_TICKS: u32 = 10;
+const FIRST_CONTACT_TICKS: u32 = 10;
 
 /// A broker's heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,18 +47,18 @@ pub enum SessionState {
 
 /// Why a broker is to be fenced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Death {
+pub(crate) enum FenceReason {
     /// Its session has expired.
-    Silent,
+    SessionExpired,
     /// Its process is gone.
-    Refused,
+    ConnectionRefused,
     /// Its disk hangs.
-    Hangs,
+    DiskHangs,
 }
 
 /// The brokers that are active in the metadata, but that this controller has not heard from since it became active.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Unheard {
+pub(crate) enum SilentBrokers {
     /// It is too early to tell, because their messages may still arrive.
     TooEarly,
     /// They are dead or cut off.
@@ -69,9 +69,9 @@ pub(crate) enum Unheard {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     /// The broker stays in this state.
-    Stays(SessionState),
+    Unchanged(SessionState),
     /// The broker has applied the metadata that fenced it, and may be unfenced.
-    Returns,
+    Unfence,
 }
 
 /// The sessions of all brokers.
@@ -128,23 +128,23 @@ impl Sessions {
     }
 
     /// Another node leads the quorum.
-    pub(crate) fn follow(&mut self, leader: BrokerId) {
+    pub(crate) fn record_leader(&mut self, leader: BrokerId) {
         self.last_leader = Some(leader);
     }
 
     /// Another node has sent something.
-    pub(crate) fn heard(&mut self, node: BrokerId) {
+    pub(crate) fn record_contact(&mut self, node: BrokerId) {
         self.nodes.insert(node, Process::default());
     }
 
     /// The port of another node has refused a connection.
-    pub(crate) fn refused(&mut self, node: BrokerId) {
+    pub(crate) fn record_refused_connection(&mut self, node: BrokerId) {
         self.nodes.entry(node).or_default().refused_ticks = Some(0);
     }
 
     /// Advances by one tick. `image` is the committed metadata if this node is the active controller. Returns the
     /// brokers to fence, and keeps returning them until the metadata shows them as fenced.
-    pub(crate) fn tick(&mut self, image: Option<&Image>) -> Vec<(BrokerId, Death)> {
+    pub(crate) fn tick(&mut self, image: Option<&Image>) -> Vec<(BrokerId, FenceReason)> {
         self.nodes.values_mut().for_each(Process::tick);
         let Some(image) = image else {
             self.brokers.clear();
@@ -155,9 +155,9 @@ impl Sessions {
         self.brokers.retain(|&id, session| {
             image.broker(id).is_some_and(|known| known.epoch == session.epoch)
         });
-        // This node may have been the isolated one, so the last leader gets `ROLL_CALL_TICKS` to respond.
+        // This node may have been the isolated one, so the last leader gets `FIRST_CONTACT_TICKS` to respond.
         let has_session_ended = |node: &Process| {
-            self.active_ticks >= ROLL_CALL_TICKS && node.silent_ticks > self.timeout_ticks
+            self.active_ticks >= FIRST_CONTACT_TICKS && node.silent_ticks > self.timeout_ticks
         };
         let silent_leader =
             self.last_leader.filter(|id| self.nodes.get(id).is_some_and(has_session_ended));
@@ -168,10 +168,10 @@ impl Sessions {
             session.must_apply = None;
             session.silent_ticks = session.silent_ticks.saturating_add(1);
             if self.nodes.get(&broker.id).is_some_and(Process::is_gone) {
-                dead.push((broker.id, Death::Refused));
+                dead.push((broker.id, FenceReason::ConnectionRefused));
             } else if session.silent_ticks > self.timeout_ticks || silent_leader == Some(broker.id)
             {
-                dead.push((broker.id, Death::Silent));
+                dead.push((broker.id, FenceReason::SessionExpired));
             }
         }
         dead
@@ -179,17 +179,17 @@ impl Sessions {
 
     /// Finds the brokers that died before this node became the active controller. `image` is the committed metadata.
     /// The brokers in `living` are known to be alive.
-    pub(crate) fn unheard(&self, image: &Image, living: &[BrokerId]) -> Unheard {
+    pub(crate) fn silent_brokers(&self, image: &Image, living: &[BrokerId]) -> SilentBrokers {
         let was_heard = |id: &BrokerId| {
             self.nodes.get(id).is_some_and(|node| node.silent_ticks < self.active_ticks)
         };
         let active = image.brokers().filter(|broker| broker.is_active()).map(|broker| broker.id);
         let unheard = active.filter(|id| !living.contains(id) && !was_heard(id));
         let unheard: Vec<_> = unheard.collect();
-        if unheard.is_empty() || self.active_ticks >= ROLL_CALL_TICKS {
-            Unheard::Gone(unheard)
+        if unheard.is_empty() || self.active_ticks >= FIRST_CONTACT_TICKS {
+            SilentBrokers::Gone(unheard)
         } else {
-            Unheard::TooEarly
+            SilentBrokers::TooEarly
         }
     }
 
@@ -212,19 +212,19 @@ impl Sessions {
                 format!("Expected broker epoch {}, but got broker epoch {epoch}", known.epoch);
             return Err(CommandError::new(ErrorCode::StaleBrokerEpoch, text));
         }
-        self.heard(broker);
+        self.record_contact(broker);
         let session = self.brokers.entry(broker).or_insert_with(|| Session::new(epoch));
         if session.epoch != epoch {
             *session = Session::new(epoch);
         }
         session.silent_ticks = 0;
         if !known.fenced {
-            return Ok(Verdict::Stays(SessionState::Active));
+            return Ok(Verdict::Unchanged(SessionState::Active));
         }
         let must_apply = *session.must_apply.get_or_insert(image.position().end);
         match applied >= must_apply && !known.in_controlled_shutdown {
-            true => Ok(Verdict::Returns),
-            false => Ok(Verdict::Stays(SessionState::Fenced)),
+            true => Ok(Verdict::Unfence),
+            false => Ok(Verdict::Unchanged(SessionState::Fenced)),
         }
     }
 }
@@ -270,7 +270,7 @@ mod tests {
         Heartbeat { broker: BrokerId(id), epoch, applied: EndOffset(applied) }
     }
 
-    fn ticks(sessions: &mut Sessions, count: u32, image: &Image) -> Vec<(BrokerId, Death)> {
+    fn ticks(sessions: &mut Sessions, count: u32, image: &Image) -> Vec<(BrokerId, FenceReason)> {
         (0..count).flat_map(|_| sessions.tick(Some(image))).collect()
     }
 
@@ -279,9 +279,9 @@ mod tests {
         let (mut sessions, image) =
             (Sessions::new(TIMEOUT), image(7, &[(1, 1, false), (2, 2, false)]));
         assert_eq!(ticks(&mut sessions, TIMEOUT, &image), []);
-        let active = Ok(Verdict::Stays(SessionState::Active));
+        let active = Ok(Verdict::Unchanged(SessionState::Active));
         assert_eq!(sessions.heartbeat(&heartbeat(2, 2, 7), &image), active);
-        let dead = [(BrokerId(1), Death::Silent)];
+        let dead = [(BrokerId(1), FenceReason::SessionExpired)];
         assert_eq!(sessions.tick(Some(&image)), dead);
         assert_eq!(sessions.tick(Some(&image)), dead, "until the metadata says so");
         let fenced = self::image(8, &[(1, 1, true), (2, 2, false)]);
@@ -302,20 +302,20 @@ mod tests {
         let image = image(7, &[(1, 1, false), (2, 2, false)]);
         let elected_after = |election_ticks| {
             let mut sessions = Sessions::new(30);
-            [1, 2].into_iter().for_each(|node| sessions.heard(BrokerId(node)));
-            sessions.follow(BrokerId(1));
+            [1, 2].into_iter().for_each(|node| sessions.record_contact(BrokerId(node)));
+            sessions.record_leader(BrokerId(1));
             (0..election_ticks).for_each(|_| drop(sessions.tick(None)));
             sessions
         };
-        let dead = [(BrokerId(1), Death::Silent)];
+        let dead = [(BrokerId(1), FenceReason::SessionExpired)];
         let mut sessions = elected_after(15);
         assert_eq!(ticks(&mut sessions, 15, &image), []);
         assert_eq!(sessions.tick(Some(&image)), dead, "followers send each other nothing");
         let mut sessions = elected_after(100);
-        assert_eq!(ticks(&mut sessions, ROLL_CALL_TICKS - 1, &image), []);
+        assert_eq!(ticks(&mut sessions, FIRST_CONTACT_TICKS - 1, &image), []);
         assert_eq!(sessions.tick(Some(&image)), dead);
         let mut sessions = elected_after(100);
-        sessions.heard(BrokerId(1));
+        sessions.record_contact(BrokerId(1));
         assert_eq!(ticks(&mut sessions, 30, &image), [], "it has answered");
     }
 
@@ -323,22 +323,22 @@ mod tests {
     fn a_silent_broker_whose_port_refuses_connections_is_fenced() {
         let (mut sessions, image) =
             (Sessions::new(TIMEOUT), image(7, &[(1, 1, false), (2, 2, false)]));
-        sessions.heard(BrokerId(1));
-        sessions.refused(BrokerId(1));
+        sessions.record_contact(BrokerId(1));
+        sessions.record_refused_connection(BrokerId(1));
         assert_eq!(sessions.tick(None), [], "this node is elected later");
         assert_eq!(ticks(&mut sessions, REFUSED_TICKS - 2, &image), []);
-        assert_eq!(sessions.tick(Some(&image)), [(BrokerId(1), Death::Refused)]);
-        sessions.heard(BrokerId(1));
+        assert_eq!(sessions.tick(Some(&image)), [(BrokerId(1), FenceReason::ConnectionRefused)]);
+        sessions.record_contact(BrokerId(1));
         assert_eq!(ticks(&mut sessions, REFUSED_TICKS, &image), [], "it has started again");
         ticks(&mut sessions, REFUSED_TICKS, &image);
-        sessions.refused(BrokerId(1));
-        assert_eq!(sessions.tick(Some(&image)), [(BrokerId(1), Death::Refused)]);
+        sessions.record_refused_connection(BrokerId(1));
+        assert_eq!(sessions.tick(Some(&image)), [(BrokerId(1), FenceReason::ConnectionRefused)]);
     }
 
     #[test]
     fn a_refused_connection_from_before_a_restart_is_forgotten() {
         let (mut sessions, image) = (Sessions::new(TIMEOUT), image(7, &[(1, 1, false)]));
-        sessions.refused(BrokerId(1));
+        sessions.record_refused_connection(BrokerId(1));
         // The broker has restarted, and talks only to the active controller, which is another node.
         (0..REFUSAL_TICKS).for_each(|_| drop(sessions.tick(None)));
         assert_eq!(ticks(&mut sessions, TIMEOUT, &image), []);
@@ -348,28 +348,32 @@ mod tests {
     fn a_new_active_controller_waits_to_hear_from_all_brokers() {
         let (mut sessions, image) =
             (Sessions::new(TIMEOUT), image(7, &[(1, 1, false), (2, 2, false), (3, 3, true)]));
-        sessions.heard(BrokerId(2));
+        sessions.record_contact(BrokerId(2));
         sessions.tick(None);
         let me = [BrokerId(1)];
-        assert_eq!(sessions.unheard(&image, &me), Unheard::TooEarly, "2 was heard before");
+        assert_eq!(
+            sessions.silent_brokers(&image, &me),
+            SilentBrokers::TooEarly,
+            "2 was heard before"
+        );
         sessions.tick(Some(&image));
-        sessions.heard(BrokerId(2));
-        assert_eq!(sessions.unheard(&image, &me), Unheard::Gone(Vec::new()));
-        ticks(&mut sessions, ROLL_CALL_TICKS - 2, &image);
-        assert_eq!(sessions.unheard(&image, &[]), Unheard::TooEarly);
+        sessions.record_contact(BrokerId(2));
+        assert_eq!(sessions.silent_brokers(&image, &me), SilentBrokers::Gone(Vec::new()));
+        ticks(&mut sessions, FIRST_CONTACT_TICKS - 2, &image);
+        assert_eq!(sessions.silent_brokers(&image, &[]), SilentBrokers::TooEarly);
         sessions.tick(Some(&image));
-        assert_eq!(sessions.unheard(&image, &[]), Unheard::Gone(me.to_vec()));
+        assert_eq!(sessions.silent_brokers(&image, &[]), SilentBrokers::Gone(me.to_vec()));
     }
 
     #[test]
     fn a_fenced_broker_is_unfenced_once_it_has_caught_up() {
         let mut sessions = Sessions::new(TIMEOUT);
         let fenced = image(20, &[(1, 5, true)]);
-        let waits = Ok(Verdict::Stays(SessionState::Fenced));
+        let waits = Ok(Verdict::Unchanged(SessionState::Fenced));
         assert_eq!(sessions.heartbeat(&heartbeat(1, 5, 12), &fenced), waits);
         let later = image(30, &[(1, 5, true)]);
         assert_eq!(sessions.heartbeat(&heartbeat(1, 5, 19), &later), waits);
-        assert_eq!(sessions.heartbeat(&heartbeat(1, 5, 20), &later), Ok(Verdict::Returns));
+        assert_eq!(sessions.heartbeat(&heartbeat(1, 5, 20), &later), Ok(Verdict::Unfence));
         let active = image(31, &[(1, 5, false)]);
         assert_eq!(sessions.tick(Some(&active)), []);
         let again = image(40, &[(1, 5, true)]);

@@ -32,6 +32,7 @@
 //! - Offsets of an open transaction are in the log, but the shard keeps them aside until the marker
 //!   (`open_transactions.rs`).
 
+mod compat;
 mod load;
 mod machine;
 mod open_transactions;

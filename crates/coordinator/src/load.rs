@@ -16,7 +16,7 @@ pub struct Loader<M: Machine> {
     machine: M,
     end: EndOffset,
     skipped: Skipped,
-    open: OpenTransactions<M::Record>,
+    open_transactions: OpenTransactions<M::Record>,
 }
 
 /// The records and batches that a loader could not read.
@@ -42,7 +42,7 @@ impl<M: Machine> Loader<M> {
             machine,
             end: EndOffset(0),
             skipped: Skipped::default(),
-            open: OpenTransactions::default(),
+            open_transactions: OpenTransactions::default(),
         }
     }
 
@@ -64,7 +64,7 @@ impl<M: Machine> Loader<M> {
             };
             if header.attributes.is_control() {
                 if let Some(marker) = EndTransactionMarker::from_record(&record) {
-                    for record in self.open.end(header.producer_id, marker.commit) {
+                    for record in self.open_transactions.end(header.producer_id, marker.commit) {
                         self.machine.apply(record);
                     }
                 }
@@ -77,10 +77,14 @@ impl<M: Machine> Loader<M> {
             match M::decode(key.clone(), record.value) {
                 Ok(None) => {}
                 Ok(Some(read)) if header.attributes.is_transactional() => {
-                    self.open.add(header.producer_id, Bytes::copy_from_slice(&key), read);
+                    self.open_transactions.add(
+                        header.producer_id,
+                        Bytes::copy_from_slice(&key),
+                        read,
+                    );
                 }
                 Ok(Some(read)) => {
-                    self.open.overwrite(&key);
+                    self.open_transactions.overwrite(&key);
                     self.machine.apply(read);
                 }
                 Err(error) => self.skipped.add(record.offset, &error),
@@ -95,8 +99,8 @@ impl<M: Machine> Loader<M> {
 
     /// Ends loading at the end of the log, and returns a shard that accepts requests. Responses wait until
     /// `high_watermark` covers all loaded records.
-    pub fn finish(mut self, now: Now, world: &M::World, high_watermark: EndOffset) -> Shard<M> {
-        self.machine.loaded(now, world);
-        Shard::new(self.machine, self.open, self.end, high_watermark)
+    pub fn finish(mut self, now: Now, cluster: &M::World, high_watermark: EndOffset) -> Shard<M> {
+        self.machine.loaded(now, cluster);
+        Shard::new(self.machine, self.open_transactions, self.end, high_watermark)
     }
 }

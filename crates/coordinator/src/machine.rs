@@ -52,7 +52,7 @@ pub trait Machine: Sized {
     fn apply(&mut self, record: Self::Record) -> Self::Record;
 
     /// Called after the whole log has been applied, before the first request.
-    fn loaded(&mut self, now: Now, world: &Self::World);
+    fn loaded(&mut self, now: Now, cluster: &Self::World);
 
     /// Handles a request. The response goes to `turn`, now or in a later turn.
     fn handle(
@@ -63,7 +63,7 @@ pub trait Machine: Sized {
     );
 
     /// Handles a notification that needs no response.
-    fn learn(&mut self, turn: &mut Turn<'_, Self>, news: Self::News);
+    fn learn(&mut self, turn: &mut Turn<'_, Self>, notification: Self::News);
 
     /// Runs the work that is due at `turn.now`.
     fn tick(&mut self, turn: &mut Turn<'_, Self>);
@@ -77,7 +77,7 @@ pub trait Machine: Sized {
     fn reverted(
         &mut self,
         now: Now,
-        world: &Self::World,
+        cluster: &Self::World,
         reverted: &[Self::Record],
     ) -> Replies<Self::Response>;
 

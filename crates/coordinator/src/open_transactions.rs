@@ -10,49 +10,49 @@ use std::collections::BTreeMap;
 /// The newest record of each key and producer.
 pub(crate) struct OpenTransactions<R> {
     /// Each record has a sequence number in log order.
-    written: BTreeMap<ProducerId, BTreeMap<Bytes, (u64, R)>>,
+    by_producer: BTreeMap<ProducerId, BTreeMap<Bytes, (u64, R)>>,
     count: u64,
 }
 
 impl<R> Default for OpenTransactions<R> {
     fn default() -> Self {
-        Self { written: BTreeMap::new(), count: 0 }
+        Self { by_producer: BTreeMap::new(), count: 0 }
     }
 }
 
 impl<R> OpenTransactions<R> {
     pub fn is_empty(&self) -> bool {
-        self.written.is_empty()
+        self.by_producer.is_empty()
     }
 
     /// The records that may yet take effect.
     pub fn records(&self) -> impl Iterator<Item = &R> {
-        self.written.values().flat_map(BTreeMap::values).map(|(_, record)| record)
+        self.by_producer.values().flat_map(BTreeMap::values).map(|(_, record)| record)
     }
 
     /// Tracks a transactional record that was appended to the log.
     pub fn add(&mut self, producer: ProducerId, key: Bytes, record: R) {
         self.count += 1;
-        self.written.entry(producer).or_default().insert(key, (self.count, record));
+        self.by_producer.entry(producer).or_default().insert(key, (self.count, record));
     }
 
     /// Handles a non-transactional record, which supersedes all pending records with its key.
     pub fn overwrite(&mut self, key: &Bytes) {
-        self.forget_before(key, u64::MAX);
+        self.remove_older(key, u64::MAX);
     }
 
     /// Handles a transaction marker. Returns the records that take effect.
     pub fn end(&mut self, producer: ProducerId, commit: bool) -> Vec<R> {
-        let written = self.written.remove(&producer).filter(|_| commit).unwrap_or_default();
+        let written = self.by_producer.remove(&producer).filter(|_| commit).unwrap_or_default();
         let take = |(key, (number, record))| {
-            self.forget_before(&key, number);
+            self.remove_older(&key, number);
             record
         };
         written.into_iter().map(take).collect()
     }
 
-    fn forget_before(&mut self, key: &Bytes, number: u64) {
-        for written in self.written.values_mut() {
+    fn remove_older(&mut self, key: &Bytes, number: u64) {
+        for written in self.by_producer.values_mut() {
             if written.get(key).is_some_and(|(own, _)| *own < number) {
                 written.remove(key);
             }

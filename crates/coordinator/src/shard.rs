@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 /// How long a response may wait for its commit, in ms. This is Apache Kafka's coordinator write timeout. A limit is
 /// needed because missing replicas may never return.
-const COMMIT_MAX_MS: u64 = 5_000;
+const COMMIT_TIMEOUT_MS: u64 = 5_000;
 
 /// Responses, each with the ticket of its request.
 pub type Replies<R> = Vec<(Ticket, R)>;
@@ -28,28 +28,28 @@ pub struct Output<R, E> {
 /// A loaded machine, backed by the log of one partition that this broker leads.
 pub struct Shard<M: Machine> {
     machine: M,
-    open: OpenTransactions<M::Record>,
+    open_transactions: OpenTransactions<M::Record>,
     /// The log end offset after the machine's last record.
-    written: EndOffset,
+    log_end: EndOffset,
     high_watermark: EndOffset,
     /// Responses that depend on uncommitted records, in offset order.
-    waiting: VecDeque<Waiting<M::Response>>,
+    deferred: VecDeque<DeferredReplies<M::Response>>,
     /// Effects, each with the end offset that must be committed first. They never time out.
     effects: VecDeque<(EndOffset, M::Event)>,
     /// When the last step was taken, on the monotonic clock.
     now_ms: u64,
     /// The last step, while its records are being appended.
-    unwritten: Option<Unwritten<M>>,
+    pending_append: Option<PendingAppend<M>>,
 }
 
-struct Waiting<R> {
+struct DeferredReplies<R> {
     /// The end offset that must be committed first.
     end: EndOffset,
     since_ms: u64,
     replies: Replies<R>,
 }
 
-struct Unwritten<M: Machine> {
+struct PendingAppend<M: Machine> {
     undo: Vec<M::Record>,
     replies: Replies<M::Response>,
     effects: Vec<M::Event>,
@@ -62,20 +62,20 @@ struct Unwritten<M: Machine> {
 impl<M: Machine> Shard<M> {
     pub(crate) fn new(
         machine: M,
-        open: OpenTransactions<M::Record>,
-        written: EndOffset,
+        open_transactions: OpenTransactions<M::Record>,
+        log_end: EndOffset,
         high_watermark: EndOffset,
     ) -> Self {
-        let (waiting, effects) = (VecDeque::new(), VecDeque::new());
+        let (deferred, effects) = (VecDeque::new(), VecDeque::new());
         Self {
             machine,
-            open,
-            written,
+            open_transactions,
+            log_end,
             high_watermark,
-            waiting,
+            deferred,
             effects,
             now_ms: 0,
-            unwritten: None,
+            pending_append: None,
         }
     }
 
@@ -83,11 +83,11 @@ impl<M: Machine> Shard<M> {
     pub fn handle(
         &mut self,
         now: Now,
-        world: &M::World,
+        cluster: &M::World,
         ticket: Ticket,
         request: M::Request,
     ) -> Output<M::Response, M::Event> {
-        self.step(now, world, None, |machine, turn| machine.handle(turn, ticket, request))
+        self.step(now, cluster, None, |machine, turn| machine.handle(turn, ticket, request))
     }
 
     /// Handles a request within a producer's transaction. The owner appends its records as a batch of that transaction,
@@ -95,22 +95,24 @@ impl<M: Machine> Shard<M> {
     pub fn handle_in_transaction(
         &mut self,
         now: Now,
-        world: &M::World,
+        cluster: &M::World,
         ticket: Ticket,
         request: M::Request,
         producer: ProducerId,
     ) -> Output<M::Response, M::Event> {
-        self.step(now, world, Some(producer), |machine, turn| machine.handle(turn, ticket, request))
+        self.step(now, cluster, Some(producer), |machine, turn| {
+            machine.handle(turn, ticket, request)
+        })
     }
 
     /// Reports that the owner has appended a producer's marker, and that the log now ends at `end`. Later responses
     /// wait for its commit.
     pub fn transaction_ended(&mut self, producer: ProducerId, commit: bool, end: EndOffset) {
-        assert!(self.unwritten.is_none(), "the last step's records come first");
-        for record in self.open.end(producer, commit) {
+        assert!(self.pending_append.is_none(), "the last step's records come first");
+        for record in self.open_transactions.end(producer, commit) {
             self.machine.apply(record);
         }
-        self.written = self.written.max(end);
+        self.log_end = self.log_end.max(end);
     }
 
     /// Takes the effects whose records are committed, oldest first.
@@ -120,60 +122,62 @@ impl<M: Machine> Shard<M> {
     }
 
     /// Notifies the machine of an external change.
-    pub fn learn(
+    #[doc(alias = "learn")]
+    pub fn notify(
         &mut self,
         now: Now,
-        world: &M::World,
-        news: M::News,
+        cluster: &M::World,
+        notification: M::News,
     ) -> Output<M::Response, M::Event> {
-        self.step(now, world, None, |machine, turn| machine.learn(turn, news))
+        self.step(now, cluster, None, |machine, turn| machine.learn(turn, notification))
     }
 
     /// Runs the work that is due.
-    pub fn tick(&mut self, now: Now, world: &M::World) -> Output<M::Response, M::Event> {
-        let late = self.give_up(now.monotonic_ms);
-        let mut output = self.step(now, world, None, |machine, turn| machine.tick(turn));
-        output.replies.extend(late);
+    pub fn tick(&mut self, now: Now, cluster: &M::World) -> Output<M::Response, M::Event> {
+        let expired = self.expire_deferred(now.monotonic_ms);
+        let mut output = self.step(now, cluster, None, |machine, turn| machine.tick(turn));
+        output.replies.extend(expired);
         output
     }
 
     /// When [`Shard::tick`] has something to do next, on the monotonic clock.
     pub fn next_deadline_ms(&self) -> Option<u64> {
-        let late_ms = self.waiting.front().map(Waiting::late_ms);
-        self.machine.next_deadline_ms().into_iter().chain(late_ms).min()
+        let deadline_ms = self.deferred.front().map(DeferredReplies::deadline_ms);
+        self.machine.next_deadline_ms().into_iter().chain(deadline_ms).min()
     }
 
     /// Fails the responses that have waited too long for a commit. Their records may still be committed.
-    fn give_up(&mut self, now_ms: u64) -> Replies<M::Response> {
-        let late = self.waiting.partition_point(|waiting| waiting.late_ms() <= now_ms);
-        let late = self.waiting.drain(..late).flat_map(|waiting| waiting.replies);
+    fn expire_deferred(&mut self, now_ms: u64) -> Replies<M::Response> {
+        let expired = self.deferred.partition_point(|deferred| deferred.deadline_ms() <= now_ms);
+        let expired = self.deferred.drain(..expired).flat_map(|deferred| deferred.replies);
         let error = ErrorCode::CoordinatorNotAvailable;
-        late.map(|(ticket, reply)| (ticket, M::fail(reply, error))).collect()
+        expired.map(|(ticket, reply)| (ticket, M::fail(reply, error))).collect()
     }
 
     fn step(
         &mut self,
         now: Now,
-        world: &M::World,
+        cluster: &M::World,
         producer: Option<ProducerId>,
         decide: impl FnOnce(&mut M, &mut Turn<'_, M>),
     ) -> Output<M::Response, M::Event> {
-        assert!(self.unwritten.is_none(), "the last step's records come first");
+        assert!(self.pending_append.is_none(), "the last step's records come first");
         self.now_ms = self.now_ms.max(now.monotonic_ms);
-        let mut turn = Turn::new(now, world, &self.open, producer.is_some());
+        let mut turn = Turn::new(now, cluster, &self.open_transactions, producer.is_some());
         decide(&mut self.machine, &mut turn);
-        let Turn { records, undo, replies, events, effects, unwritable, .. } = turn;
-        if records.is_empty() && unwritable.is_none() {
-            self.queue(effects);
-            return Output { records, replies: self.release(replies), events };
+        let Turn { records, undo, replies, events, effects, encode_error, .. } = turn;
+        if records.is_empty() && encode_error.is_none() {
+            self.defer_effects(effects);
+            return Output { records, replies: self.release_or_defer(replies), events };
         }
-        let concerns_open = producer.is_some() || !self.open.is_empty();
+        let concerns_open = producer.is_some() || !self.open_transactions.is_empty();
         let kept = if concerns_open { records.clone() } else { Vec::new() };
-        self.unwritten = Some(Unwritten { undo, replies, effects, producer, records: kept });
-        match unwritable {
+        self.pending_append =
+            Some(PendingAppend { undo, replies, effects, producer, records: kept });
+        match encode_error {
             None => Output { records, replies: Vec::new(), events },
             Some(_) => {
-                let replies = self.append_failed(now, world, ErrorCode::UnknownServerError);
+                let replies = self.append_failed(now, cluster, ErrorCode::UnknownServerError);
                 Output { records: Vec::new(), replies, events }
             }
         }
@@ -182,45 +186,46 @@ impl<M: Machine> Shard<M> {
     /// Reports that the last step's records were appended, and that the log now ends at `end`. Returns the responses to
     /// send now.
     pub fn appended(&mut self, end: EndOffset) -> Replies<M::Response> {
-        let Some(Unwritten { replies, effects, producer, records, .. }) = self.unwritten.take()
+        let Some(PendingAppend { replies, effects, producer, records, .. }) =
+            self.pending_append.take()
         else {
             return Vec::new();
         };
-        debug_assert!(end > self.written, "something was appended");
-        self.written = end;
+        debug_assert!(end > self.log_end, "something was appended");
+        self.log_end = end;
         for LogRecord { key, value } in records {
             match producer {
                 // Decode the record as the loader does, so that it does not keep the request's buffer alive.
                 Some(producer) => {
                     if let Ok(Some(record)) = M::decode(key.clone(), value) {
-                        self.open.add(producer, key, record);
+                        self.open_transactions.add(producer, key, record);
                     }
                 }
-                None => self.open.overwrite(&key),
+                None => self.open_transactions.overwrite(&key),
             }
         }
-        self.queue(effects);
-        self.release(replies)
+        self.defer_effects(effects);
+        self.release_or_defer(replies)
     }
 
     /// Rolls back the last step's records after a failed append. Returns error responses for the affected requests.
     pub fn append_failed(
         &mut self,
         now: Now,
-        world: &M::World,
+        cluster: &M::World,
         error: ErrorCode,
     ) -> Replies<M::Response> {
-        let Some(Unwritten { mut undo, replies, .. }) = self.unwritten.take() else {
+        let Some(PendingAppend { mut undo, replies, .. }) = self.pending_append.take() else {
             return Vec::new();
         };
         undo.reverse();
         let reverted: Vec<M::Record> =
             undo.into_iter().map(|record| self.machine.apply(record)).collect();
-        let error = told_for(error);
+        let error = coordinator_error(error);
         let mut failed: Replies<M::Response> =
             replies.into_iter().map(|(ticket, reply)| (ticket, M::fail(reply, error))).collect();
         if !reverted.is_empty() {
-            failed.extend(self.machine.reverted(now, world, &reverted));
+            failed.extend(self.machine.reverted(now, cluster, &reverted));
         }
         failed
     }
@@ -228,26 +233,26 @@ impl<M: Machine> Shard<M> {
     /// Reports that the log is committed up to `high_watermark`. Returns the responses to send now.
     pub fn committed(&mut self, high_watermark: EndOffset) -> Replies<M::Response> {
         self.high_watermark = self.high_watermark.max(high_watermark);
-        let ready = self.waiting.partition_point(|waiting| waiting.end <= self.high_watermark);
-        self.waiting.drain(..ready).flat_map(|waiting| waiting.replies).collect()
+        let ready = self.deferred.partition_point(|deferred| deferred.end <= self.high_watermark);
+        self.deferred.drain(..ready).flat_map(|deferred| deferred.replies).collect()
     }
 
     /// Whether a response or an effect waits for [`Shard::committed`].
     pub fn awaits_commit(&self) -> bool {
-        !self.waiting.is_empty()
+        !self.deferred.is_empty()
             || self.effects.back().is_some_and(|(end, _)| *end > self.high_watermark)
     }
 
     /// Unloads the shard when this broker stops leading the partition. All waiting requests get `NOT_COORDINATOR`, and
     /// may or may not have taken effect.
     pub fn unload(self) -> Replies<M::Response> {
-        let unwritten = self.unwritten.into_iter().flat_map(|step| step.replies);
-        let answered = self.waiting.into_iter().flat_map(|one| one.replies).chain(unwritten);
-        let mut told: Replies<M::Response> = answered
+        let unwritten = self.pending_append.into_iter().flat_map(|step| step.replies);
+        let answered = self.deferred.into_iter().flat_map(|one| one.replies).chain(unwritten);
+        let mut replies: Replies<M::Response> = answered
             .map(|(ticket, reply)| (ticket, M::fail(reply, ErrorCode::NotCoordinator)))
             .collect();
-        told.extend(self.machine.abandon());
-        told
+        replies.extend(self.machine.abandon());
+        replies
     }
 
     /// The machine, for metrics. Some of its state may not be committed yet.
@@ -255,29 +260,33 @@ impl<M: Machine> Shard<M> {
         &self.machine
     }
 
-    fn queue(&mut self, effects: Vec<M::Event>) {
-        self.effects.extend(effects.into_iter().map(|effect| (self.written, effect)));
+    fn defer_effects(&mut self, effects: Vec<M::Event>) {
+        self.effects.extend(effects.into_iter().map(|effect| (self.log_end, effect)));
     }
 
     /// Returns a step's responses if they can be sent now. Otherwise they wait until all written records are committed.
-    fn release(&mut self, replies: Replies<M::Response>) -> Replies<M::Response> {
-        if self.written <= self.high_watermark || replies.is_empty() {
+    fn release_or_defer(&mut self, replies: Replies<M::Response>) -> Replies<M::Response> {
+        if self.log_end <= self.high_watermark || replies.is_empty() {
             return replies;
         }
-        self.waiting.push_back(Waiting { end: self.written, since_ms: self.now_ms, replies });
+        self.deferred.push_back(DeferredReplies {
+            end: self.log_end,
+            since_ms: self.now_ms,
+            replies,
+        });
         Vec::new()
     }
 }
 
-impl<R> Waiting<R> {
-    fn late_ms(&self) -> u64 {
-        self.since_ms.saturating_add(COMMIT_MAX_MS)
+impl<R> DeferredReplies<R> {
+    fn deadline_ms(&self) -> u64 {
+        self.since_ms.saturating_add(COMMIT_TIMEOUT_MS)
     }
 }
 
 /// Maps an append error to the error for the coordinator's client. Produce errors that the client would not expect, or
 /// would blame on its own request, become coordinator errors.
-fn told_for(error: ErrorCode) -> ErrorCode {
+fn coordinator_error(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::UnknownTopicOrPartition
         | ErrorCode::NotEnoughReplicas

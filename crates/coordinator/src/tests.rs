@@ -14,14 +14,14 @@ use std::collections::BTreeMap;
 
 /// Adds to a counter, and responds with its value. Adding 0 only reads. A request with -1 waits forever.
 #[derive(Default)]
-struct Numbers {
+struct Counters {
     values: BTreeMap<i16, i64>,
     waiting: Vec<Ticket>,
 }
 
 type Answer = Result<i64, ErrorCode>;
 
-impl Machine for Numbers {
+impl Machine for Counters {
     type Record = (i16, Option<i64>);
     type Request = (i16, i64);
     type Response = Answer;
@@ -101,17 +101,17 @@ fn ticket(place: u32) -> Ticket {
     Ticket { worker: WorkerId(0), place, generation: 0 }
 }
 
-fn empty() -> Shard<Numbers> {
-    Loader::new(Numbers::default()).finish(Now::default(), &(), EndOffset(0))
+fn empty() -> Shard<Counters> {
+    Loader::new(Counters::default()).finish(Now::default(), &(), EndOffset(0))
 }
 
-impl Shard<Numbers> {
-    fn ask(&mut self, place: u32, request: (i16, i64)) -> (usize, Replies<Answer>) {
+impl Shard<Counters> {
+    fn request(&mut self, place: u32, request: (i16, i64)) -> (usize, Replies<Answer>) {
         let output = self.handle(Now::default(), &(), ticket(place), request);
         (output.records.len(), output.replies)
     }
 
-    fn fails(&mut self, error: ErrorCode) -> Replies<Answer> {
+    fn fail_append(&mut self, error: ErrorCode) -> Replies<Answer> {
         self.append_failed(Now::default(), &(), error)
     }
 }
@@ -119,18 +119,18 @@ impl Shard<Numbers> {
 #[test]
 fn a_response_waits_only_for_the_commit_of_earlier_records() {
     let mut shard = empty();
-    assert_eq!(shard.ask(1, (7, 0)), (0, vec![(ticket(1), Ok(0))]), "nothing was written yet");
-    assert_eq!(shard.ask(2, (7, 5)), (1, vec![]));
+    assert_eq!(shard.request(1, (7, 0)), (0, vec![(ticket(1), Ok(0))]), "nothing was written yet");
+    assert_eq!(shard.request(2, (7, 5)), (1, vec![]));
     assert_eq!(shard.appended(EndOffset(1)), []);
-    assert_eq!(shard.ask(3, (7, 0)), (0, vec![]), "a read of what is not committed");
-    assert_eq!(shard.ask(4, (7, 1)), (1, vec![]));
+    assert_eq!(shard.request(3, (7, 0)), (0, vec![]), "a read of what is not committed");
+    assert_eq!(shard.request(4, (7, 1)), (1, vec![]));
     assert_eq!(shard.appended(EndOffset(2)), []);
     assert!(shard.awaits_commit());
     assert_eq!(shard.committed(EndOffset(0)), []);
     assert_eq!(shard.committed(EndOffset(1)), [(ticket(2), Ok(5)), (ticket(3), Ok(5))]);
     assert_eq!(shard.committed(EndOffset(9)), [(ticket(4), Ok(6))]);
     assert!(!shard.awaits_commit());
-    assert_eq!(shard.ask(5, (7, 0)), (0, vec![(ticket(5), Ok(6))]));
+    assert_eq!(shard.request(5, (7, 0)), (0, vec![(ticket(5), Ok(6))]));
 }
 
 #[test]
@@ -153,7 +153,7 @@ fn a_response_times_out_if_its_commit_takes_too_long() {
 #[test]
 fn an_append_that_is_committed_at_once_is_answered_at_once() {
     let mut shard = empty();
-    assert_eq!(shard.ask(1, (7, 5)), (1, vec![]));
+    assert_eq!(shard.request(1, (7, 5)), (1, vec![]));
     assert_eq!(shard.committed(EndOffset(1)), [], "the commit may be told first");
     assert_eq!(shard.appended(EndOffset(1)), [(ticket(1), Ok(5))]);
 }
@@ -161,24 +161,24 @@ fn an_append_that_is_committed_at_once_is_answered_at_once() {
 #[test]
 fn a_failed_append_rolls_back_only_its_own_step() {
     let mut shard = empty();
-    shard.ask(1, (7, 5));
+    shard.request(1, (7, 5));
     shard.appended(EndOffset(1));
-    shard.ask(2, (8, 1));
+    shard.request(2, (8, 1));
     assert_eq!(
-        shard.fails(ErrorCode::NotEnoughReplicas),
+        shard.fail_append(ErrorCode::NotEnoughReplicas),
         [(ticket(2), Err(ErrorCode::CoordinatorNotAvailable))]
     );
     assert_eq!(shard.machine().values, BTreeMap::from([(7, 5)]));
-    let output = shard.learn(Now::default(), &(), ());
+    let output = shard.notify(Now::default(), &(), ());
     assert_eq!((output.records.len(), shard.machine().values.len()), (1, 0));
-    shard.fails(ErrorCode::KafkaStorageError);
+    shard.fail_append(ErrorCode::KafkaStorageError);
     assert_eq!(shard.machine().values, BTreeMap::from([(7, 5)]), "deletions come back, too");
 }
 
 #[test]
 fn append_errors_are_mapped_to_coordinator_errors() {
     use ErrorCode as Code;
-    for (of_the_log, told) in [
+    for (of_the_log, replies) in [
         (Code::UnknownTopicOrPartition, Code::CoordinatorNotAvailable),
         (Code::RequestTimedOut, Code::CoordinatorNotAvailable),
         (Code::NotLeaderOrFollower, Code::NotCoordinator),
@@ -187,31 +187,31 @@ fn append_errors_are_mapped_to_coordinator_errors() {
         (Code::PolicyViolation, Code::PolicyViolation),
     ] {
         let mut shard = empty();
-        shard.ask(1, (7, 5));
-        assert_eq!(shard.fails(of_the_log), [(ticket(1), Err(told))]);
+        shard.request(1, (7, 5));
+        assert_eq!(shard.fail_append(of_the_log), [(ticket(1), Err(replies))]);
     }
 }
 
 #[test]
 fn a_record_that_cannot_be_encoded_fails_its_step() {
     let mut shard = empty();
-    let (records, replies) = shard.ask(1, (66, 5));
+    let (records, replies) = shard.request(1, (66, 5));
     assert_eq!((records, replies), (0, vec![(ticket(1), Err(ErrorCode::UnknownServerError))]));
     assert!(shard.machine().values.is_empty());
-    assert_eq!(shard.ask(2, (7, 1)), (1, vec![]), "the next one is not held up");
+    assert_eq!(shard.request(2, (7, 1)), (1, vec![]), "the next one is not held up");
 }
 
 #[test]
 fn waiting_requests_get_not_coordinator_on_unload() {
     let mut shard = empty();
-    shard.ask(1, (7, -1));
-    shard.ask(2, (7, 5));
+    shard.request(1, (7, -1));
+    shard.request(2, (7, 5));
     shard.appended(EndOffset(1));
-    shard.ask(3, (8, 5));
-    let mut told = shard.unload();
-    told.sort_by_key(|(ticket, _)| *ticket);
+    shard.request(3, (8, 5));
+    let mut replies = shard.unload();
+    replies.sort_by_key(|(ticket, _)| *ticket);
     let away = |place| (ticket(place), Err(ErrorCode::NotCoordinator));
-    assert_eq!(told, [away(1), away(2), away(3)]);
+    assert_eq!(replies, [away(1), away(2), away(3)]);
 }
 
 /// Builds a log batch, which is transactional if `producer` is given.
@@ -226,14 +226,14 @@ fn batch(base: i64, producer: Option<i64>, records: &[(i16, Option<i64>)]) -> Va
     };
     let mut builder = BatchBuilder::new(options);
     for record in records {
-        let LogRecord { key, value } = Numbers::encode(record).expect("spelled");
+        let LogRecord { key, value } = Counters::encode(record).expect("spelled");
         let (key, value) = (Some(&*key), value.as_deref());
         builder.push(NewRecord { key, value, ..NewRecord::default() }).expect("room");
     }
     builder.finish().expect("a batch")
 }
 
-fn ends(base: i64, producer: i64, commit: bool) -> ValidBatch {
+fn marker_batch(base: i64, producer: i64, commit: bool) -> ValidBatch {
     let marker = EndTransactionMarker { commit, coordinator_epoch: 0 };
     let batch = marker.to_batch(ProducerId(producer), ProducerEpoch(0), 0).expect("a marker");
     let placed = batch.with_place(Offset(base), LeaderEpoch(0)).to_bytes();
@@ -243,25 +243,25 @@ fn ends(base: i64, producer: i64, commit: bool) -> ValidBatch {
 
 #[test]
 fn loading_replays_the_whole_log() {
-    let mut loader = Loader::new(Numbers::default());
+    let mut loader = Loader::new(Counters::default());
     loader.apply(&batch(0, None, &[(1, Some(10)), (2, Some(20)), (3, None)]));
     loader.apply(&batch(5, None, &[(1, None), (99, Some(1)), (4, Some(40))]));
     assert_eq!(loader.skipped().count, 0);
     let mut shard = loader.finish(Now::default(), &(), EndOffset(3));
     assert_eq!(shard.machine().values, BTreeMap::from([(2, 20), (4, 40)]));
-    assert_eq!(shard.ask(1, (2, 0)), (0, vec![]), "offset 7 is not committed yet");
+    assert_eq!(shard.request(1, (2, 0)), (0, vec![]), "offset 7 is not committed yet");
     assert_eq!(shard.committed(EndOffset(8)), [(ticket(1), Ok(20))]);
 }
 
 #[test]
 fn transactional_records_apply_at_commit_unless_overwritten() {
-    let mut loader = Loader::new(Numbers::default());
+    let mut loader = Loader::new(Counters::default());
     loader.apply(&batch(0, Some(1), &[(1, Some(10)), (4, Some(40))]));
     loader.apply(&batch(1, Some(2), &[(2, Some(20))]));
     loader.apply(&batch(2, Some(3), &[(3, Some(30))]));
     loader.apply(&batch(3, None, &[(1, Some(11))]));
-    loader.apply(&ends(4, 1, true));
-    loader.apply(&ends(5, 2, false));
+    loader.apply(&marker_batch(4, 1, true));
+    loader.apply(&marker_batch(5, 2, false));
     let shard = loader.finish(Now::default(), &(), EndOffset(6));
     assert_eq!(shard.machine().values, BTreeMap::from([(1, 11), (4, 40)]));
 }
@@ -274,7 +274,7 @@ fn unreadable_records_are_skipped_and_reported() {
     builder
         .push(NewRecord { key: Some(&[0, 1]), value: Some(&[0; 8]), ..NewRecord::default() })
         .expect("room");
-    let mut loader = Loader::new(Numbers::default());
+    let mut loader = Loader::new(Counters::default());
     loader.apply(&builder.finish().expect("a batch"));
     let skipped = loader.skipped().clone();
     assert_eq!((skipped.count, skipped.first.map(|(offset, _)| offset)), (2, Some(Offset(0))));
@@ -284,18 +284,18 @@ fn unreadable_records_are_skipped_and_reported() {
 
 #[test]
 fn the_later_record_wins_when_two_transactions_write_a_key() {
-    let mut loader = Loader::new(Numbers::default());
+    let mut loader = Loader::new(Counters::default());
     loader.apply(&batch(0, Some(1), &[(1, Some(10))]));
     loader.apply(&batch(1, Some(2), &[(1, Some(20))]));
-    loader.apply(&ends(2, 2, true));
-    loader.apply(&ends(3, 1, true));
+    loader.apply(&marker_batch(2, 2, true));
+    loader.apply(&marker_batch(3, 1, true));
     let shard = loader.finish(Now::default(), &(), EndOffset(4));
     assert_eq!(shard.machine().values, BTreeMap::from([(1, 20)]));
 }
 
 #[test]
 fn a_transaction_that_was_open_during_loading_can_continue() {
-    let mut loader = Loader::new(Numbers::default());
+    let mut loader = Loader::new(Counters::default());
     loader.apply(&batch(0, Some(1), &[(1, Some(10))]));
     let mut shard = loader.finish(Now::default(), &(), EndOffset(1));
     let mut write = |key, is_appended| {
@@ -305,7 +305,7 @@ fn a_transaction_that_was_open_during_loading_can_continue() {
         match is_appended {
             true => assert_eq!(shard.appended(EndOffset(2)), []),
             false => assert_eq!(
-                shard.fails(ErrorCode::InvalidTxnState),
+                shard.fail_append(ErrorCode::InvalidTxnState),
                 [(ticket(1), Err(ErrorCode::InvalidTxnState))]
             ),
         }
@@ -316,5 +316,5 @@ fn a_transaction_that_was_open_during_loading_can_continue() {
     assert_eq!(shard.machine().values, BTreeMap::new());
     shard.transaction_ended(ProducerId(1), true, EndOffset(3));
     assert_eq!(shard.machine().values, BTreeMap::from([(1, 10), (2, 5)]));
-    assert_eq!(shard.ask(2, (1, 0)), (0, vec![]), "the marker is not committed yet");
+    assert_eq!(shard.request(2, (1, 0)), (0, vec![]), "the marker is not committed yet");
 }

@@ -20,39 +20,39 @@ pub struct Turn<'a, M: Machine> {
     pub(crate) replies: Replies<M::Response>,
     pub(crate) events: Vec<M::Event>,
     pub(crate) effects: Vec<M::Event>,
-    open: Open<'a, M::Record>,
+    pending: PendingRecords<'a, M::Record>,
     is_transactional: bool,
-    pub(crate) unwritable: Option<EncodeError>,
+    pub(crate) encode_error: Option<EncodeError>,
 }
 
 impl<'a, M: Machine> Turn<'a, M> {
     /// An empty turn.
     pub(crate) fn new(
         now: Now,
-        world: &'a M::World,
+        cluster: &'a M::World,
         open: &'a OpenTransactions<M::Record>,
         is_transactional: bool,
     ) -> Self {
-        Self::with(now, world, Open::Own(open), is_transactional)
+        Self::with(now, cluster, PendingRecords::Own(open), is_transactional)
     }
 
     fn with(
         now: Now,
-        world: &'a M::World,
-        open: Open<'a, M::Record>,
+        cluster: &'a M::World,
+        open: PendingRecords<'a, M::Record>,
         is_transactional: bool,
     ) -> Self {
         Self {
             now,
-            world,
+            world: cluster,
             records: Vec::new(),
             undo: Vec::new(),
             replies: Vec::new(),
             events: Vec::new(),
             effects: Vec::new(),
-            open,
+            pending: open,
             is_transactional,
-            unwritable: None,
+            encode_error: None,
         }
     }
 
@@ -61,7 +61,7 @@ impl<'a, M: Machine> Turn<'a, M> {
     pub fn emit(&mut self, machine: &mut M, record: M::Record) {
         match M::encode(&record) {
             Ok(encoded) => self.records.push(encoded),
-            Err(error) => self.unwritable = Some(error),
+            Err(error) => self.encode_error = Some(error),
         }
         if !self.is_transactional {
             self.undo.push(machine.apply(record));
@@ -75,7 +75,7 @@ impl<'a, M: Machine> Turn<'a, M> {
 
     /// The records of open transactions that may yet take effect.
     pub fn pending(&self) -> impl Iterator<Item = &'a M::Record> + use<'a, M> {
-        self.open.records()
+        self.pending.records()
     }
 
     /// Requests an action from the broker once all records up to this turn's are committed. The effect is dropped if
@@ -85,7 +85,8 @@ impl<'a, M: Machine> Turn<'a, M> {
     }
 
     /// Reports an event for the broker's log.
-    pub fn tell(&mut self, event: M::Event) {
+    #[doc(alias = "tell")]
+    pub fn report(&mut self, event: M::Event) {
         self.events.push(event);
     }
 
@@ -112,18 +113,22 @@ impl<'a, M: Machine> Turn<'a, M> {
     {
         // Most turns do not read the pending records, so convert them on demand.
         let pending: LazyLock<Vec<Inner::Record>, _> =
-            LazyLock::new(|| self.open.records().map(convert.pending).collect());
-        let mut turn =
-            Turn::with(self.now, self.world, Open::Converted(&pending), self.is_transactional);
+            LazyLock::new(|| self.pending.records().map(convert.pending).collect());
+        let mut turn = Turn::with(
+            self.now,
+            self.world,
+            PendingRecords::Converted(&pending),
+            self.is_transactional,
+        );
         step(&mut turn);
-        let Turn { records, undo, replies, events, effects, unwritable, .. } = turn;
+        let Turn { records, undo, replies, events, effects, encode_error, .. } = turn;
         let reply = |(ticket, response)| (ticket, (convert.response)(response));
         append(&mut self.records, records.into_iter());
         append(&mut self.undo, undo.into_iter().map(convert.undo));
         append(&mut self.replies, replies.into_iter().map(reply));
         self.events.extend(events.into_iter().filter_map(convert.event));
         self.effects.extend(effects.into_iter().filter_map(convert.event));
-        self.unwritable = self.unwritable.take().or(unwritable);
+        self.encode_error = self.encode_error.take().or(encode_error);
     }
 }
 
@@ -148,13 +153,13 @@ fn append<T>(to: &mut Vec<T>, items: impl Iterator<Item = T>) {
 }
 
 /// The records of open transactions.
-enum Open<'a, R> {
+enum PendingRecords<'a, R> {
     Own(&'a OpenTransactions<R>),
     /// An adapter's records in the type of its inner machine. The bounds keep the auto traits of [`Turn`].
     Converted(&'a (dyn Deref<Target = Vec<R>> + Sync + RefUnwindSafe)),
 }
 
-impl<'a, R> Open<'a, R> {
+impl<'a, R> PendingRecords<'a, R> {
     fn records(&self) -> impl Iterator<Item = &'a R> + use<'a, R> {
         let (own, converted) = match *self {
             Self::Own(open) => (Some(open.records()), [].as_slice()),

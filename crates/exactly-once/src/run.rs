@@ -117,7 +117,7 @@ impl<Stop: Future> ExactlyOnce<Stop> {
         producer: &mut TransactionalProducer,
         mut process: impl AsyncFnMut(Batch, &Transaction<'_>) -> Result<(), ProcessError>,
     ) -> Result<(), ExactlyOnceError> {
-        if consumer.commits_by_itself() || consumer.isolation() != Isolation::ReadCommitted {
+        if consumer.is_auto_commit_enabled() || consumer.isolation() != Isolation::ReadCommitted {
             return Err(ExactlyOnceError::Settings);
         }
         let mut stop = Stopper(Some(pin!(self.stop)));

@@ -2,9 +2,9 @@
 
 use crate::api::{Caller, Response};
 use crate::classic::{ClassicGroup, ClassicMember};
+use crate::copy::copy_str;
 use crate::groups::{Group, GroupRef, Members};
-use crate::keep::kept;
-use crate::offsets::Pending;
+use crate::offsets::PendingOffsets;
 use crate::record::Record;
 use crate::{GroupCoordinator, Turn};
 use headwater_protocol::messages::delete_groups::{
@@ -34,10 +34,10 @@ impl GroupCoordinator {
         let listed = self.groups.iter().map(|(group_id, group)| group.listed(group_id));
         let groups = listed
             .chain(self.listed_share_groups())
-            .filter(|group| passes_filters(request, group))
+            .filter(|group| matches_filters(request, group))
             .collect();
-        let answer = ListGroupsResponse { groups, ..Default::default() };
-        turn.reply(ticket, Response::ListGroups(answer));
+        let response = ListGroupsResponse { groups, ..Default::default() };
+        turn.reply(ticket, Response::ListGroups(response));
     }
 
     /// DescribeGroups, which knows classic groups only.
@@ -51,24 +51,24 @@ impl GroupCoordinator {
         let describe = |group_id: &Str| match self.find(group_id) {
             Some(GroupRef::Classic(group)) => group.describe(group_id),
             found => {
-                let mut answer = DescribedGroup {
+                let mut response = DescribedGroup {
                     group_id: group_id.clone(),
                     group_state: "Dead".into(),
                     ..Default::default()
                 };
                 if caller.api_version >= GROUP_ID_NOT_FOUND_FROM {
-                    answer.error_code = ErrorCode::GroupIdNotFound.code();
-                    answer.error_message = Some(match found {
+                    response.error_code = ErrorCode::GroupIdNotFound.code();
+                    response.error_message = Some(match found {
                         Some(_) => format!("Group {group_id} is not a classic group.").into(),
                         None => format!("Group {group_id} not found.").into(),
                     });
                 }
-                answer
+                response
             }
         };
         let groups = request.groups.iter().map(describe).collect();
-        let answer = DescribeGroupsResponse { groups, ..Default::default() };
-        turn.reply(ticket, Response::DescribeGroups(answer));
+        let response = DescribeGroupsResponse { groups, ..Default::default() };
+        turn.reply(ticket, Response::DescribeGroups(response));
     }
 
     /// DeleteGroups: deletes empty groups and their committed offsets or share state.
@@ -86,14 +86,14 @@ impl GroupCoordinator {
             ..Default::default()
         };
         let mut response = DeleteGroupsResponse::default();
-        let pending = Pending::of(turn, |_| true);
+        let pending = PendingOffsets::of(turn, |_| true);
         for group_id in others {
             response.results.push(result(group_id, self.delete_group(turn, group_id, &pending)));
         }
         let mut share_steps = BTreeMap::new();
         for group_id in shares {
             let outcome = self.begin_share_group_deletion(turn, group_id).map(|steps| {
-                share_steps.insert(kept(group_id), steps);
+                share_steps.insert(copy_str(group_id), steps);
             });
             response.results.push(result(group_id, outcome));
         }
@@ -106,7 +106,7 @@ impl GroupCoordinator {
         &mut self,
         turn: &mut Turn<'_>,
         group_id: &Str,
-        pending: &Pending<'_>,
+        pending: &PendingOffsets<'_>,
     ) -> Result<(), ErrorCode> {
         let group = self.groups.get(group_id).ok_or(ErrorCode::GroupIdNotFound)?;
         if !group.members.is_empty() {
@@ -122,7 +122,7 @@ impl GroupCoordinator {
 }
 
 /// Whether a group has a state and a type that the request asks for.
-fn passes_filters(request: &ListGroupsRequest, group: &ListedGroup) -> bool {
+fn matches_filters(request: &ListGroupsRequest, group: &ListedGroup) -> bool {
     let passes = |filter: &[Str], value: &str| {
         filter.is_empty() || filter.iter().any(|one| one.trim().eq_ignore_ascii_case(value))
     };

@@ -214,11 +214,12 @@ impl Response {
     pub fn failed(self, error: ErrorCode) -> Self {
         // Rebuild a request that names the same items, and reject it.
         let request = match self {
-            Self::OffsetCommit(mut answer) => {
-                for partition in answer.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+            Self::OffsetCommit(mut response) => {
+                for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions)
+                {
                     partition.error_code = error.code();
                 }
-                return Self::OffsetCommit(answer);
+                return Self::OffsetCommit(response);
             }
             // Drop the generated member id, because no record stores it.
             Self::JoinGroup(_) => Api::JoinGroup(JoinGroupRequest::default()),
@@ -230,29 +231,30 @@ impl Response {
             Self::ConsumerGroupHeartbeat(_) => {
                 Api::ConsumerGroupHeartbeat(ConsumerGroupHeartbeatRequest::default())
             }
-            Self::OffsetFetch(answer) => {
+            Self::OffsetFetch(response) => {
                 let group = |group_id| OffsetFetchRequestGroup { group_id, ..Default::default() };
-                let groups = answer.groups.into_iter().map(|it| group(it.group_id)).collect();
+                let groups = response.groups.into_iter().map(|it| group(it.group_id)).collect();
                 Api::OffsetFetch(OffsetFetchRequest { groups, ..Default::default() })
             }
-            Self::DescribeGroups(answer) => {
-                let groups = answer.groups.into_iter().map(|group| group.group_id).collect();
+            Self::DescribeGroups(response) => {
+                let groups = response.groups.into_iter().map(|group| group.group_id).collect();
                 Api::DescribeGroups(DescribeGroupsRequest { groups, ..Default::default() })
             }
-            Self::DeleteGroups(answer) => {
-                let groups_names = answer.results.into_iter().map(|group| group.group_id).collect();
+            Self::DeleteGroups(response) => {
+                let groups_names =
+                    response.results.into_iter().map(|group| group.group_id).collect();
                 Api::DeleteGroups(DeleteGroupsRequest { groups_names, ..Default::default() })
             }
             Self::StreamsGroupHeartbeat(_) => Api::StreamsGroupHeartbeat(Box::default()),
-            Self::StreamsGroupDescribe(answer) => {
-                let group_ids = answer.groups.into_iter().map(|group| group.group_id).collect();
+            Self::StreamsGroupDescribe(response) => {
+                let group_ids = response.groups.into_iter().map(|group| group.group_id).collect();
                 Api::StreamsGroupDescribe(StreamsGroupDescribeRequest {
                     group_ids,
                     ..Default::default()
                 })
             }
-            Self::ConsumerGroupDescribe(answer) => {
-                let group_ids = answer.groups.into_iter().map(|group| group.group_id).collect();
+            Self::ConsumerGroupDescribe(response) => {
+                let group_ids = response.groups.into_iter().map(|group| group.group_id).collect();
                 let request = ConsumerGroupDescribeRequest { group_ids, ..Default::default() };
                 Api::ConsumerGroupDescribe(request)
             }

@@ -7,7 +7,7 @@ use std::fmt;
 
 /// A notification for the coordinator, which needs no response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum News {
+pub enum Notification {
     /// Topics were created, deleted or expanded. Groups recheck their subscribed topics.
     TopicsChanged,
     /// Topics were deleted, so their committed offsets must be deleted too.
@@ -21,7 +21,7 @@ pub enum News {
 pub enum CoordinatorEvent {
     /// For the broker's log, so that an operator can see why a group is not consuming.
     Group(Event),
-    /// An effect. The broker answers it with [`News::StatesChanged`].
+    /// An effect. The broker answers it with [`Notification::StatesChanged`].
     ChangeStates(StateChange),
 }
 

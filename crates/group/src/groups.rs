@@ -5,14 +5,14 @@
 use crate::api::{Api, Request, Response};
 use crate::classic::ClassicGroup;
 use crate::consumer::ConsumerGroup;
-use crate::event::{CoordinatorEvent, News};
-use crate::keep::kept;
+use crate::copy::copy_str;
+use crate::event::{CoordinatorEvent, Notification};
 use crate::offsets::Offsets;
 use crate::record::Record;
 use crate::share::{ShareGroup, ShareGroups};
 use crate::streams::StreamsGroup;
 use crate::timer::Timer;
-use crate::{Turn, World};
+use crate::{ClusterView, Turn};
 use bytes::Bytes;
 use headwater_coordinator::{LogRecord, Machine, Replies, Timers};
 use headwater_protocol::messages::classic_group_records::GroupMetadataValue;
@@ -35,11 +35,11 @@ pub struct GroupCoordinator {
     pub(crate) shares: ShareGroups,
     pub(crate) timers: Timers<Timer>,
     /// The group id at which an interrupted offset expiry scan resumes.
-    pub(crate) expiry_goes_on: Option<Bound<Str>>,
+    pub(crate) expiry_cursor: Option<Bound<Str>>,
     /// Topics whose offsets are still to be removed: the ids that were deleted under each name.
     pub(crate) deleted_topics: BTreeMap<Str, BTreeSet<TopicId>>,
     /// Responses for the requests that were waiting in a group when a record replaced it.
-    displaced: Replies<Response>,
+    displaced_replies: Replies<Response>,
 }
 
 /// One group: its members and its committed offsets.
@@ -85,18 +85,18 @@ impl Members {
     }
 
     /// Whether any member subscribes to a topic.
-    pub fn reads(&self, topic: &str) -> bool {
+    pub fn is_subscribed_to(&self, topic: &str) -> bool {
         match self {
-            Self::Classic(group) => group.reads(topic),
-            Self::Consumer(group) => group.reads(topic),
-            Self::Streams(group) => group.reads(topic),
+            Self::Classic(group) => group.is_subscribed_to(topic),
+            Self::Consumer(group) => group.is_subscribed_to(topic),
+            Self::Streams(group) => group.is_subscribed_to(topic),
         }
     }
 
-    /// See [`ClassicGroup::offsets_age_from`].
-    pub fn offsets_age_from(&self, committed_ms: i64) -> Option<i64> {
+    /// See [`ClassicGroup::retention_start_ms`].
+    pub fn retention_start_ms(&self, committed_ms: i64) -> Option<i64> {
         match self {
-            Self::Classic(group) => group.offsets_age_from(committed_ms),
+            Self::Classic(group) => group.retention_start_ms(committed_ms),
             Self::Consumer(_) | Self::Streams(_) => Some(committed_ms),
         }
     }
@@ -147,15 +147,15 @@ impl GroupCoordinator {
     pub(crate) fn group_mut(&mut self, group_id: &Str) -> &mut Group {
         // Copy the key of a new entry, or it would keep the request's buffer alive.
         if !self.groups.contains_key(group_id) {
-            self.groups.insert(kept(group_id), Group::default());
+            self.groups.insert(copy_str(group_id), Group::default());
         }
         self.groups.entry(group_id.clone()).or_default()
     }
 
     /// Removes a group of which nothing is left, in the log or elsewhere.
-    pub(crate) fn forget_if_vacant(&mut self, group_id: &str) {
+    pub(crate) fn remove_if_unused(&mut self, group_id: &str) {
         if let Some(Group { members: Members::Classic(group), offsets }) = self.groups.get(group_id)
-            && group.is_vacant()
+            && group.is_unused()
             && offsets.is_empty()
             && let Some((group, _)) = self.groups.remove_entry(group_id)
         {
@@ -186,15 +186,15 @@ impl GroupCoordinator {
                 if self.is_classic_group(&key.group) == Some(false) {
                     self.replace_members(&key.group, Members::default());
                 }
-                self.group_mut(&key.group).classic_mut().and_then(|it| it.written.replace(value))
+                self.group_mut(&key.group).classic_mut().and_then(|it| it.stored.replace(value))
             }
             None => {
                 let group = self.groups.get_mut(&key.group);
-                let before = group.and_then(Group::classic_mut).and_then(|it| it.written.take());
+                let before = group.and_then(Group::classic_mut).and_then(|it| it.stored.take());
                 if self.is_classic_group(&key.group) == Some(true) {
                     self.replace_members(&key.group, Members::default());
                 }
-                self.forget_if_vacant(&key.group);
+                self.remove_if_unused(&key.group);
                 before
             }
         };
@@ -205,16 +205,16 @@ impl GroupCoordinator {
     pub(crate) fn replace_members(&mut self, group_id: &Str, members: Members) {
         let before = std::mem::replace(&mut self.group_mut(group_id).members, members);
         if let Members::Classic(mut group) = before {
-            for member in group.given_ids().cloned() {
+            for member in group.issued_ids().cloned() {
                 self.timers.cancel(&Timer::Session { group: group_id.clone(), member });
             }
-            self.displaced.extend(group.abandon(ErrorCode::RebalanceInProgress));
+            self.displaced_replies.extend(group.fail_waiting(ErrorCode::RebalanceInProgress));
         }
     }
 
-    fn answer_displaced(&mut self, turn: &mut Turn<'_>) {
-        for (ticket, answer) in std::mem::take(&mut self.displaced) {
-            turn.reply(ticket, answer);
+    fn send_displaced_replies(&mut self, turn: &mut Turn<'_>) {
+        for (ticket, response) in std::mem::take(&mut self.displaced_replies) {
+            turn.reply(ticket, response);
         }
     }
 
@@ -228,17 +228,18 @@ impl GroupCoordinator {
         *classic = classic.restored(now);
         for (member, state) in classic.members() {
             let timer = Timer::Session { group: id.clone(), member: member.clone() };
-            self.timers.remind(timer, state.deadline_ms);
+            self.timers.schedule(timer, state.deadline_ms);
         }
     }
 
     /// Begins the rebalance that a classic group may need after [`Self::restore_classic`].
-    fn resume_rebalance(&mut self, group_id: &Str, now: Now, world: &dyn World) {
+    fn resume_rebalance(&mut self, group_id: &Str, now: Now, cluster: &dyn ClusterView) {
         let Some(classic) = self.groups.get_mut(group_id).and_then(Group::classic_mut) else {
             return;
         };
-        if let Some(until_ms) = classic.rebalance_after_load(world.settings().group_max_size, now) {
-            self.timers.remind(Timer::Join { group: group_id.clone() }, until_ms);
+        if let Some(until_ms) = classic.rebalance_after_load(cluster.settings().group_max_size, now)
+        {
+            self.timers.schedule(Timer::Join { group: group_id.clone() }, until_ms);
         }
     }
 
@@ -270,8 +271,8 @@ impl Machine for GroupCoordinator {
     type Record = Record;
     type Request = Request;
     type Response = Response;
-    type World = dyn World;
-    type News = News;
+    type World = dyn ClusterView;
+    type News = Notification;
     type Event = CoordinatorEvent;
 
     fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<Record>, DecodeError> {
@@ -308,16 +309,16 @@ impl Machine for GroupCoordinator {
         }
     }
 
-    fn loaded(&mut self, now: Now, world: &dyn World) {
+    fn loaded(&mut self, now: Now, cluster: &dyn ClusterView) {
         let ids: Vec<Str> = self.groups.keys().cloned().collect();
         for group_id in ids {
             self.restore_classic(&group_id, now);
-            self.arm_streams_group(now, world, &group_id);
-            self.resume_rebalance(&group_id, now, world);
+            self.restore_streams_deadlines(now, cluster, &group_id);
+            self.resume_rebalance(&group_id, now, cluster);
         }
-        self.consumer_groups_loaded(now, world);
-        self.schedule_expiry(now, world.settings().offsets_retention_check_interval_ms);
-        self.shares.loaded(now, world);
+        self.consumer_groups_loaded(now, cluster);
+        self.schedule_expiry(now, cluster.settings().offsets_retention_check_interval_ms);
+        self.shares.loaded(now, cluster);
     }
 
     fn handle(&mut self, turn: &mut Turn<'_>, ticket: Ticket, request: Request) {
@@ -376,22 +377,24 @@ impl Machine for GroupCoordinator {
             Api::AlterShareGroupOffsets(it) => self.alter_share_group_offsets(turn, ticket, &it),
             Api::DeleteShareGroupOffsets(it) => self.delete_share_group_offsets(turn, ticket, &it),
         }
-        self.answer_displaced(turn);
+        self.send_displaced_replies(turn);
     }
 
-    fn learn(&mut self, turn: &mut Turn<'_>, news: News) {
+    fn learn(&mut self, turn: &mut Turn<'_>, notification: Notification) {
         self.shares.begin_turn();
-        match news {
-            News::TopicsChanged => {
+        match notification {
+            Notification::TopicsChanged => {
                 self.consumer_groups_topics_changed();
                 self.streams_groups_topics_changed();
                 self.shares.topics_changed();
             }
-            News::TopicsDeleted(topics) => {
+            Notification::TopicsDeleted(topics) => {
                 self.shares.topics_deleted(turn.now, &topics);
                 self.topics_deleted(turn.now, topics);
             }
-            News::StatesChanged(number, failures) => self.end_change(turn, number, &failures),
+            Notification::StatesChanged(number, failures) => {
+                self.end_change(turn, number, &failures)
+            }
         }
     }
 
@@ -404,16 +407,16 @@ impl Machine for GroupCoordinator {
         {
             match timer {
                 Timer::Session { group, member } => {
-                    self.classic_session_due(turn, &group, &member);
+                    self.handle_classic_session_timer(turn, &group, &member);
                 }
-                Timer::Join { group } => self.classic_join_due(turn, &group),
-                Timer::Sync { group } => self.classic_sync_due(turn, &group),
-                Timer::Consumer { group } => self.consumer_timer(turn, &group),
-                Timer::Streams { group } => self.streams_timer(turn, &group),
+                Timer::Join { group } => self.handle_classic_join_timer(turn, &group),
+                Timer::Sync { group } => self.handle_classic_sync_timer(turn, &group),
+                Timer::Consumer { group } => self.handle_consumer_timer(turn, &group),
+                Timer::Streams { group } => self.handle_streams_timer(turn, &group),
                 Timer::Expiry => self.expire_offsets(turn),
-                Timer::DeletedTopics => self.forget_deleted_topics(turn),
+                Timer::DeletedTopics => self.remove_deleted_topic_offsets(turn),
             }
-            self.answer_displaced(turn);
+            self.send_displaced_replies(turn);
         }
     }
 
@@ -421,41 +424,46 @@ impl Machine for GroupCoordinator {
         self.timers.next_ms().into_iter().chain(self.shares.next_deadline_ms()).min()
     }
 
-    fn reverted(&mut self, now: Now, world: &dyn World, reverted: &[Record]) -> Replies<Response> {
+    fn reverted(
+        &mut self,
+        now: Now,
+        cluster: &dyn ClusterView,
+        reverted: &[Record],
+    ) -> Replies<Response> {
         // The expiry scan writes no records of share groups.
         if reverted.iter().any(|record| record.share_group().is_none()) {
-            self.expiry_refused();
+            self.skip_failed_expiry();
         }
-        let mut told = self.shares.reverted(now, world, reverted);
-        told.append(&mut self.displaced);
+        let mut replies = self.shares.reverted(now, cluster, reverted);
+        replies.append(&mut self.displaced_replies);
         for record in reverted {
             let Record::GroupMetadata(key, _) = record else { continue };
             let group = self.groups.get_mut(&key.group);
             if let Some(classic) = group.and_then(Group::classic_mut) {
-                told.extend(classic.abandon(ErrorCode::CoordinatorNotAvailable));
+                replies.extend(classic.fail_waiting(ErrorCode::CoordinatorNotAvailable));
                 self.restore_classic(&key.group, now);
-                self.resume_rebalance(&key.group, now, world);
-                self.forget_if_vacant(&key.group);
+                self.resume_rebalance(&key.group, now, cluster);
+                self.remove_if_unused(&key.group);
             }
         }
-        self.consumer_groups_reverted(now, world, reverted);
-        self.streams_groups_reverted(now, world, reverted);
-        told
+        self.consumer_groups_reverted(now, cluster, reverted);
+        self.streams_groups_reverted(now, cluster, reverted);
+        replies
     }
 
     fn abandon(self) -> Replies<Response> {
-        let mut told = Vec::new();
+        let mut replies = Vec::new();
         for group in self.groups.into_values() {
             match group.members {
                 Members::Classic(mut group) => {
-                    told.extend(group.abandon(ErrorCode::NotCoordinator));
+                    replies.extend(group.fail_waiting(ErrorCode::NotCoordinator));
                 }
                 // These groups have no waiting requests.
                 Members::Consumer(_) | Members::Streams(_) => {}
             }
         }
-        told.extend(self.shares.abandon());
-        told
+        replies.extend(self.shares.fail_waiting());
+        replies
     }
 
     fn refuse(request: &Request, error: ErrorCode) -> Response {

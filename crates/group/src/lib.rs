@@ -7,7 +7,7 @@
 //! - [`Groups`] holds the groups of one partition of `__consumer_offsets`. It takes Kafka's requests, and emits records
 //!   in Kafka's format.
 //! - A [`Loader`] restores the groups from those records, and returns the [`Shard`] that serves requests.
-//! - A [`World`] supplies topics and settings.
+//! - A [`ClusterView`] supplies topics and settings.
 //! - [`Api::refuse`] builds the error response for a broker that does not lead the partition, or is still loading it.
 //!
 //! # Internals
@@ -16,7 +16,7 @@
 //! those of KIP-848 in `consumer`, and those of KIP-1071 in `streams`. `offsets` has the committed offsets of all three.
 //! Share groups (KIP-932) are in `share`.
 //!
-//! - The machine's `Api`, `Response`, `Record` and `News` are exported from `internal`, and may gain variants. The
+//! - The machine's `Api`, `Response`, `Record` and `Notification` are exported from `internal`, and may gain variants. The
 //!   public enums of the same names cannot. They are in `compat` with [`Groups`], which adapts the machine to them and
 //!   ignores the records of share groups.
 //! - A streams group only names its missing topics. The node creates them.
@@ -36,44 +36,50 @@ mod api;
 mod classic;
 mod compat;
 mod consumer;
+mod copy;
 mod deadlines;
+mod environment;
 mod event;
-mod figures;
 mod groups;
-mod keep;
 mod metadata_hash;
 mod offsets;
 mod record;
 mod share;
+mod stats;
 mod streams;
-mod sweep;
 mod timer;
-mod world;
+mod tombstones;
 
 pub use api::Caller;
 pub use compat::{Api, Groups, Loader, News, Record, Request, Response, Shard};
+pub use environment::{
+    ClusterView, GroupSettings, MigrationPolicy, Settings, StreamsSettings, Topic,
+};
 pub use event::{Cause, Event, Removal};
-pub use figures::GroupFigures;
 /// The types that a [`Shard`] and a [`Loader`] return.
 pub use headwater_coordinator as coordinator;
 /// Kafka's requests, responses and record batches.
 pub use headwater_protocol as protocol;
 /// Offsets, epochs, ids and Kafka's error codes.
 pub use headwater_types as types;
+pub use stats::GroupStats;
 pub use streams::StreamsHeartbeatAnswer;
-pub use world::{GroupSettings, MigrationPolicy, Settings, StreamsSettings, Topic, World};
 
 use groups::GroupCoordinator;
+
+// Former names, which released programs use.
+pub use self::ClusterView as World;
+pub use self::GroupStats as GroupFigures;
 
 /// For our own crates. Any release may change it.
 #[doc(hidden)]
 pub mod internal {
     pub use crate::api::{Api, Request, Response};
-    pub use crate::event::{CoordinatorEvent, News};
+    pub use crate::environment::ShareSettings;
+    pub use crate::event::{CoordinatorEvent, Notification};
     pub use crate::groups::GroupCoordinator;
     pub use crate::record::Record;
     pub use crate::share::{Failures, StateChange, Step};
-    pub use crate::world::ShareSettings;
 }
 
 /// The context of one step of a group.

@@ -3,21 +3,21 @@
 //! The hash is stored in the group's record, so it is computed as in Apache Kafka: XXH3 over the same bytes. Either
 //! broker can then take over the other's log without rebalancing any group.
 
-use crate::World;
+use crate::ClusterView;
 use headwater_protocol::wire::Str;
 use headwater_types::TopicId;
 use std::collections::BTreeSet;
 use twox_hash::XxHash3_64;
 
 /// The format version with which Kafka prefixes the hashed bytes.
-const LAYOUT: u8 = 0;
+const FORMAT_VERSION: u8 = 0;
 
 /// The hash of those of the named topics that exist.
-pub(crate) fn hash_of_topics(names: BTreeSet<&Str>, world: &(impl World + ?Sized)) -> i64 {
-    let topics = names.into_iter().filter_map(|name| Some((name, world.topic(name)?)));
+pub(crate) fn hash_of_topics(names: BTreeSet<&Str>, cluster: &(impl ClusterView + ?Sized)) -> i64 {
+    let topics = names.into_iter().filter_map(|name| Some((name, cluster.topic(name)?)));
     hash_group(topics.map(|(name, topic)| {
         let racks =
-            (0..topic.partitions).map(|partition| world.racks(topic.id, partition)).collect();
+            (0..topic.partitions).map(|partition| cluster.racks(topic.id, partition)).collect();
         hash_topic(HashedTopic { id: topic.id, name, racks })
     }))
 }
@@ -34,7 +34,7 @@ struct HashedTopic<'a> {
 
 /// The hash of one topic.
 fn hash_topic(mut topic: HashedTopic<'_>) -> u64 {
-    let mut bytes = vec![LAYOUT];
+    let mut bytes = vec![FORMAT_VERSION];
     let (high, low) = topic.id.0.split_at(8);
     bytes.extend(high.iter().rev().chain(low.iter().rev()));
     put_text(&mut bytes, topic.name);

@@ -3,7 +3,7 @@
 //! A key begins with the record type, and a value with its version. We read every version that Kafka ever wrote, and
 //! write those that Apache Kafka 4.3.1 writes.
 
-use crate::keep::kept_bytes;
+use crate::copy::copy_bytes;
 use bytes::Bytes;
 use headwater_coordinator::LogRecord;
 use headwater_protocol::Message;
@@ -54,7 +54,7 @@ macro_rules! records {
                     // Offset records need no copy here, because their fields are copied when they are stored.
                     0 | 1 => (key, value),
                     // Copy other records, so that they do not keep their batch in memory.
-                    _ => (Reader::new(kept_bytes(&key.into_rest())), value.as_deref().map(kept_bytes)),
+                    _ => (Reader::new(copy_bytes(&key.into_rest())), value.as_deref().map(copy_bytes)),
                 };
                 Ok(Some(match kind {
                     // Offsets were written under this kind before Kafka 0.9.
@@ -164,43 +164,43 @@ records! {
 }
 
 /// Chooses the version in which a value is written.
-trait Written: Message {
+trait RecordValue: Message {
     fn written_version(&self) -> i16 {
         *Self::VERSIONS.end()
     }
 }
 
-impl Written for OffsetCommitValue {
+impl RecordValue for OffsetCommitValue {
     /// Only version 1 has the time of expiry, which clients could once ask for.
     fn written_version(&self) -> i16 {
         if self.expire_timestamp == -1 { 4 } else { 1 }
     }
 }
 
-impl Written for GroupMetadataValue {
+impl RecordValue for GroupMetadataValue {
     /// Kafka has read version 4 since 3.5, but does not write it yet.
     fn written_version(&self) -> i16 {
         3
     }
 }
 
-impl Written for ConsumerGroupMetadataValue {}
-impl Written for ConsumerGroupPartitionMetadataValue {}
-impl Written for ConsumerGroupMemberMetadataValue {}
-impl Written for ConsumerGroupTargetAssignmentMetadataValue {}
-impl Written for ConsumerGroupTargetAssignmentMemberValue {}
-impl Written for ConsumerGroupCurrentMemberAssignmentValue {}
-impl Written for ConsumerGroupRegularExpressionValue {}
-impl Written for StreamsGroupMetadataValue {}
-impl Written for StreamsGroupMemberMetadataValue {}
-impl Written for StreamsGroupTargetAssignmentMetadataValue {}
-impl Written for StreamsGroupTargetAssignmentMemberValue {}
-impl Written for StreamsGroupCurrentMemberAssignmentValue {}
-impl Written for StreamsGroupTopologyValue {}
-impl Written for ShareGroupMemberMetadataValue {}
-impl Written for ShareGroupMetadataValue {}
-impl Written for ShareGroupCurrentMemberAssignmentValue {}
-impl Written for ShareGroupStatePartitionMetadataValue {}
+impl RecordValue for ConsumerGroupMetadataValue {}
+impl RecordValue for ConsumerGroupPartitionMetadataValue {}
+impl RecordValue for ConsumerGroupMemberMetadataValue {}
+impl RecordValue for ConsumerGroupTargetAssignmentMetadataValue {}
+impl RecordValue for ConsumerGroupTargetAssignmentMemberValue {}
+impl RecordValue for ConsumerGroupCurrentMemberAssignmentValue {}
+impl RecordValue for ConsumerGroupRegularExpressionValue {}
+impl RecordValue for StreamsGroupMetadataValue {}
+impl RecordValue for StreamsGroupMemberMetadataValue {}
+impl RecordValue for StreamsGroupTargetAssignmentMetadataValue {}
+impl RecordValue for StreamsGroupTargetAssignmentMemberValue {}
+impl RecordValue for StreamsGroupCurrentMemberAssignmentValue {}
+impl RecordValue for StreamsGroupTopologyValue {}
+impl RecordValue for ShareGroupMemberMetadataValue {}
+impl RecordValue for ShareGroupMetadataValue {}
+impl RecordValue for ShareGroupCurrentMemberAssignmentValue {}
+impl RecordValue for ShareGroupStatePartitionMetadataValue {}
 
 /// As in Kafka, bytes that a newer version adds after the known fields are ignored.
 fn decode_value<V: Message>(value: Option<Bytes>) -> Result<Option<V>, DecodeError> {

@@ -56,7 +56,7 @@ const SUBSCRIPTION: &[u8] = b"\0\x01\0\0\0\x01\0\x06orders\xff\xff\xff\xff\0\0\0
 struct Ids(Vec<Str>);
 
 impl Ids {
-    fn note(&mut self, id: &Str) {
+    fn record(&mut self, id: &Str) {
         if !id.is_empty() && !self.0.contains(id) {
             self.0.push(id.clone());
         }
@@ -68,13 +68,13 @@ impl Ids {
 
     /// The response as text, without the parts that may differ: ids, the order of members, and fields that one side
     /// fills in versions that lack them.
-    fn told(&mut self, answer: &Response, version: i16) -> String {
+    fn normalize(&mut self, answer: &Response, version: i16) -> String {
         let mut answer = answer.clone();
         match &mut answer {
             Response::JoinGroup(it) => {
-                self.note(&it.member_id);
-                self.note(&it.leader);
-                it.members.iter().for_each(|member| self.note(&member.member_id));
+                self.record(&it.member_id);
+                self.record(&it.leader);
+                it.members.iter().for_each(|member| self.record(&member.member_id));
                 it.members
                     .sort_by_key(|member| self.0.iter().position(|id| *id == member.member_id));
                 it.protocol_type = it.protocol_type.take().filter(|_| version >= 7);
@@ -85,7 +85,7 @@ impl Ids {
             }
             Response::DescribeGroups(it) => {
                 for group in &mut it.groups {
-                    group.members.iter().for_each(|member| self.note(&member.member_id));
+                    group.members.iter().for_each(|member| self.record(&member.member_id));
                     let place = |id: &Str| self.0.iter().position(|known| known == id);
                     group.members.sort_by_key(|member| place(&member.member_id));
                     group.error_message = group.error_message.take().filter(|_| version >= 6);
@@ -302,12 +302,12 @@ fn play(oracle: &str, group: &Str, seed: u64) -> usize {
         let (_, for_us) = request(&mut { same }, group, &ours, generation);
         ask(&mut clients[speaker].stream, &for_kafka, version);
         let ticket = coordinator.send_at(version, for_us);
-        coordinator.pass(0);
+        coordinator.advance_time(0);
         clients[speaker].asked = Some((ticket, for_kafka, version));
 
         for (number, client) in clients.iter_mut().enumerate() {
             let Some((ticket, api, version)) = client.asked.take() else { continue };
-            let our = coordinator.answer(ticket);
+            let our = coordinator.take_response(ticket);
             let patience = match &our {
                 Some(_) => PATIENCE,
                 None if number == speaker => PAUSE,
@@ -331,7 +331,7 @@ fn play(oracle: &str, group: &Str, seed: u64) -> usize {
                 }
                 generation = generation.max(it.generation_id);
             }
-            let (our, their) = (ours.told(our, version), theirs.told(their, version));
+            let (our, their) = (ours.normalize(our, version), theirs.normalize(their, version));
             assert_eq!(our, their, "seed {seed}, here and from Kafka: {api:?}");
             alike += 1;
         }

@@ -6,14 +6,14 @@
 //!
 //! - [`Log`] appends, reads, syncs, truncates and applies retention. [`Log::log_end`] follows the last written record,
 //!   and [`Log::durable_end`] follows the last record on stable storage.
-//! - [`LogFolder`] manages a directory of logs: its lock, identity, checkpoints and clean shutdown.
+//! - [`LogDir`] manages a directory of logs: its lock, identity, checkpoints and clean shutdown.
 //! - All file I/O goes through a [`Disk`]: [`RealDisk`], or [`MemoryDisk`] in tests. Times and ids are arguments.
 //! - [`records`] builds and reads batches. Compressed records need the feature `compression`.
 //!
 //! # Internals
 //!
 //! The crate knows bytes, offsets and producers, but no requests. Tests replace the `Disk` to simulate power loss.
-//! After `log/mod.rs` and `folder/mod.rs`, read `journal/mod.rs`.
+//! After `log/mod.rs` and `log_dir/mod.rs`, read `journal/mod.rs`.
 //!
 //! ## Syncs and recovery
 //!
@@ -79,32 +79,29 @@
 //!
 //! Logs from early builds of 0.1.0 may hold batches whose header names no largest timestamp. Time indexes skip such
 //! batches, so retention, lookups and the expiry of producers use the first record's timestamp
-//! (`Head::unindexed_timestamp`).
+//! (`ParsedHeader::unindexed_timestamp`).
 
 mod batch;
 pub mod check;
 mod checkpoint;
+mod compat;
 mod config;
 mod disk;
 pub mod dump;
 mod error;
-mod folder;
 mod journal;
 mod log;
+mod log_dir;
 
 pub use config::{CompressionChoice, LogConfig, RecordValidation, TimestampType};
 pub use disk::{
-    Completion, CompletionSink, Disk, DiskError, DiskFile, DiskOptions, DiskTask, Entry,
-    FailurePlan, Fate, FileSlice, FolderEntry, LockError, LockGuard, MemoryDisk, Misdirect, Moment,
-    NO_TOKEN, Node, OpenMode, OperationKind, PendingEffect, QueueFull, RealDisk, Space, Trace,
-    TraceStep, create_folder_durably, read_whole, write_whole_durably,
+    Completion, CompletionSink, DirEntry, Disk, DiskError, DiskFile, DiskOptions, DiskTask, Entry,
+    FailurePlan, Fate, FileSlice, LockError, LockGuard, MemoryDisk, Misdirect, Moment, NO_TOKEN,
+    Node, OpenMode, OperationKind, PendingEffect, QueueFull, RealDisk, Space, Trace, TraceStep,
+    create_dir_durably, read_whole, write_whole_durably,
 };
 pub use error::{
     AppendError, ChangeError, EpochEnd, FollowError, LeadError, OpenError, ReadError, RecordProblem,
-};
-pub use folder::{
-    CheckpointTurn, CleanStop, FolderError, FolderOptions, FolderSurvey, FoundPartition, FutureLog,
-    LogFolder, MetadataLog, PartitionCheckpoint, survey_folder,
 };
 pub use headwater_protocol::records;
 /// Offsets, epochs, ids and Kafka's error codes.
@@ -117,6 +114,21 @@ pub use log::{
     RetentionOutcome, ScrubCursor, ScrubStep, SyncPlan, Taken, TimestampedOffset, TransactionEnd,
     TruncationWatch, Verification,
 };
+pub use log_dir::{
+    CheckpointGuard, CleanShutdown, FoundPartition, FutureLog, LogDir, LogDirError, LogDirOptions,
+    LogDirSummary, MetadataLog, PartitionCheckpoint, inspect_log_dir,
+};
+
+// Former names, which released programs use.
+pub use self::CheckpointGuard as CheckpointTurn;
+pub use self::CleanShutdown as CleanStop;
+pub use self::DirEntry as FolderEntry;
+pub use self::LogDir as LogFolder;
+pub use self::LogDirError as FolderError;
+pub use self::LogDirOptions as FolderOptions;
+pub use self::LogDirSummary as FolderSurvey;
+pub use self::create_dir_durably as create_folder_durably;
+pub use self::inspect_log_dir as survey_folder;
 
 /// For our own crates. Any release may change it.
 #[doc(hidden)]

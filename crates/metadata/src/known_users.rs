@@ -6,7 +6,7 @@ use headwater_security::sasl::{ScramCredential, ScramHash, TokenCredential, User
 use headwater_security::{Principal, Secret};
 
 /// The maximum number of users that a login searches for a decoy credential with its mechanism.
-const MODELS_TRIED_MAX: usize = 32;
+const DECOY_CANDIDATES_MAX: usize = 32;
 
 /// The credentials that a node knows at one position of the metadata log.
 #[doc(hidden)]
@@ -39,12 +39,12 @@ impl Users for KnownUsers<'_> {
     }
 
     fn decoy_model(&self, hash: ScramHash) -> Option<ScramCredential> {
-        self.image.scram_users().take(MODELS_TRIED_MAX).find_map(|user| self.scram(hash, user))
+        self.image.scram_users().take(DECOY_CANDIDATES_MAX).find_map(|user| self.scram(hash, user))
     }
 
     /// The id of the first broker's first log directory. It is random, unlike many cluster ids, and survives restarts.
     fn decoy_key(&self) -> Secret {
-        let folder = self.image.brokers().find_map(|broker| broker.log_dirs.first());
-        folder.map(ToString::to_string).unwrap_or_default().into()
+        let log_dir = self.image.brokers().find_map(|broker| broker.log_dirs.first());
+        log_dir.map(ToString::to_string).unwrap_or_default().into()
     }
 }

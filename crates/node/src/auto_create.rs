@@ -4,8 +4,8 @@
 //! has created the topic.
 
 use crate::call::Call;
+use crate::clients::quotas::Excess;
 use crate::coordinators::internal_topic;
-use crate::quotas::Excess;
 use headwater_metadata::command::{Command, CreateTopics, NewTopic};
 use headwater_protocol::wire::Str;
 

@@ -1,13 +1,13 @@
 //! One request in progress: the state that its handler can read, and the effects that it can request.
 
+use crate::clients::quotas::Throttle;
 use crate::context::RequestContext;
-use crate::login::Login;
 use crate::node::{Node, View};
 use crate::outbox::{Job, Outbox, Wake};
-use crate::parked::{Parked, ParkedReply, ParkedTable, Progress, Resumed};
+use crate::parked::{Parked, ParkedReply, ParkedTable, Progress, ResumeOutcome};
 use crate::partition::Partition;
-use crate::quotas::Throttle;
 use crate::reply::Reply;
+use crate::security::login::Login;
 use headwater_log::FileSlice;
 use headwater_metadata::command::Command;
 use headwater_metadata::command::CommandError;
@@ -23,7 +23,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 /// A handler's result.
-pub enum Answer<T> {
+pub enum HandlerResult<T> {
     /// The response is ready.
     Now(T),
     /// Nothing is to be sent (acks=0).
@@ -60,7 +60,7 @@ pub struct Call<'a> {
     pub(crate) tickets: &'a mut ParkedTable,
     pub(crate) ticket: Option<Ticket>,
     /// The API whose requests may begin while this one waits.
-    pub(crate) lets_pass: Option<ApiKey>,
+    pub(crate) pipelined_api: Option<ApiKey>,
     /// Whether this is a produce that waits for a sync.
     pub(crate) waits_for_sync: bool,
     /// Name and version of the client software, if this request reports them.
@@ -90,7 +90,7 @@ impl<'a> Call<'a> {
             out,
             tickets,
             ticket,
-            lets_pass: None,
+            pipelined_api: None,
             waits_for_sync: false,
             software: None,
             files: Vec::new(),
@@ -110,15 +110,19 @@ impl<'a> Call<'a> {
     ///
     /// A handler may call this once its request has taken effect and only the confirmation is missing. The later
     /// responses must report only their own outcome, because their content is decided before this request is answered.
-    pub fn let_pass(&mut self, api: ApiKey) {
-        self.lets_pass = Some(api);
+    pub fn allow_pipelining(&mut self, api: ApiKey) {
+        self.pipelined_api = Some(api);
     }
 
     /// Finds a partition that this broker hosts, by topic name.
     ///
     /// # Errors
     /// The partition is unknown, or this broker does not host it.
-    pub fn held_partition(&self, topic: &str, partition: i32) -> Result<Arc<Partition>, ErrorCode> {
+    pub fn hosted_partition(
+        &self,
+        topic: &str,
+        partition: i32,
+    ) -> Result<Arc<Partition>, ErrorCode> {
         let topic = self.view.image.topic_named(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         match self.view.partition(topic.id, partition) {
             Some(held) => Ok(Arc::clone(held)),
@@ -198,7 +202,7 @@ impl<'a> Call<'a> {
         let files = std::mem::take(&mut self.files);
         debug_assert!(encoded.is_ok(), "{:?} v{}: {encoded:?}", R::KEY, self.api_version);
         encoded.ok()?;
-        self.node.counts().answered(R::KEY, writer.error_codes());
+        self.node.counts().count_errors(R::KEY, writer.error_codes());
         Some(Reply::assemble(writer.finish_frame().ok()?, files))
     }
 }
@@ -218,58 +222,58 @@ type SetDelay<R> = fn(&mut <R as Request>::Response, i32);
 pub(crate) fn run<R: Request + 'static>(
     call: &mut Call<'_>,
     reader: &mut Reader,
-    handler: fn(&mut Call<'_>, R) -> Answer<R::Response>,
+    handler: fn(&mut Call<'_>, R) -> HandlerResult<R::Response>,
     set_delay: SetDelay<R>,
 ) -> Result<Step, DecodeError> {
     let request = R::decode(reader, call.api_version)?;
     Ok(match handler(call, request) {
-        Answer::Now(response) => {
+        HandlerResult::Now(response) => {
             call.respond::<R>(response, set_delay).map_or(Step::Close, Step::Ready)
         }
-        Answer::Silent => Step::Silent,
-        Answer::Close => Step::Close,
-        Answer::Later { parked, deadline_ms } => {
-            Step::Park { request: Box::new(Typed::<R> { parked, set_delay }), deadline_ms }
+        HandlerResult::Silent => Step::Silent,
+        HandlerResult::Close => Step::Close,
+        HandlerResult::Later { parked, deadline_ms } => {
+            Step::Park { request: Box::new(TypedParked::<R> { parked, set_delay }), deadline_ms }
         }
     })
 }
 
 /// A parked request that knows its API.
-struct Typed<R: Request> {
+struct TypedParked<R: Request> {
     parked: Box<dyn Parked<Response = R::Response>>,
     set_delay: SetDelay<R>,
 }
 
-impl<R: Request> ParkedReply for Typed<R> {
-    fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Resumed {
-        let answer = match self.parked.resume(call, wake) {
-            Progress::Done(response) => Answer::Now(response),
-            Progress::Handled(answer) => answer,
-            Progress::Waits => {
+impl<R: Request> ParkedReply for TypedParked<R> {
+    fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> ResumeOutcome {
+        let result = match self.parked.resume(call, wake) {
+            Progress::Done(response) => HandlerResult::Now(response),
+            Progress::Handled(result) => result,
+            Progress::Pending => {
                 // Release the file slices, because no response is sent yet.
                 call.files.clear();
-                return Resumed::Waits;
+                return ResumeOutcome::Pending;
             }
         };
-        match answer {
-            Answer::Now(response) => {
-                call.respond::<R>(response, self.set_delay).map_or(Resumed::Close, Resumed::Ready)
-            }
-            Answer::Silent => Resumed::Silent,
-            Answer::Close => Resumed::Close,
-            Answer::Later { parked, deadline_ms } => {
+        match result {
+            HandlerResult::Now(response) => call
+                .respond::<R>(response, self.set_delay)
+                .map_or(ResumeOutcome::Close, ResumeOutcome::Ready),
+            HandlerResult::Silent => ResumeOutcome::Silent,
+            HandlerResult::Close => ResumeOutcome::Close,
+            HandlerResult::Later { parked, deadline_ms } => {
                 call.files.clear();
                 let mut before = std::mem::replace(&mut self.parked, parked);
                 if let Some(ticket) = call.ticket {
-                    before.retire(call.node, ticket);
+                    before.unregister(call.node, ticket);
                 }
-                Resumed::WaitsAnew { deadline_ms }
+                ResumeOutcome::Reparked { deadline_ms }
             }
         }
     }
 
-    fn retire(&mut self, node: &Node, ticket: Ticket) {
-        self.parked.retire(node, ticket);
+    fn unregister(&mut self, node: &Node, ticket: Ticket) {
+        self.parked.unregister(node, ticket);
     }
 }
 
@@ -294,8 +298,11 @@ where
 {
     /// Parks a request until its command is decided. `finish` is called once: with [`Wake::Command`], or with
     /// [`Wake::Deadline`] if the controller does not reply in time.
-    pub fn park(deadline_ms: Option<u64>, finish: F) -> Answer<T> {
-        Answer::Later { parked: Box::new(Self { finish, response: PhantomData }), deadline_ms }
+    pub fn park(deadline_ms: Option<u64>, finish: F) -> HandlerResult<T> {
+        HandlerResult::Later {
+            parked: Box::new(Self { finish, response: PhantomData }),
+            deadline_ms,
+        }
     }
 }
 
@@ -314,7 +321,7 @@ where
             Wake::Deadline | Wake::Command(_) | Wake::Job(_) => {
                 Progress::Done((self.finish)(call, wake))
             }
-            _ => Progress::Waits,
+            _ => Progress::Pending,
         }
     }
 }

@@ -4,15 +4,15 @@
 //! response is staler than the previous one on its connection: a client that has read up to offset 9 never sees the
 //! partition end at 8 afterwards.
 //!
-//! A waiting request may still let requests of one API begin (see [`Call::let_pass`](crate::call::Call::let_pass)):
+//! A waiting request may still let requests of one API begin (see [`Call::allow_pipelining`](crate::call::Call::allow_pipelining)):
 //! produces are appended at once and committed together. Their responses stay in their slots until all earlier ones are
 //! sent, because Kafka's clients match responses by order.
 
+use crate::clients::quotas::Throttle;
+use crate::clients::sync_waits::SyncWaits;
 use crate::context::RequestContext;
-use crate::login::{Login, SaslListener};
-use crate::quotas::Throttle;
 use crate::reply::Reply;
-use crate::sync_waits::LoneWaits;
+use crate::security::login::{Login, SaslListener};
 use headwater_protocol::ApiKey;
 use headwater_security::sasl::Random;
 use headwater_types::Ticket;
@@ -35,7 +35,7 @@ enum Slot {
         /// The ticket of the parked request.
         ticket: Ticket,
         /// Requests of this API may begin meanwhile, all others may not.
-        lets_pass: Option<ApiKey>,
+        pipelined_api: Option<ApiKey>,
     },
     /// The response is ready, but must wait for the earlier ones.
     Ready(Reply),
@@ -54,7 +54,7 @@ pub struct Connection {
     pub(crate) throttle: Option<Box<Throttle>>,
     /// No request is read until this ticket expires.
     pub(crate) muted: Option<Ticket>,
-    pub(crate) lone_waits: LoneWaits,
+    pub(crate) sync_waits: SyncWaits,
     slots: VecDeque<Slot>,
     /// Number of the slot at the front.
     first: u64,
@@ -70,7 +70,7 @@ impl Connection {
             login: None,
             throttle: None,
             muted: None,
-            lone_waits: LoneWaits::default(),
+            sync_waits: SyncWaits::default(),
             slots: VecDeque::new(),
             first: 0,
             closing: false,
@@ -109,14 +109,14 @@ impl Connection {
         self.slots.push_back(Slot::Silent);
     }
 
-    pub(crate) fn push_waiting(&mut self, ticket: Ticket, lets_pass: Option<ApiKey>) {
-        self.slots.push_back(Slot::Waiting { ticket, lets_pass });
+    pub(crate) fn push_waiting(&mut self, ticket: Ticket, pipelined_api: Option<ApiKey>) {
+        self.slots.push_back(Slot::Waiting { ticket, pipelined_api });
     }
 
     /// Sets or clears the API whose requests may begin while this one waits.
-    pub(crate) fn set_lets_pass(&mut self, number: SlotNumber, api: Option<ApiKey>) {
-        if let Some(Slot::Waiting { lets_pass, .. }) = self.slot(number) {
-            *lets_pass = api;
+    pub(crate) fn set_pipelined_api(&mut self, number: SlotNumber, api: Option<ApiKey>) {
+        if let Some(Slot::Waiting { pipelined_api, .. }) = self.slot(number) {
+            *pipelined_api = api;
         }
     }
 
@@ -164,12 +164,12 @@ impl Connection {
     pub fn may_begin(&self, frame: &[u8]) -> bool {
         // Each waiting request was admitted by the waiting request before it, so only the last one matters.
         let last = self.slots.iter().rev().find_map(|slot| match slot {
-            Slot::Waiting { lets_pass, .. } => Some(*lets_pass),
+            Slot::Waiting { pipelined_api, .. } => Some(*pipelined_api),
             Slot::Ready(_) | Slot::Silent => None,
         });
         let api_key = frame.first_chunk().map(|key| i16::from_be_bytes(*key));
         let is_let_pass = |api: ApiKey| api_key == Some(api.code());
-        self.has_room() && last.is_none_or(|lets_pass| lets_pass.is_some_and(is_let_pass))
+        self.has_room() && last.is_none_or(|pipelined_api| pipelined_api.is_some_and(is_let_pass))
     }
 
     /// Whether the shell may submit another request of any API.
@@ -183,7 +183,7 @@ impl Connection {
         self.closing
     }
 
-    pub(crate) fn close_after_answers(&mut self) {
+    pub(crate) fn close_after_responses(&mut self) {
         self.closing = true;
     }
 
@@ -214,8 +214,8 @@ mod tests {
         Some(String::from_utf8_lossy(&bytes).into_owned())
     }
 
-    fn ticket(place: u32) -> Ticket {
-        Ticket { worker: WorkerId(0), place, generation: 0 }
+    fn ticket(index: u32) -> Ticket {
+        Ticket { worker: WorkerId(0), place: index, generation: 0 }
     }
 
     #[test]
@@ -274,7 +274,7 @@ mod tests {
         // The second waits for its log to be opened.
         connection.push_waiting(ticket(2), None);
         assert!(!connection.may_begin(&frame(ApiKey::Produce)));
-        connection.set_lets_pass(SlotNumber(1), Some(ApiKey::Produce));
+        connection.set_pipelined_api(SlotNumber(1), Some(ApiKey::Produce));
         assert!(connection.may_begin(&frame(ApiKey::Produce)));
         connection.push_ready(reply("third"));
         assert!(!connection.may_begin(&frame(ApiKey::Metadata)), "the first still waits");
@@ -283,9 +283,9 @@ mod tests {
     #[test]
     fn no_request_is_accepted_at_the_in_flight_limit() {
         let mut connection = Connection::new(RequestContext::for_tests());
-        for place in 0..IN_FLIGHT_MAX as u32 {
-            assert!(connection.may_begin(&frame(ApiKey::Produce)), "at {place}");
-            connection.push_waiting(ticket(place), Some(ApiKey::Produce));
+        for index in 0..IN_FLIGHT_MAX as u32 {
+            assert!(connection.may_begin(&frame(ApiKey::Produce)), "at {index}");
+            connection.push_waiting(ticket(index), Some(ApiKey::Produce));
         }
         assert!(!connection.has_room());
         assert!(!connection.may_begin(&frame(ApiKey::Produce)));

@@ -12,7 +12,7 @@ pub struct ConnectionId(pub u64);
 pub(crate) const KEPT_CHARS_MAX: usize = 255;
 
 /// A truncated copy of a client's string, which does not keep the request's frame alive.
-pub(crate) fn kept(text: &str) -> Str {
+pub(crate) fn truncated_copy(text: &str) -> Str {
     text.chars().take(KEPT_CHARS_MAX).collect::<String>().into()
 }
 
@@ -48,9 +48,9 @@ impl RequestContext {
     }
 
     /// Stores a copy of a request's client id, because a slice of the frame would keep the whole buffer alive.
-    pub(crate) fn note_client(&mut self, client_id: Option<&str>) {
+    pub(crate) fn set_client_id(&mut self, client_id: Option<&str>) {
         if self.client_id.as_deref() != client_id {
-            self.client_id = client_id.map(kept);
+            self.client_id = client_id.map(truncated_copy);
         }
     }
 
@@ -70,11 +70,11 @@ mod tests {
         let mut context = RequestContext::for_tests();
         let frame = bytes::Bytes::from(vec![b'x'; 20_000]);
         let id = Str::try_from(frame.clone()).expect("text");
-        context.note_client(Some(&id));
+        context.set_client_id(Some(&id));
         drop(id);
         assert!(frame.is_unique(), "the frame is free");
         assert_eq!(context.client_id.as_deref().map(str::len), Some(KEPT_CHARS_MAX));
-        context.note_client(None);
+        context.set_client_id(None);
         assert_eq!(context.client_id, None);
     }
 }

@@ -36,12 +36,12 @@
 //! `record.validation=header` it scans only on compacted topics, if a timestamp is out of range, or if the largest
 //! one is missing. It always scans a batch that it recompresses.
 //!
-//! - On a topic with schema validation, that scan happens earlier and also reads the schema ids (`schemas/mod.rs`).
+//! - On a topic with schema validation, that scan happens earlier and also reads the schema ids (`clients/schemas/mod.rs`).
 //! - A produce's timeout applies to the other replicas, not to the leader's own sync. The leader keeps the records in
 //!   any case, and a producer that gets a timeout sends them again.
 //! - If replicas leave the in-sync set after a record was committed, the produce succeeds. Apache Kafka answers
 //!   `NOT_ENOUGH_REPLICAS_AFTER_APPEND`.
-//! - After a retriable error, the producer's next four batches get the same error. `refused_batches.rs` says why.
+//! - After a retriable error, the producer's next four batches get the same error. `clients/refused_batches.rs` says why.
 //! - On a single replica, Apache Kafka moves the high watermark before it answers a produce with `acks=1`. With
 //!   `durability=fsync` it moves one sync later. So ListOffsets and DeleteRecords wait for that sync, for at most 5
 //!   s.
@@ -54,7 +54,7 @@
 //! - `.headwater-run` in each log directory names the last run of the broker that used it. If the metadata knows a
 //!   later run, the directory is an old copy, and its replicas do not lead until they have caught up.
 //! - `durability=replicated` takes effect once `.headwater-unsynced` lists the topic, after about a second
-//!   (`unsynced.rs`).
+//!   (`storage/unsynced.rs`).
 //! - A fetch of damaged records gets `CORRUPT_MESSAGE`, because consumers retry `KAFKA_STORAGE_ERROR` silently. An
 //!   append to a damaged tail gets `KAFKA_STORAGE_ERROR`.
 //! - If the disk has no room to compact a log, the cleaner skips that log for a minute, then for two, up to an
@@ -62,7 +62,7 @@
 //! - With `cleanup.policy=compact,delete` the cleaner also removes old segments after each pass, because
 //!   housekeeping skips a log that is being compacted.
 //!
-//! A move between log directories (`moves.rs`) copies into `topic-partition.*-future`, which a restart discards.
+//! A move between log directories (`storage/moves.rs`) copies into `topic-partition.*-future`, which a restart discards.
 //! The copy follows the replica, also through truncations. Once it has the replica's name, the old log directory's
 //! checkpoints drop the partition, and the old copy is renamed to `-delete`. Each step is durable before the next.
 //! If a crash leaves two copies, the unused one is kept as a stray. The metadata learns the directory of a moved or
@@ -70,7 +70,7 @@
 //!
 //! ## Replication
 //!
-//! Start at `fetchers/mod.rs` and `replica_session.rs`. If a follower's report of a sync gets no response, its next
+//! Start at `replication/fetchers/mod.rs` and `replication/replica_session.rs`. If a follower's report of a sync gets no response, its next
 //! fetch repeats it. Both carry the incarnation id of the follower's registration in a tagged field. No client learns
 //! that id, so no client can move a high watermark.
 //!
@@ -82,7 +82,7 @@
 //!   `headwater-replication`).
 //! - A damaged replica also copies the log again, if another one is in sync (`partition/discarding.rs`).
 //! - A broker removes a replica that the metadata assigns elsewhere or knows as deleted. It keeps and lists those
-//!   of unknown topics. After the recovery of a quorum it removes only those whose move it has seen (`chores.rs`).
+//!   of unknown topics. After the recovery of a quorum it removes only those whose move it has seen (`storage/replica_maintenance.rs`).
 //! - A leader rejects a position beyond its log only if each replica that may be elected has fetched within
 //!   `replica.fetch.wait.max.ms` plus half a second. Otherwise it may have been replaced, and a consumer that comes
 //!   from the new leader would reset its position (`partition/leading.rs`).
@@ -95,7 +95,7 @@
 //!
 //! ## Tiered storage
 //!
-//! Start at `partition/tiering.rs`. The shell uploads and downloads behind the trait in `remote_tier.rs`. A tiered
+//! Start at `partition/tiering.rs`. The shell uploads and downloads behind the trait in `storage/remote_tier.rs`. A tiered
 //! log has no retention of its own: the leader moves its start when a manifest covers the records, and followers
 //! trim to that. Without a manifest a leader takes writes and serves local offsets. Requests for anything older
 //! wait or get a retriable error.
@@ -107,7 +107,7 @@
 //!
 //! - A request's records are appended before the machine's lock is released, so the log has the order of the
 //!   decisions. The answer waits for the high watermark, like a produce with `acks=all`.
-//! - For work without a request the node schedules a `Due`, and the shell calls `Node::run_due` at once or at the
+//! - For work without a request the node schedules a `Timer`, and the shell calls `Node::run_timer` at once or at the
 //!   given time. So timers are as precise as the shell's, cost nothing while none is set, and run the same in the
 //!   simulation.
 //! - Between brokers, verifications and markers of transactions each have their own connection, with one request in
@@ -119,51 +119,25 @@ mod api;
 pub mod authorizer;
 mod auto_create;
 mod call;
-mod chores;
-mod cleaning;
 mod clients;
-mod commit_delay;
 mod compat;
 mod connection;
 mod context;
 mod coordinators;
 mod error;
-mod facts;
+mod events;
 pub mod features;
-mod fetch_session;
-mod fetchers;
-mod folder;
 mod groups;
-mod housekeeping;
-mod in_sync;
-mod log_starts;
-mod login;
-mod mirror_board;
-mod mirrors;
-mod moves;
 mod node;
-mod only_copy;
 mod outbox;
 mod parked;
 mod partition;
 mod peer_identity;
 mod peers;
-mod placement;
-mod preferred_leaders;
-mod producer_ids;
 pub mod quorum;
-mod quotas;
-mod refused_batches;
-mod remote_tier;
 pub mod replica_fetch;
-mod replica_session;
 mod replication;
-mod replication_throttle;
 mod reply;
-mod request_counts;
-mod rights;
-mod schemas;
-mod scrubbing;
 mod security;
 mod settings;
 mod share;
@@ -171,63 +145,74 @@ mod share_state;
 mod shell;
 pub mod start;
 mod storage;
-mod sync_waits;
-mod token_expiry;
 pub mod topic_name;
 mod transactions;
-mod unsynced;
 mod waiting;
 mod worker;
 
-pub use cleaning::{CLEANERS_MAX, CleaningFigures, CompactError};
+#[doc(hidden)]
+pub use clients::quotas::QuotaUsage;
 pub use compat::{Ask, Effect, PeerConnection, PeerRequest, PeerResponse, Shell, Wake};
 pub use connection::{Connection, IN_FLIGHT_MAX, SlotNumber};
 pub use context::{ConnectionId, RequestContext};
 pub use coordinators::{
     OFFSETS_TOPIC, TRANSACTIONS_TOPIC, coordinator_of, transaction_partition_of,
 };
-pub use facts::{CutRecords, DiscardReason, Fact, Replica};
-pub use folder::Folder;
+pub use events::{DiscardReason, NodeEvent, Replica, TruncatedRecords};
 pub use groups::{GroupStatus, GroupStatuses, OffsetStatus};
 pub use headwater_group::Event as GroupEvent;
 pub use headwater_types::{Now, Ticket, WorkerId};
-pub use housekeeping::{HousekeepingError, HousekeepingFailures};
-#[doc(hidden)]
-pub use login::SaslListener;
 pub use node::{Node, NodeStart, View};
 pub use outbox::{Job, JobOutcome, Outbox, Pool, Task};
 pub use partition::{
-    Ends, FutureStatus, Isolation, Partition, PartitionCounters, PartitionError, PartitionRead,
-    PartitionStatus, Promise, ReadRequest, ReplicationCounters,
+    FutureStatus, Isolation, LogOffsets, Partition, PartitionCounters, PartitionError,
+    PartitionRead, PartitionStatus, PendingAppend, ReadRequest, ReplicationCounters,
 };
 pub use peer_identity::PeerIdentity;
-#[doc(hidden)]
-pub use quotas::QuotaUsage;
 pub use reply::{Reply, ReplyPart};
 #[doc(hidden)]
-pub use rights::{Audit, AuditEntry};
+pub use security::authorization::{Audit, AuditEntry};
+#[doc(hidden)]
+pub use security::login::SaslListener;
 pub use settings::NetworkSettings;
-pub use shell::{Asker, Due};
-pub use transactions::{Timed, TransactionFigures};
+pub use shell::{Requester, Timer};
+pub use storage::cleaning::{CLEANERS_MAX, CleanerMetrics, CompactError};
+pub use storage::housekeeping::{HousekeepingError, HousekeepingFailures};
+pub use storage::log_dir::BrokerLogDir;
+pub use transactions::{Timed, TransactionMetrics};
 pub use worker::{FrameError, Worker};
+
+// Former names, which released programs use.
+pub use self::BrokerLogDir as Folder;
+pub use self::CleanerMetrics as CleaningFigures;
+pub use self::LogOffsets as Ends;
+pub use self::NodeEvent as Fact;
+pub use self::PendingAppend as Promise;
+pub use self::Requester as Asker;
+pub use self::Timer as Due;
+pub use self::TransactionMetrics as TransactionFigures;
+pub use self::TruncatedRecords as CutRecords;
 
 /// For our own crates. Any release may change it.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::facts::MirrorAbort;
-    pub use crate::mirror_board::{
-        MirrorBoard, MirrorNote, MirrorProbe, MirrorProbed, MirrorProgress,
+    pub use crate::clients::schemas::{
+        Lookup, Rejection, RejectionReason, Rejections, SchemaCache, SchemaId, SchemaQuery,
+        Subjects,
     };
+    pub use crate::events::MirrorAbort;
     pub use crate::outbox::Wake;
-    pub use crate::partition::{MirrorError, MirrorFetched, MirrorPosition, TierLead, TierStatus};
+    pub use crate::partition::{
+        MirrorError, MirrorFetchData, MirrorPosition, TierLeadership, TierStatus,
+    };
     pub use crate::peers::{
         ConnectionKey, OutboundRequest, PeerConnection, PeerRequest, PeerResponse, RequestId,
     };
-    pub use crate::remote_tier::{RemoteLookup, RemoteRead, RemoteTier};
-    pub use crate::schemas::{
-        KnownSchemas, Lookup, Question, Rejection, RejectionReason, Rejections, SchemaId, Subjects,
+    pub use crate::replication::mirror_state::{
+        MirrorDiagnostic, MirrorProbe, MirrorProbeResult, MirrorProgress, SharedMirrorState,
     };
-    pub use crate::share::{ShareFigures, ShareNotice};
-    pub use crate::share_state::{ShareLag, ShareStateFigures};
+    pub use crate::share::{ShareMetrics, ShareNotice};
+    pub use crate::share_state::{ShareLag, ShareStateMetrics};
     pub use crate::shell::Shell;
+    pub use crate::storage::remote_tier::{RemoteLookup, RemoteRead, RemoteTier};
 }

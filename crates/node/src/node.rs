@@ -6,24 +6,24 @@
 
 mod applying;
 mod closing;
-mod upkeep;
+mod maintenance;
 
 use crate::authorizer::Authorizer;
 use crate::clients::ClientSubsystem;
-use crate::facts::{Fact, Facts};
-use crate::fetchers;
-use crate::folder::Folder;
+use crate::clients::request_counts::RequestCounts;
+use crate::events::{NodeEvent, NodeEvents};
 use crate::groups::{self, GroupStatuses, GroupSubsystem};
 use crate::outbox::Outbox;
 use crate::partition::Partition;
-use crate::placement::Folders;
 use crate::quorum::{QuorumSource, QuorumStatus};
 use crate::replication::ReplicationSubsystem;
-use crate::request_counts::RequestCounts;
+use crate::replication::fetchers;
 use crate::security::SecuritySubsystem;
 use crate::settings::{NetworkSettings, layers};
 use crate::share::ShareSubsystem;
 use crate::storage::StorageSubsystem;
+use crate::storage::log_dir::BrokerLogDir;
+use crate::storage::placement::LogDirs;
 use crate::transactions::TransactionSubsystem;
 use arc_swap::ArcSwap;
 use headwater_log::{Completion, LogIdentity};
@@ -42,7 +42,7 @@ pub struct NodeStart {
     /// The broker's startup configuration.
     pub server: Arc<ServerConfig>,
     /// Its log directories, opened and locked.
-    pub folders: Vec<Arc<Folder>>,
+    pub folders: Vec<Arc<BrokerLogDir>>,
     /// Authorizes requests.
     pub authorizer: Arc<dyn Authorizer>,
     /// Provides the state of the metadata quorum.
@@ -82,7 +82,7 @@ pub struct Node {
     view: ArcSwap<View>,
     /// Held while a new view is made, so that images are applied one after the other.
     applying: Mutex<()>,
-    events: Arc<Facts>,
+    events: Arc<NodeEvents>,
 
     // New state belongs in one of these. Each has a directory, whose `mod.rs` describes it.
     pub(crate) clients: ClientSubsystem,
@@ -99,7 +99,7 @@ impl Drop for Node {
     fn drop(&mut self) {
         // Moves, waiting cleaners and dirty partitions form cycles of `Arc`s, which would never be freed.
         self.stop_background();
-        self.folders().iter().for_each(|folder| folder.forget_partitions());
+        self.log_dirs().iter().for_each(|log_dir| log_dir.clear_partitions());
     }
 }
 
@@ -108,8 +108,8 @@ impl Node {
     pub fn new(start: NodeStart) -> Self {
         let image = Arc::new(Image::default());
         let settings = Arc::new(BrokerConfig::resolve(layers(&start.server, &image, start.me)));
-        let log_dirs = Folders::new(start.folders, start.server.log_dirs.clone());
-        let events = Arc::<Facts>::default();
+        let log_dirs = LogDirs::new(start.folders, start.server.log_dirs.clone());
+        let events = Arc::<NodeEvents>::default();
         Self {
             clients: ClientSubsystem::new(&settings, start.seed),
             security: SecuritySubsystem::new(&start.server, start.authorizer),
@@ -145,12 +145,13 @@ impl Node {
     }
 
     /// The log directories.
-    pub fn folders(&self) -> &[Arc<Folder>] {
+    #[doc(alias = "folders")]
+    pub fn log_dirs(&self) -> &[Arc<BrokerLogDir>] {
         self.storage.log_dirs.all()
     }
 
     /// Whether one of the log directories held a partition when the broker started.
-    pub(crate) fn was_found(&self, key: TopicPartition) -> bool {
+    pub(crate) fn was_found_at_startup(&self, key: TopicPartition) -> bool {
         self.storage.log_dirs.found(key).next().is_some()
     }
 
@@ -165,7 +166,7 @@ impl Node {
     }
 
     /// See [`QuorumSource::is_left_behind`].
-    pub(crate) fn is_left_behind(&self) -> bool {
+    pub(crate) fn is_metadata_stuck(&self) -> bool {
         self.quorum.is_left_behind()
     }
 
@@ -175,7 +176,7 @@ impl Node {
     }
 
     /// Records the incarnation id with which this broker is about to register.
-    pub(crate) fn note_incarnation(&self, id: Uuid) {
+    pub(crate) fn set_incarnation(&self, id: Uuid) {
         // A second registration of the same run has the same id.
         let _ = self.incarnation.set(id);
     }
@@ -250,13 +251,15 @@ impl Node {
     }
 
     /// The events since the last call that the operator should know about.
-    pub fn take_facts(&self) -> Vec<Fact> {
+    #[doc(alias = "take_facts")]
+    pub fn take_events(&self) -> Vec<NodeEvent> {
         self.events.take()
     }
 
     /// The committed records that replicas have truncated since the last call. The operator should be warned of them.
-    pub fn take_cuts(&self) -> Vec<crate::CutRecords> {
-        self.events.take_cuts()
+    #[doc(alias = "take_cuts")]
+    pub fn take_truncations(&self) -> Vec<crate::TruncatedRecords> {
+        self.events.take_truncations()
     }
 
     /// Bytes of closed segments that the scrubber has checked since the start.
@@ -270,7 +273,7 @@ impl Node {
         self.storage.unread_cache.evicted_bytes()
     }
 
-    pub(crate) fn facts(&self) -> &Arc<Facts> {
+    pub(crate) fn events(&self) -> &Arc<NodeEvents> {
         &self.events
     }
 
@@ -285,40 +288,41 @@ impl Node {
 
     /// Ends a round of requests, and starts syncing its writes.
     pub fn end_round(&self, out: &mut Outbox) {
-        for folder in self.folders() {
-            folder.begin_sync(out);
+        for log_dir in self.log_dirs() {
+            log_dir.begin_sync(out);
         }
     }
 
     /// A task that was submitted to a disk has ended.
     pub fn complete(&self, completion: Completion, out: &mut Outbox) {
-        if let Some(folder) = self.folder_with_token(completion.token) {
-            folder.complete(completion, out);
+        if let Some(log_dir) = self.log_dir_with_token(completion.token) {
+            log_dir.complete(completion, out);
         }
         self.report_changes(out);
     }
 
     /// Partitions of the offsets topic whose groups have timers that have expired by `now`. While several threads call
-    /// [`Node::attend`], this shows whether all of that work is done.
+    /// [`Node::poll_groups`], this shows whether all of that work is done.
     pub fn groups_due(&self, now: Now) -> Vec<i32> {
-        self.groups.coordinator.due(now)
+        self.groups.coordinator.due_partitions(now)
     }
 
     /// Does the due work of the groups in a partition of the offsets topic, as requested by
-    /// [`Due::Groups`](crate::Due::Groups).
-    pub fn attend(&self, partition: i32, now: Now, out: &mut Outbox) {
-        self.groups.coordinator.attend(self, partition, now, out);
+    /// [`Timer::Groups`](crate::Timer::Groups).
+    #[doc(alias = "attend")]
+    pub fn poll_groups(&self, partition: i32, now: Now, out: &mut Outbox) {
+        self.groups.coordinator.poll(self, partition, now, out);
         // Start syncing the new records here, so that it does not depend on the caller.
         self.end_round(out);
     }
 
     /// Whether a log directory gets no new replicas (KIP-1066).
-    pub(crate) fn is_cordoned(&self, folder: &Arc<Folder>, settings: &BrokerConfig) -> bool {
-        self.storage.log_dirs.is_cordoned(folder, settings)
+    pub(crate) fn is_cordoned(&self, log_dir: &Arc<BrokerLogDir>, settings: &BrokerConfig) -> bool {
+        self.storage.log_dirs.is_cordoned(log_dir, settings)
     }
 
     /// The entries in a list of log directories to cordon that this broker does not have.
-    pub(crate) fn unknown_folders<'n>(&self, list: &'n str) -> Vec<&'n str> {
+    pub(crate) fn unknown_log_dirs<'n>(&self, list: &'n str) -> Vec<&'n str> {
         self.storage.log_dirs.unknown(list)
     }
 }
@@ -329,7 +333,7 @@ pub(crate) fn identity_of(topic: &TopicImage, partition: PartitionIndex) -> LogI
 
 fn partitions_in<'a>(
     view: &'a View,
-    folder: &'a Arc<Folder>,
+    log_dir: &'a Arc<BrokerLogDir>,
 ) -> impl Iterator<Item = &'a Arc<Partition>> {
-    view.partitions.values().filter(|partition| Arc::ptr_eq(&partition.folder(), folder))
+    view.partitions.values().filter(|partition| Arc::ptr_eq(&partition.log_dir(), log_dir))
 }

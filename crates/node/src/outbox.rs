@@ -3,9 +3,9 @@
 //! Storage is the exception: reads and appends are immediate calls of the injected `Disk`, and its
 //! submitted operations come back as completions of their own.
 
-use crate::mirror_board::MirrorProbed;
 use crate::peers::OutboundRequest;
-use crate::shell::Due;
+use crate::replication::mirror_state::MirrorProbeResult;
+use crate::shell::Timer;
 use headwater_metadata::command::{AlterPartition, CommandError};
 use headwater_metadata::internal::{OpenCommand, OpenOutcome};
 use headwater_protocol::messages::tier::TierResponse;
@@ -30,7 +30,7 @@ pub enum Wake {
     /// A share coordinator has answered.
     ShareState(Box<StateResult>),
     /// The shell has probed a mirror's source.
-    MirrorProbed(Box<Result<MirrorProbed, CommandError>>),
+    MirrorProbed(Box<Result<MirrorProbeResult, CommandError>>),
     /// The shell has answered a request of the Tier API.
     Tier(Box<TierResponse>),
 }
@@ -63,7 +63,7 @@ pub(crate) enum Effect {
     AlterPartition(AlterPartition),
     Job { job: Job, reply_to: Option<Ticket> },
     Task { pool: Pool, task: Task },
-    Schedule { due: Due, at_ms: Option<u64> },
+    Schedule { timer: Timer, at_ms: Option<u64> },
     Request(Box<OutboundRequest>),
 }
 
@@ -119,8 +119,8 @@ impl Outbox {
     }
 
     /// Schedules work for a time on the monotonic clock. `None` or a past time means at once.
-    pub(crate) fn schedule(&mut self, due: Due, at_ms: Option<u64>) {
-        self.effects.push(Effect::Schedule { due, at_ms });
+    pub(crate) fn schedule(&mut self, timer: Timer, at_ms: Option<u64>) {
+        self.effects.push(Effect::Schedule { timer, at_ms });
     }
 
     /// Sends a request to another broker.

@@ -1,6 +1,6 @@
 //! Requests that wait: the table of one worker, and the trait they implement.
 
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::connection::SlotNumber;
 use crate::context::ConnectionId;
 use crate::node::Node;
@@ -18,10 +18,10 @@ pub enum Progress<T> {
     /// The request is done, with this response.
     Done(T),
     /// The request keeps waiting.
-    Waits,
+    Pending,
     /// The request is no longer blocked, and this is its handler's result. The handler may park it again with a new
     /// deadline.
-    Handled(Answer<T>),
+    Handled(HandlerResult<T>),
 }
 
 /// A request that waits for an event. Each implementation is in the file of its handler.
@@ -33,15 +33,15 @@ pub trait Parked: Send {
     fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<Self::Response>;
 
     /// Removes all registrations under `ticket`. Called when the request was answered or abandoned.
-    fn retire(&mut self, _node: &Node, _ticket: Ticket) {}
+    fn unregister(&mut self, _node: &Node, _ticket: Ticket) {}
 }
 
 /// The outcome of resuming a request of any API.
-pub(crate) enum Resumed {
+pub(crate) enum ResumeOutcome {
     /// The response is ready.
     Ready(Reply),
     /// The response is ready, and the connection closes after it.
-    Last(Reply),
+    ReadyThenClose(Reply),
     /// Nothing is to be sent.
     Silent,
     /// A quota's throttle delay has ended. The entry was not a request.
@@ -49,9 +49,9 @@ pub(crate) enum Resumed {
     /// The connection must be closed.
     Close,
     /// The request keeps waiting.
-    Waits,
+    Pending,
     /// The request now waits for something else.
-    WaitsAnew {
+    Reparked {
         /// The new deadline.
         deadline_ms: Option<u64>,
     },
@@ -59,8 +59,8 @@ pub(crate) enum Resumed {
 
 /// A [`Parked`] of any API that can encode its own response.
 pub(crate) trait ParkedReply: Send {
-    fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Resumed;
-    fn retire(&mut self, node: &Node, ticket: Ticket);
+    fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> ResumeOutcome;
+    fn unregister(&mut self, node: &Node, ticket: Ticket);
 }
 
 /// The table's entry for a parked request.
@@ -73,7 +73,7 @@ pub(crate) struct Entry {
     deadline_ms: Option<u64>,
 }
 
-enum Place {
+enum TicketSlot {
     Free,
     /// A handler has taken the ticket and is still running.
     Reserved,
@@ -86,43 +86,43 @@ enum Place {
 /// The parked requests of one worker, by ticket, with their deadlines.
 pub(crate) struct ParkedTable {
     worker: WorkerId,
-    places: Vec<(u32, Place)>,
+    slots: Vec<(u32, TicketSlot)>,
     free: Vec<u32>,
     deadlines: BTreeSet<(u64, Ticket)>,
 }
 
 impl ParkedTable {
     pub fn new(worker: WorkerId) -> Self {
-        Self { worker, places: Vec::new(), free: Vec::new(), deadlines: BTreeSet::new() }
+        Self { worker, slots: Vec::new(), free: Vec::new(), deadlines: BTreeSet::new() }
     }
 
     /// A ticket for a handler that may park; `None` when the table is full.
     pub fn reserve(&mut self) -> Option<Ticket> {
-        if let Some(place) = self.free.pop() {
-            let (generation, state) = self.places.get_mut(place as usize)?;
-            *state = Place::Reserved;
-            return Some(Ticket { worker: self.worker, place, generation: *generation });
+        if let Some(index) = self.free.pop() {
+            let (generation, state) = self.slots.get_mut(index as usize)?;
+            *state = TicketSlot::Reserved;
+            return Some(Ticket { worker: self.worker, place: index, generation: *generation });
         }
-        if self.places.len() >= PARKED_MAX {
+        if self.slots.len() >= PARKED_MAX {
             return None;
         }
-        let place = u32::try_from(self.places.len()).ok()?;
-        self.places.push((0, Place::Reserved));
-        Some(Ticket { worker: self.worker, place, generation: 0 })
+        let index = u32::try_from(self.slots.len()).ok()?;
+        self.slots.push((0, TicketSlot::Reserved));
+        Some(Ticket { worker: self.worker, place: index, generation: 0 })
     }
 
     /// Releases a ticket, and drops any request that is parked under it.
     pub fn release(&mut self, ticket: Ticket) {
-        let Some((generation, state)) = self.places.get_mut(ticket.place as usize) else { return };
-        if *generation != ticket.generation || matches!(state, Place::Free) {
+        let Some((generation, state)) = self.slots.get_mut(ticket.place as usize) else { return };
+        if *generation != ticket.generation || matches!(state, TicketSlot::Free) {
             return;
         }
-        if let Place::Parked(entry) = state
+        if let TicketSlot::Parked(entry) = state
             && let Some(deadline_ms) = entry.deadline_ms
         {
             self.deadlines.remove(&(deadline_ms, ticket));
         }
-        *state = Place::Free;
+        *state = TicketSlot::Free;
         *generation = generation.wrapping_add(1);
         self.free.push(ticket.place);
     }
@@ -137,10 +137,10 @@ impl ParkedTable {
         request: Box<dyn ParkedReply>,
         deadline_ms: Option<u64>,
     ) {
-        let Some((_, state)) = self.places.get_mut(ticket.place as usize) else { return };
-        debug_assert!(matches!(state, Place::Reserved), "parked under a ticket of its own");
+        let Some((_, state)) = self.slots.get_mut(ticket.place as usize) else { return };
+        debug_assert!(matches!(state, TicketSlot::Reserved), "parked under a ticket of its own");
         let (api_version, correlation_id) = call;
-        *state = Place::Parked(Box::new(Entry {
+        *state = TicketSlot::Parked(Box::new(Entry {
             connection,
             slot,
             request,
@@ -155,12 +155,12 @@ impl ParkedTable {
 
     /// Takes a request out to resume it. `None` if the ticket is stale.
     pub fn take(&mut self, ticket: Ticket) -> Option<Box<Entry>> {
-        let (generation, state) = self.places.get_mut(ticket.place as usize)?;
+        let (generation, state) = self.slots.get_mut(ticket.place as usize)?;
         if *generation != ticket.generation {
             return None;
         }
-        match std::mem::replace(state, Place::Resuming) {
-            Place::Parked(entry) => Some(entry),
+        match std::mem::replace(state, TicketSlot::Resuming) {
+            TicketSlot::Parked(entry) => Some(entry),
             other => {
                 *state = other;
                 None
@@ -170,8 +170,8 @@ impl ParkedTable {
 
     /// Puts back a request that keeps waiting.
     pub fn put_back(&mut self, ticket: Ticket, entry: Box<Entry>) {
-        if let Some((_, state)) = self.places.get_mut(ticket.place as usize) {
-            *state = Place::Parked(entry);
+        if let Some((_, state)) = self.slots.get_mut(ticket.place as usize) {
+            *state = TicketSlot::Parked(entry);
         }
     }
 
@@ -201,8 +201,8 @@ impl ParkedTable {
 
     /// The connection whose request is parked under a ticket.
     pub fn connection_of(&self, ticket: Ticket) -> Option<ConnectionId> {
-        match self.places.get(ticket.place as usize)? {
-            (generation, Place::Parked(entry)) if *generation == ticket.generation => {
+        match self.slots.get(ticket.place as usize)? {
+            (generation, TicketSlot::Parked(entry)) if *generation == ticket.generation => {
                 Some(entry.connection)
             }
             _ => None,
@@ -226,7 +226,7 @@ impl ParkedTable {
 
     /// How many tickets are in use.
     pub fn in_use(&self) -> usize {
-        self.places.len() - self.free.len()
+        self.slots.len() - self.free.len()
     }
 }
 
@@ -237,10 +237,10 @@ mod tests {
     struct Never;
 
     impl ParkedReply for Never {
-        fn resume(&mut self, _: &mut Call<'_>, _: Wake) -> Resumed {
-            Resumed::Waits
+        fn resume(&mut self, _: &mut Call<'_>, _: Wake) -> ResumeOutcome {
+            ResumeOutcome::Pending
         }
-        fn retire(&mut self, _: &Node, _: Ticket) {}
+        fn unregister(&mut self, _: &Node, _: Ticket) {}
     }
 
     fn park(table: &mut ParkedTable, deadline_ms: Option<u64>) -> Ticket {

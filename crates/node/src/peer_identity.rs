@@ -25,30 +25,31 @@ pub struct PeerIdentity {
 
 impl PeerIdentity {
     /// The request that asks a broker for its cluster and its identity.
-    pub fn question() -> DescribeClusterRequest {
+    #[doc(alias = "question")]
+    pub fn request() -> DescribeClusterRequest {
         let mut request = DescribeClusterRequest::default();
         request.unknown_tagged_fields.insert(IDENTITY_TAG, Bytes::new());
         request
     }
 
     /// Adds this broker's identity to the response, if the request asks for it.
-    pub(crate) fn answer(
+    pub(crate) fn add_to_response(
         node: &Node,
         request: &DescribeClusterRequest,
         response: &mut DescribeClusterResponse,
     ) {
         if request.unknown_tagged_fields.get(IDENTITY_TAG).is_some() {
-            let folders = node.folders().iter().flat_map(|folder| folder.id().0);
-            let field: Bytes = node.me().0.to_be_bytes().into_iter().chain(folders).collect();
+            let log_dirs = node.log_dirs().iter().flat_map(|log_dir| log_dir.id().0);
+            let field: Bytes = node.me().0.to_be_bytes().into_iter().chain(log_dirs).collect();
             response.unknown_tagged_fields.insert(IDENTITY_TAG, field);
         }
     }
 
-    /// The broker that has answered [`PeerIdentity::question`]. `None` if it does not identify itself.
+    /// The broker that has answered [`PeerIdentity::request`]. `None` if it does not identify itself.
     pub fn read_from(response: &DescribeClusterResponse) -> Option<Self> {
-        let (broker, folders) =
+        let (broker, log_dirs) =
             response.unknown_tagged_fields.get(IDENTITY_TAG)?.split_first_chunk()?;
-        let folders = folders.as_chunks().0.iter().copied().map(Uuid).collect();
-        Some(Self { broker: BrokerId(i32::from_be_bytes(*broker)), folders })
+        let log_dirs = log_dirs.as_chunks().0.iter().copied().map(Uuid).collect();
+        Some(Self { broker: BrokerId(i32::from_be_bytes(*broker)), folders: log_dirs })
     }
 }

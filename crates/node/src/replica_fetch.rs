@@ -22,6 +22,10 @@ use headwater_protocol::messages::fetch::{FetchPartition, FetchRequest, Partitio
 use headwater_replication::RemovedMarkers;
 use headwater_types::{BrokerId, EndOffset, Uuid};
 
+// Former names, which released programs use.
+pub use self::refuses_truncation as refuses_cut;
+pub use self::set_refuses_truncation as set_refuses_cut;
+
 /// First version of Fetch with all fields that a replica sends.
 pub const REPLICA_FETCH_FROM: i16 = 18;
 
@@ -38,7 +42,7 @@ const SYNC_TAG: u32 = 10_002;
 /// Tag of a partition whose disk is full: no bytes.
 const FULL_TAG: u32 = 10_003;
 /// Tag of a partition whose follower refuses the truncation that the leader requires: no bytes.
-const REFUSES_CUT_TAG: u32 = 10_004;
+const REFUSES_TRUNCATION_TAG: u32 = 10_004;
 /// Tag of the removed markers in a partition of a response: their end and their count, each an int64, big endian.
 const REMOVED_MARKERS_TAG: u32 = 10_000;
 
@@ -130,13 +134,15 @@ pub fn is_full(partition: &FetchPartition) -> bool {
 }
 
 /// Tells the leader that it lacks records which the follower knows to be committed.
-pub fn set_refuses_cut(partition: &mut FetchPartition) {
-    partition.unknown_tagged_fields.insert(REFUSES_CUT_TAG, Bytes::new());
+#[doc(alias = "set_refuses_cut")]
+pub fn set_refuses_truncation(partition: &mut FetchPartition) {
+    partition.unknown_tagged_fields.insert(REFUSES_TRUNCATION_TAG, Bytes::new());
 }
 
 /// Whether the follower keeps committed records that the leader lacks.
-pub fn refuses_cut(partition: &FetchPartition) -> bool {
-    partition.unknown_tagged_fields.get(REFUSES_CUT_TAG).is_some()
+#[doc(alias = "refuses_cut")]
+pub fn refuses_truncation(partition: &FetchPartition) -> bool {
+    partition.unknown_tagged_fields.get(REFUSES_TRUNCATION_TAG).is_some()
 }
 
 /// Tells the leader that only the follower's synced records count.

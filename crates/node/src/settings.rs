@@ -44,7 +44,7 @@ pub(crate) fn topic_config(
     if !topic.configs.contains_key(MIN_IN_SYNC) && layers.set_text(MIN_IN_SYNC).is_none() {
         config.min_insync_replicas = MIN_IN_SYNC_UNSET.into();
     }
-    config.mirroring = crate::mirrors::mode_of(image, &topic.name);
+    config.mirroring = crate::replication::mirrors::mode_of(image, &topic.name);
     config.tier = image.tier_topic(topic.id).cloned();
     // The cluster's default may have turned to compaction since tiering began.
     config.cleanup_policy.compact &= config.tier.is_none();

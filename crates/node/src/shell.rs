@@ -18,14 +18,14 @@ pub trait Shell {
 
     /// Sends a command to the active controller. Once the node's metadata includes the decision, the shell passes the
     /// reply to [`Node::handle_command_reply`].
-    fn submit(&mut self, command: OpenCommand, asker: Option<Asker>);
+    fn submit(&mut self, command: OpenCommand, requester: Option<Requester>);
 
     /// Runs a task on an I/O thread and delivers its outbox, also after a panic. Without a pool it is a short job.
     fn run(&mut self, pool: Option<Pool>, task: Task);
 
-    /// Calls [`Node::run_due`] at a time on the monotonic clock. `None` or a past time means at once. An earlier call
+    /// Calls [`Node::run_timer`] at a time on the monotonic clock. `None` or a past time means at once. An earlier call
     /// does not replace this one.
-    fn schedule(&mut self, due: Due, at_ms: Option<u64>);
+    fn schedule(&mut self, timer: Timer, at_ms: Option<u64>);
 
     /// Sends a request to another broker, and passes the response or the failure to [`Node::handle_peer_response`].
     fn send_to_peer(&mut self, request: Box<OutboundRequest>);
@@ -34,8 +34,9 @@ pub trait Shell {
 /// Work of the node that no request starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
-pub enum Due {
-    /// [`Node::attend`] for a partition.
+#[doc(alias = "Due")]
+pub enum Timer {
+    /// [`Node::poll_groups`] for a partition.
     Groups(i32),
     /// [`Node::replicate`] for a leader.
     Replication(BrokerId),
@@ -63,7 +64,8 @@ pub enum Due {
 /// The part of the node that waits for the controller's answer.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub enum Asker {
+#[doc(alias = "Asker")]
+pub enum Requester {
     /// A parked request.
     Request(Ticket),
     /// The leaders that have asked for these in-sync sets.
@@ -78,17 +80,17 @@ impl Outbox {
             match effect {
                 Effect::Wake(ticket, wake) => shell.wake(ticket, wake),
                 Effect::Command { command, reply_to } => {
-                    shell.submit(*command, reply_to.map(Asker::Request));
+                    shell.submit(*command, reply_to.map(Requester::Request));
                 }
                 Effect::AlterPartition(proposal) => {
                     let command = Command::AlterPartition(proposal.clone());
-                    shell.submit(command.into(), Some(Asker::InSync(proposal)));
+                    shell.submit(command.into(), Some(Requester::InSync(proposal)));
                 }
                 Effect::Job { job, reply_to } => {
                     shell.run(None, Box::new(move |out| run_job(job, reply_to, out)));
                 }
                 Effect::Task { pool, task } => shell.run(Some(pool), task),
-                Effect::Schedule { due, at_ms } => shell.schedule(due, at_ms),
+                Effect::Schedule { timer, at_ms } => shell.schedule(timer, at_ms),
                 Effect::Request(request) => shell.send_to_peer(request),
             }
         }
@@ -115,32 +117,33 @@ fn run_job(job: impl FnOnce() -> JobOutcome, reply_to: Option<Ticket>, out: &mut
 
 impl Node {
     /// Does work that the node has scheduled.
-    pub fn run_due(&self, due: Due, now: Now, out: &mut Outbox) {
-        match due {
-            Due::Groups(partition) => self.attend(partition, now, out),
-            Due::Replication(leader) => self.replicate(leader, now, out),
-            Due::Transactions(partition) => {
-                self.transactions.coordinator.attend(self, partition, now, out);
+    #[doc(alias = "run_due")]
+    pub fn run_timer(&self, timer: Timer, now: Now, out: &mut Outbox) {
+        match timer {
+            Timer::Groups(partition) => self.poll_groups(partition, now, out),
+            Timer::Replication(leader) => self.replicate(leader, now, out),
+            Timer::Transactions(partition) => {
+                self.transactions.coordinator.poll(self, partition, now, out);
                 self.end_round(out);
             }
-            Due::Markers => {
-                self.transactions.markers.attend(self, now, out);
+            Timer::Markers => {
+                self.transactions.markers.poll(self, now, out);
                 self.end_round(out);
             }
-            Due::FailRequest(id) => {
+            Timer::FailRequest(id) => {
                 let error = "the shell cannot send this kind of request".to_owned();
                 self.handle_peer_response(id, Err(error), now, out);
             }
-            Due::SchemaLookups => {}
-            Due::Shares => {
-                self.shares.partitions.attend(self, now, out);
+            Timer::SchemaLookups => {}
+            Timer::Shares => {
+                self.shares.partitions.poll(self, now, out);
                 self.end_round(out);
             }
-            Due::ShareStates(partition) => {
-                self.shares.coordinator.attend(self, partition, now, out);
+            Timer::ShareStates(partition) => {
+                self.shares.coordinator.poll(self, partition, now, out);
                 self.end_round(out);
             }
-            Due::SharePersister => {
+            Timer::SharePersister => {
                 self.shares.poll_requests(self, now, out);
                 self.end_round(out);
             }
@@ -149,10 +152,17 @@ impl Node {
 
     /// The controller has answered a command, or the answer was lost.
     #[doc(hidden)]
-    pub fn handle_command_reply(&self, asker: Asker, outcome: OpenOutcome, out: &mut Outbox) {
-        match asker {
-            Asker::Request(ticket) => out.resume(ticket, Wake::Command(Box::new(outcome))),
-            Asker::InSync(asked) => self.handle_alter_partition_reply(&asked, outcome, out),
+    pub fn handle_command_reply(
+        &self,
+        requester: Requester,
+        outcome: OpenOutcome,
+        out: &mut Outbox,
+    ) {
+        match requester {
+            Requester::Request(ticket) => out.resume(ticket, Wake::Command(Box::new(outcome))),
+            Requester::InSync(requested) => {
+                self.handle_alter_partition_reply(&requested, outcome, out)
+            }
         }
     }
 }

@@ -2,10 +2,10 @@
 //! compares its log directories with the metadata, and registers. Shells chain these steps.
 
 use crate::features;
-use crate::folder::Folder;
 use crate::node::Node;
+use crate::storage::log_dir::BrokerLogDir;
 use headwater_log::{
-    Disk, FolderError, FolderOptions, FolderSurvey, LogFolder, MetadataLog, survey_folder,
+    Disk, LogDir, LogDirError, LogDirOptions, LogDirSummary, MetadataLog, inspect_log_dir,
 };
 use headwater_metadata::command::{Command, InitializeCluster, LoseDirectories, RegisterBroker};
 use headwater_metadata::config::{BrokerConfig, Layers, ServerConfig, TableRules};
@@ -17,12 +17,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
+// Former names, which released programs use.
+pub use self::OpenLogDirsError as OpenFoldersError;
+pub use self::OpenedLogDirs as OpenedFolders;
+pub use self::check_log_dirs as check_folders;
+pub use self::mark_losses_reported as note_begun;
+pub use self::open_log_dirs as open_folders;
+
 /// Why the log directories cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub enum OpenFoldersError {
+#[doc(alias = "OpenFoldersError")]
+pub enum OpenLogDirsError {
     /// One log directory is unusable.
     #[error(transparent)]
-    Folder(#[from] FolderError),
+    Folder(#[from] LogDirError),
     /// They belong to different clusters.
     #[error("the log directories belong to different clusters: {first} and {second}")]
     MixedClusters {
@@ -34,9 +42,10 @@ pub enum OpenFoldersError {
 }
 
 /// The opened log directories, and their cluster id if they have one.
-pub struct OpenedFolders {
+#[doc(alias = "OpenedFolders")]
+pub struct OpenedLogDirs {
     /// In the configured order. Each one's completions carry its index.
-    pub folders: Vec<Arc<Folder>>,
+    pub folders: Vec<Arc<BrokerLogDir>>,
     /// The cluster's id.
     pub cluster_id: Option<String>,
 }
@@ -46,22 +55,23 @@ pub struct OpenedFolders {
 /// # Errors
 /// Apache Kafka wrote one of them, the metadata of their partitions is not there, or one is new and
 /// `log.dirs.create.enable` is false.
-pub fn check_folders(server: &ServerConfig, disk: &dyn Disk) -> Result<(), OpenFoldersError> {
-    let survey = |folder: &Path| survey_folder(disk, folder).map_err(FolderError::from);
+#[doc(alias = "check_folders")]
+pub fn check_log_dirs(server: &ServerConfig, disk: &dyn Disk) -> Result<(), OpenLogDirsError> {
+    let survey = |dir: &Path| inspect_log_dir(disk, dir).map_err(LogDirError::from);
     let metadata = survey(&server.metadata_log_dir)?;
     let mut cluster_id: Option<String> = None;
     for path in &server.log_dirs {
-        let folder = survey(path)?;
-        if let Some(problem) = unusable(server, &folder, &metadata) {
-            return Err(FolderError::Foreign { file: folder.folder, problem }.into());
+        let dir = survey(path)?;
+        if let Some(problem) = why_unusable(server, &dir, &metadata) {
+            return Err(LogDirError::Foreign { file: dir.folder, problem }.into());
         }
-        if let (Some(first), Some(second)) = (&cluster_id, &folder.cluster_id)
+        if let (Some(first), Some(second)) = (&cluster_id, &dir.cluster_id)
             && first != second
         {
             let (first, second) = (first.clone(), second.clone());
-            return Err(OpenFoldersError::MixedClusters { first, second });
+            return Err(OpenLogDirsError::MixedClusters { first, second });
         }
-        cluster_id = cluster_id.or(folder.cluster_id);
+        cluster_id = cluster_id.or(dir.cluster_id);
     }
     Ok(())
 }
@@ -72,47 +82,47 @@ fn counted_partitions(count: usize) -> String {
 }
 
 /// A directory as an absolute, quoted shell argument, for a command that the user can run from anywhere.
-fn shell_word(folder: &Path) -> String {
-    let folder = std::path::absolute(folder).unwrap_or_else(|_| folder.to_owned());
-    let text = folder.display().to_string();
+fn shell_quote(dir: &Path) -> String {
+    let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
+    let text = dir.display().to_string();
     let is_plain = text.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c));
     if is_plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
 /// Why the broker must not start with a log directory.
-fn unusable(
+fn why_unusable(
     server: &ServerConfig,
-    folder: &FolderSurvey,
-    metadata: &FolderSurvey,
+    dir: &LogDirSummary,
+    metadata: &LogDirSummary,
 ) -> Option<String> {
     let has_metadata = metadata.metadata == MetadataLog::Headwater;
     // A broker writes the cluster id once the metadata is durable. Apache Kafka's tools also write a cluster id into
     // new directories, but none of our files.
-    let was_in_cluster = folder.cluster_id.is_some() && folder.has_own_files;
-    let is_orphaned = (folder.partitions > 0 || was_in_cluster) && !has_metadata;
-    if folder.metadata == MetadataLog::Kafka || is_orphaned && !folder.has_own_files {
+    let was_in_cluster = dir.cluster_id.is_some() && dir.has_own_files;
+    let is_orphaned = (dir.partitions > 0 || was_in_cluster) && !has_metadata;
+    if dir.metadata == MetadataLog::Kafka || is_orphaned && !dir.has_own_files {
         return Some(format!(
             "Apache Kafka wrote this directory, and Headwater does not run on it. Nothing in it was \
              changed. Give log.dirs another directory, start the broker once and stop it; then \
              `headwater log adopt {} --data DIR --execute` copies the topics",
-            shell_word(&folder.folder)
+            shell_quote(&dir.folder)
         ));
     }
     // Other controllers have a copy of the metadata. Such a node only joins, and never begins a cluster.
     if is_orphaned && !(was_in_cluster && server.names_other_controllers()) {
-        let cluster_id = folder.cluster_id.as_deref().unwrap_or("unknown");
+        let cluster_id = dir.cluster_id.as_deref().unwrap_or("unknown");
         return Some(format!(
             "it belongs to cluster {cluster_id} and holds {}, but there is no metadata log in \
              {}. If the disk of that directory is not mounted, mount it. A new cluster needs empty log directories",
-            counted_partitions(folder.partitions),
+            counted_partitions(dir.partitions),
             metadata.folder.display()
         ));
     }
-    if !folder.has_identity && !server.log_dirs_create {
+    if !dir.has_identity && !server.log_dirs_create {
         return Some(format!(
             "it has no meta.properties, and log.dirs.create.enable is false. If its disk is not \
              mounted, mount it. `headwater log format {} --node-id {}` makes a new log directory",
-            shell_word(&folder.folder),
+            shell_quote(&dir.folder),
             server.node_id
         ));
     }
@@ -127,9 +137,9 @@ fn unusable(
 ///
 /// # Errors
 /// A log directory is missing: its disk is not mounted, or `log.dirs` no longer lists it.
-pub fn check_directories(node: &Node) -> Result<(), FolderError> {
+pub fn check_directories(node: &Node) -> Result<(), LogDirError> {
     let view = node.view();
-    let present: BTreeSet<DirectoryId> = node.folders().iter().map(|folder| folder.id()).collect();
+    let present: BTreeSet<DirectoryId> = node.log_dirs().iter().map(|dir| dir.id()).collect();
     let registered =
         view.image.broker(node.me()).map_or(&[][..], |broker| broker.log_dirs.as_slice());
     // The controller learns a partition's log directory shortly after its creation. A partition without one may be in a
@@ -140,12 +150,14 @@ pub fn check_directories(node: &Node) -> Result<(), FolderError> {
         for (partition, image) in
             topic.partitions().filter(|(_, image)| image.has_only_copy_on(node.me()))
         {
-            let told = image.directory_of(node.me());
-            let Some(directory) = told.filter(|told| !told.is_zero()).or(told.and(gone)) else {
+            let assigned = image.directory_of(node.me());
+            let Some(directory) =
+                assigned.filter(|assigned| !assigned.is_zero()).or(assigned.and(gone))
+            else {
                 continue;
             };
             let key = TopicPartition { topic: topic.id, partition };
-            if present.contains(&directory) || node.was_found(key) {
+            if present.contains(&directory) || node.was_found_at_startup(key) {
                 continue;
             }
             missing.entry(directory).or_default().push(format!("{}-{partition}", topic.name));
@@ -153,18 +165,18 @@ pub fn check_directories(node: &Node) -> Result<(), FolderError> {
     }
     let Some((directory, partitions)) = missing.into_iter().next() else { return Ok(()) };
     // A log directory that the broker has not registered before has replaced the missing one.
-    let suspect = node.folders().iter().find(|folder| !registered.contains(&folder.id()));
+    let suspect = node.log_dirs().iter().find(|dir| !registered.contains(&dir.id()));
     let options = format!("--node-id {} --directory-id {directory}", node.me());
     let remedy = match suspect {
-        Some(new) => format!("run `headwater log format {} {options}`", shell_word(new.path())),
+        Some(new) => format!("run `headwater log format {} {options}`", shell_quote(new.path())),
         None => format!(
             "add an empty directory DIR to log.dirs and run `headwater log format DIR {options}`"
         ),
     };
-    let file = suspect.or(node.folders().first()).map(|folder| folder.path().to_owned());
+    let file = suspect.or(node.log_dirs().first()).map(|dir| dir.path().to_owned());
     let (count, first) =
         (counted_partitions(partitions.len()), partitions.first().cloned().unwrap_or_default());
-    Err(FolderError::Foreign {
+    Err(LogDirError::Foreign {
         file: file.unwrap_or_default(),
         problem: format!(
             "the log directory with directory.id={directory} is missing from log.dirs; it holds {count} \
@@ -199,45 +211,46 @@ pub fn missing_copies(node: &Node) -> Vec<String> {
 ///
 /// # Errors
 /// A log directory cannot be used, or they belong to different clusters.
-pub fn open_folders(
+#[doc(alias = "open_folders")]
+pub fn open_log_dirs(
     server: &ServerConfig,
     disk: &Arc<dyn Disk>,
-    mut options: impl FnMut() -> FolderOptions,
-) -> Result<OpenedFolders, OpenFoldersError> {
-    let mut folders = Vec::new();
+    mut options: impl FnMut() -> LogDirOptions,
+) -> Result<OpenedLogDirs, OpenLogDirsError> {
+    let mut log_dirs = Vec::new();
     for path in &server.log_dirs {
         // Tools read these paths and send them back (AlterReplicaLogDirs), so they must be absolute.
         let path = std::path::absolute(path).unwrap_or_else(|_| path.clone());
-        match LogFolder::open(Arc::clone(disk), &path, options()) {
-            Ok(folder) => folders.push(folder),
+        match LogDir::open(Arc::clone(disk), &path, options()) {
+            Ok(dir) => log_dirs.push(dir),
             Err(error) => {
-                give_back(&folders);
+                restore_clean_shutdown(&log_dirs);
                 return Err(error.into());
             }
         }
     }
     let mut cluster_id: Option<String> = None;
-    for found in folders.iter().filter_map(LogFolder::cluster_id) {
+    for found in log_dirs.iter().filter_map(LogDir::cluster_id) {
         match &cluster_id {
             Some(first) if *first != found => {
-                give_back(&folders);
+                restore_clean_shutdown(&log_dirs);
                 let first = first.clone();
-                return Err(OpenFoldersError::MixedClusters { first, second: found });
+                return Err(OpenLogDirsError::MixedClusters { first, second: found });
             }
             _ => cluster_id = Some(found),
         }
     }
-    let folders = folders.into_iter().zip(0..);
-    let folders = folders.map(|(folder, token)| Arc::new(Folder::new(folder, token))).collect();
-    Ok(OpenedFolders { folders, cluster_id })
+    let log_dirs = log_dirs.into_iter().zip(0..);
+    let log_dirs = log_dirs.map(|(dir, token)| Arc::new(BrokerLogDir::new(dir, token))).collect();
+    Ok(OpenedLogDirs { folders: log_dirs, cluster_id })
 }
 
 /// Restores the clean shutdown marker of each log directory that had one. No log in them was opened.
-fn give_back(folders: &[LogFolder]) {
-    for folder in folders {
-        if let Some(proof) = folder.clean_stop() {
+fn restore_clean_shutdown(log_dirs: &[LogDir]) {
+    for dir in log_dirs {
+        if let Some(clean_shutdown) = dir.clean_shutdown() {
             // If this fails, the next startup assumes a crash.
-            let _ = folder.close_clean(&[], proof.broker_epoch);
+            let _ = dir.close_clean(&[], clean_shutdown.broker_epoch);
         }
     }
 }
@@ -247,10 +260,10 @@ fn give_back(folders: &[LogFolder]) {
 ///
 /// # Errors
 /// A log directory belongs to another cluster, or cannot be written.
-pub fn adopt_cluster(node: &Node, new: String) -> Result<String, FolderError> {
+pub fn adopt_cluster(node: &Node, new: String) -> Result<String, LogDirError> {
     let id = node.view().image.cluster_id().map_or(new, ToString::to_string);
-    for folder in node.folders() {
-        folder.log_folder().adopt_cluster(&id)?;
+    for dir in node.log_dirs() {
+        dir.storage().adopt_cluster(&id)?;
     }
     Ok(id)
 }
@@ -274,7 +287,7 @@ pub fn policy(server: &ServerConfig) -> Policy {
     let settings = BrokerConfig::resolve(Layers::at_start(server));
     // The nodes of a new cluster register one after the other. A topic must not lack replicas permanently because it
     // was created before all had registered.
-    let nodes = server.promised_brokers();
+    let nodes = server.expected_brokers();
     let wanted = i16::try_from(nodes.min(DEFAULT_REPLICATION_FACTOR_MAX)).ok();
     let wanted = wanted.filter(|_| nodes > 1);
     Policy {
@@ -295,19 +308,19 @@ pub fn policy(server: &ServerConfig) -> Policy {
 ///
 /// # Errors
 /// A log directory cannot be read or written.
-pub fn begin_run(node: &Node, incarnation_id: Uuid) -> Result<Vec<&Path>, FolderError> {
+pub fn begin_run(node: &Node, incarnation_id: Uuid) -> Result<Vec<&Path>, LogDirError> {
     let view = node.view();
     let mut old = Vec::new();
-    for folder in node.folders().iter().filter(|folder| !folder.has_failed()) {
-        let last = view.image.broker(node.me()).filter(|last| last.log_dirs.contains(&folder.id()));
-        if last.is_none() && folder.log_folder().has_run()? {
-            node.put_given_up_aside(folder)?;
+    for dir in node.log_dirs().iter().filter(|dir| !dir.has_failed()) {
+        let last = view.image.broker(node.me()).filter(|last| last.log_dirs.contains(&dir.id()));
+        if last.is_none() && dir.storage().has_run()? {
+            node.set_aside_abandoned_logs(dir)?;
         }
-        if folder
-            .log_folder()
+        if dir
+            .storage()
             .begin_run(incarnation_id, last.map(|last| (last.incarnation_id, last.epoch)))?
         {
-            old.push(folder.path());
+            old.push(dir.path());
         }
     }
     Ok(old)
@@ -318,21 +331,21 @@ pub fn begin_run(node: &Node, incarnation_id: Uuid) -> Result<Vec<&Path>, Folder
 pub fn lost_directories(node: &Node) -> Option<LoseDirectories> {
     let image = Arc::clone(&node.view().image);
     let broker_epoch = image.broker(node.me())?.epoch;
-    let ids_of = |select: &dyn Fn(&LogFolder) -> bool| -> Vec<_> {
-        node.folders().iter().filter(|one| select(one.log_folder())).map(|one| one.id()).collect()
+    let ids_of = |select: &dyn Fn(&LogDir) -> bool| -> Vec<_> {
+        node.log_dirs().iter().filter(|one| select(one.storage())).map(|one| one.id()).collect()
     };
-    let directories = ids_of(&LogFolder::begins_anew);
+    let directories = ids_of(&LogDir::is_replacement);
     // Damage counts for all log directories, because the metadata may not know of a replica's last move.
-    let is_damaged = node.folders().iter().any(|one| one.log_folder().unsynced_at_open().is_none());
+    let is_damaged = node.log_dirs().iter().any(|one| one.storage().unsynced_at_open().is_none());
     // `headwater log recover` leaves a clean shutdown marker without an epoch. It cannot restore the records that the
     // crash has lost.
-    let crashed = ids_of(&|folder| {
-        is_damaged || folder.clean_stop().is_none_or(|proof| proof.broker_epoch < 0)
+    let crashed = ids_of(&|dir| {
+        is_damaged
+            || dir.clean_shutdown().is_none_or(|clean_shutdown| clean_shutdown.broker_epoch < 0)
     });
     let may_be_unsynced = |topic: &TopicId| {
-        let mut folders = node.folders().iter().filter(|one| crashed.contains(&one.id()));
-        folders
-            .any(|one| one.log_folder().unsynced_at_open().is_none_or(|list| list.contains(topic)))
+        let mut log_dirs = node.log_dirs().iter().filter(|one| crashed.contains(&one.id()));
+        log_dirs.any(|one| one.storage().unsynced_at_open().is_none_or(|list| list.contains(topic)))
     };
     let unsynced = image.topics().map(|topic| topic.id).filter(may_be_unsynced).collect();
     (!directories.is_empty() || !crashed.is_empty()).then(|| LoseDirectories {
@@ -349,18 +362,19 @@ pub fn lost_directories(node: &Node) -> Option<LoseDirectories> {
 ///
 /// # Errors
 /// A log directory cannot be written.
-pub fn note_begun(node: &Node) -> Result<(), FolderError> {
-    node.folders().iter().try_for_each(|folder| folder.log_folder().note_begun())
+#[doc(alias = "note_begun")]
+pub fn mark_losses_reported(node: &Node) -> Result<(), LogDirError> {
+    node.log_dirs().iter().try_for_each(|dir| dir.storage().clear_replacement())
 }
 
 /// The broker's registration with its cluster. `incarnation_id` differs from start to start.
 pub fn registration(node: &Node, endpoints: Vec<Endpoint>, incarnation_id: Uuid) -> RegisterBroker {
-    node.note_incarnation(incarnation_id);
+    node.set_incarnation(incarnation_id);
     let supported = features::SUPPORTED.iter().map(|feature| {
         let range = FeatureRange { min_level: feature.min_level, max_level: feature.max_level };
         (feature.name.to_owned(), range)
     });
-    let working = node.folders().iter().filter(|folder| !folder.has_failed());
+    let working = node.log_dirs().iter().filter(|dir| !dir.has_failed());
     RegisterBroker {
         broker: node.me(),
         cluster_id: None,
@@ -368,7 +382,7 @@ pub fn registration(node: &Node, endpoints: Vec<Endpoint>, incarnation_id: Uuid)
         endpoints,
         features: supported.collect(),
         rack: node.server().rack.clone(),
-        log_dirs: working.map(|folder| folder.id()).collect(),
+        log_dirs: working.map(|dir| dir.id()).collect(),
         fenced: false,
     }
 }

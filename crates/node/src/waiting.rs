@@ -1,6 +1,6 @@
 //! Lets a request wait for partitions or for a job, and then calls the rest of its handler.
 
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::node::Node;
 use crate::outbox::{JobOutcome, Wake};
 use crate::parked::{Parked, Progress};
@@ -27,14 +27,14 @@ pub(crate) enum Condition {
 }
 
 /// A partition, and the state that it has to reach.
-pub(crate) type Pending = (Arc<Partition>, Condition);
+pub(crate) type PartitionCondition = (Arc<Partition>, Condition);
 
 /// The partitions on which a request is registered as a waiter.
-pub(crate) struct PartitionWait(Vec<Pending>);
+pub(crate) struct PartitionWait(Vec<PartitionCondition>);
 
 impl PartitionWait {
     /// Registers the request. Returns `None` if it need not wait, or if too many requests are parked.
-    pub fn register(call: &mut Call<'_>, mut pending: Vec<Pending>) -> Option<Self> {
+    pub fn register(call: &mut Call<'_>, mut pending: Vec<PartitionCondition>) -> Option<Self> {
         if pending.is_empty() {
             return None;
         }
@@ -63,10 +63,10 @@ impl PartitionWait {
 /// Calls `then` when each partition has met its condition or never will, or when `wait_ms` have passed.
 pub(crate) fn wait_for<T: 'static>(
     call: &mut Call<'_>,
-    pending: Vec<Pending>,
+    pending: Vec<PartitionCondition>,
     wait_ms: i64,
-    then: impl FnOnce(&mut Call<'_>) -> Answer<T> + Send + 'static,
-) -> Answer<T> {
+    then: impl FnOnce(&mut Call<'_>) -> HandlerResult<T> + Send + 'static,
+) -> HandlerResult<T> {
     let Some(wait) = PartitionWait::register(call, pending) else { return then(call) };
     Waiter { partitions: Some(wait), then: Some(Box::new(|call, _| then(call))) }
         .park(call, wait_ms)
@@ -76,8 +76,8 @@ pub(crate) fn wait_for<T: 'static>(
 pub(crate) fn after_job<R: Send + 'static, T: 'static>(
     call: &mut Call<'_>,
     job: impl FnOnce() -> R + Send + 'static,
-    then: impl FnOnce(&mut Call<'_>, Result<R, ErrorCode>) -> Answer<T> + Send + 'static,
-) -> Answer<T> {
+    then: impl FnOnce(&mut Call<'_>, Result<R, ErrorCode>) -> HandlerResult<T> + Send + 'static,
+) -> HandlerResult<T> {
     call.job(Box::new(move || -> JobOutcome { Box::new(job()) }));
     let then = move |call: &mut Call<'_>, wake| {
         let result = match wake {
@@ -108,19 +108,19 @@ fn keeps_waiting(
     }
 }
 
-type Then<T> = Box<dyn FnOnce(&mut Call<'_>, Wake) -> Answer<T> + Send>;
+type Continuation<T> = Box<dyn FnOnce(&mut Call<'_>, Wake) -> HandlerResult<T> + Send>;
 
 struct Waiter<T> {
     /// `None` if the request waits for a job.
     partitions: Option<PartitionWait>,
     /// Taken when it is called.
-    then: Option<Then<T>>,
+    then: Option<Continuation<T>>,
 }
 
 impl<T: 'static> Waiter<T> {
-    fn park(self, call: &Call<'_>, wait_ms: i64) -> Answer<T> {
+    fn park(self, call: &Call<'_>, wait_ms: i64) -> HandlerResult<T> {
         let deadline_ms = Some(call.now.deadline_after(wait_ms));
-        Answer::Later { parked: Box::new(self), deadline_ms }
+        HandlerResult::Later { parked: Box::new(self), deadline_ms }
     }
 }
 
@@ -128,18 +128,18 @@ impl<T> Parked for Waiter<T> {
     type Response = T;
 
     fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<T> {
-        let Some(ticket) = call.ticket() else { return Progress::Handled(Answer::Close) };
+        let Some(ticket) = call.ticket() else { return Progress::Handled(HandlerResult::Close) };
         let is_over = matches!(wake, Wake::Deadline | Wake::Job(_))
             || self.partitions.as_mut().is_some_and(|wait| wait.poll(call, ticket));
         if !is_over {
-            return Progress::Waits;
+            return Progress::Pending;
         }
         // Unregister first, because the rest of the handler may wait for the same partitions.
-        self.retire(call.node, ticket);
-        Progress::Handled(self.then.take().map_or(Answer::Close, |then| then(call, wake)))
+        self.unregister(call.node, ticket);
+        Progress::Handled(self.then.take().map_or(HandlerResult::Close, |then| then(call, wake)))
     }
 
-    fn retire(&mut self, _: &Node, ticket: Ticket) {
+    fn unregister(&mut self, _: &Node, ticket: Ticket) {
         if let Some(wait) = &mut self.partitions {
             wait.unregister(ticket);
         }

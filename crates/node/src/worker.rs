@@ -5,15 +5,15 @@
 
 use crate::api;
 use crate::call::{Call, Step};
+use crate::clients::quotas::Throttle;
 use crate::connection::Connection;
-use crate::context::{ConnectionId, RequestContext, kept};
-use crate::login::Login;
+use crate::context::{ConnectionId, RequestContext, truncated_copy};
 use crate::node::Node;
 use crate::outbox::{Outbox, Wake};
-use crate::parked::{ParkedTable, Resumed};
-use crate::quotas::Throttle;
+use crate::parked::{ParkedTable, ResumeOutcome};
 use crate::reply::Reply;
-use crate::shell::Due;
+use crate::security::login::Login;
+use crate::shell::Timer;
 use bytes::Bytes;
 use headwater_protocol::ApiKey;
 use headwater_protocol::header::RequestHeader;
@@ -117,11 +117,11 @@ impl Worker {
         let (row, api) = api::find(api_key, api_version)
             .ok_or(FrameError::UnsupportedApi { api_key, api_version })?;
         if connection.login.as_mut().is_some_and(|login| !login.admit(api.key, now)) {
-            connection.close_after_answers();
+            connection.close_after_responses();
             return Err(FrameError::Refused);
         }
-        node.counts().took(row, api_version);
-        connection.context.note_client(client_id.as_deref());
+        node.counts().count_request(row, api_version);
+        connection.context.set_client_id(client_id.as_deref());
         let is_alone = connection.in_flight() == 0;
         let mut call = Call::new(
             node,
@@ -141,11 +141,12 @@ impl Worker {
             connection.throttle = None;
         }
         let step = (api.handler)(&mut call, &mut reader);
-        let (ticket, software, lets_pass) = (call.ticket, call.software.take(), call.lets_pass);
+        let (ticket, software, pipelined_api) =
+            (call.ticket, call.software.take(), call.pipelined_api);
         let waits_alone = is_alone && call.waits_for_sync;
-        connection.lone_waits.begin(waits_alone.then_some(frame_bytes), now);
+        connection.sync_waits.begin(waits_alone.then_some(frame_bytes), now);
         if let Some((name, version)) = software {
-            connection.context.software = Some((kept(&name), kept(&version)));
+            connection.context.software = Some((truncated_copy(&name), truncated_copy(&version)));
         }
         if api.key == ApiKey::SaslAuthenticate
             && let Some(session) = connection.login.as_deref().and_then(Login::session)
@@ -156,7 +157,7 @@ impl Worker {
         {
             match throttle.mute(id, &mut self.parked, now) {
                 Ok(muted) => connection.muted = muted,
-                Err(_) => connection.close_after_answers(),
+                Err(_) => connection.close_after_responses(),
             }
         }
         match step {
@@ -174,18 +175,18 @@ impl Worker {
                     request,
                     deadline_ms,
                 );
-                connection.push_waiting(ticket, lets_pass);
+                connection.push_waiting(ticket, pipelined_api);
                 return Ok(());
             }
             Ok(Step::Ready(reply)) => connection.push_ready(reply),
             Ok(Step::Silent) => connection.push_silent(),
             Ok(Step::Close) => {
-                connection.close_after_answers();
+                connection.close_after_responses();
                 self.release(ticket);
                 return Err(FrameError::Refused);
             }
             Err(error) => {
-                connection.close_after_answers();
+                connection.close_after_responses();
                 self.release(ticket);
                 return Err(error.into());
             }
@@ -198,7 +199,8 @@ impl Worker {
     ///
     /// # Errors
     /// There is no such connection.
-    pub fn answer(&mut self, id: ConnectionId, reply: Reply) -> Result<(), FrameError> {
+    #[doc(alias = "answer")]
+    pub fn respond(&mut self, id: ConnectionId, reply: Reply) -> Result<(), FrameError> {
         let connection = self.connections.get_mut(&id).ok_or(FrameError::UnknownConnection)?;
         connection.push_ready(reply);
         Ok(())
@@ -218,7 +220,7 @@ impl Worker {
         let mut entry = self.parked.take(ticket)?;
         let id = entry.connection;
         let Some(connection) = self.connections.get_mut(&id) else {
-            entry.request.retire(node, ticket);
+            entry.request.unregister(node, ticket);
             self.parked.finish(ticket, &entry);
             return None;
         };
@@ -233,38 +235,38 @@ impl Worker {
         );
         call.throttle = connection.throttle.as_deref_mut();
         let resumed = entry.request.resume(&mut call, wake);
-        let lets_pass = call.lets_pass;
+        let pipelined_api = call.pipelined_api;
         let reply = match resumed {
-            Resumed::Waits => {
+            ResumeOutcome::Pending => {
                 self.parked.put_back(ticket, entry);
                 return None;
             }
-            Resumed::WaitsAnew { deadline_ms } => {
-                connection.set_lets_pass(entry.slot, lets_pass);
+            ResumeOutcome::Reparked { deadline_ms } => {
+                connection.set_pipelined_api(entry.slot, pipelined_api);
                 self.parked.put_back_until(ticket, entry, deadline_ms);
-                return lets_pass.map(|_| id);
+                return pipelined_api.map(|_| id);
             }
-            Resumed::Unmuted => {
+            ResumeOutcome::Unmuted => {
                 connection.muted = None;
                 self.parked.finish(ticket, &entry);
                 return Some(id);
             }
-            Resumed::Ready(reply) => Some(reply),
-            Resumed::Last(reply) => {
-                connection.close_after_answers();
+            ResumeOutcome::Ready(reply) => Some(reply),
+            ResumeOutcome::ReadyThenClose(reply) => {
+                connection.close_after_responses();
                 Some(reply)
             }
-            Resumed::Silent => None,
-            Resumed::Close => {
-                connection.close_after_answers();
+            ResumeOutcome::Silent => None,
+            ResumeOutcome::Close => {
+                connection.close_after_responses();
                 None
             }
         };
-        entry.request.retire(node, ticket);
+        entry.request.unregister(node, ticket);
         self.parked.finish(ticket, &entry);
         connection.fill(entry.slot, reply);
-        if let Some(span) = connection.lone_waits.end(now) {
-            node.clients.waiting_producers.note(&connection.context, span, now);
+        if let Some(span) = connection.sync_waits.end(now) {
+            node.clients.waiting_producers.record(&connection.context, span, now);
         }
         Some(id)
     }
@@ -298,7 +300,7 @@ impl Worker {
     pub fn abandon(&mut self, id: ConnectionId, ticket: Ticket) {
         self.parked.release(ticket);
         if let Some(connection) = self.connections.get_mut(&id) {
-            connection.close_after_answers();
+            connection.close_after_responses();
         }
     }
 
@@ -319,12 +321,12 @@ impl Worker {
         let Some(connection) = self.connections.remove(&id) else { return };
         for ticket in connection.waiting().chain(connection.muted) {
             if let Some(mut entry) = self.parked.take(ticket) {
-                entry.request.retire(node, ticket);
+                entry.request.unregister(node, ticket);
                 self.parked.finish(ticket, &entry);
             }
         }
-        if node.shares.partitions.disconnected((self.id.0, id.0)) {
-            out.schedule(Due::Shares, None);
+        if node.shares.partitions.handle_disconnect((self.id.0, id.0)) {
+            out.schedule(Timer::Shares, None);
         }
     }
 

@@ -3,7 +3,7 @@
 use headwater_controller::recovery::RecoveryError;
 use headwater_controller::storage::{LostEntries, StorageError};
 use headwater_log::check::Finding;
-use headwater_log::{Damage, DiskError, FolderError, LockError};
+use headwater_log::{Damage, DiskError, LockError, LogDirError};
 use headwater_metadata::command::CommandError;
 use headwater_types::BrokerId;
 use std::collections::BTreeMap;
@@ -109,7 +109,7 @@ pub enum Error {
     Storage(#[from] StorageError),
     /// A log folder cannot be used.
     #[error(transparent)]
-    Folder(#[from] FolderError),
+    Folder(#[from] LogDirError),
     /// A folder cannot be locked.
     #[error(transparent)]
     Lock(LockError),
@@ -122,7 +122,7 @@ impl Error {
     /// The operator's next step, if one is known.
     pub fn remedy(&self) -> Option<&'static str> {
         Some(match self {
-            Self::InUse(_) | Self::Folder(FolderError::InUse { .. }) => "stop the broker first",
+            Self::InUse(_) | Self::Folder(LogDirError::InUse { .. }) => "stop the broker first",
             Self::OpenLog(..) | Self::Damaged(_) => "`headwater log repair` says what can be saved",
             Self::OtherReplica(..) => {
                 "start this broker: it copies a replica again when it finds the damage; if no other replica has the \

@@ -4,9 +4,9 @@ use crate::error::Cause;
 use crate::system::{now_ms, random_id};
 use crate::{Error, Progress};
 use headwater_controller::storage::METADATA_TOPIC;
-use headwater_log::check::{PartitionReport, Surroundings, check_folder, folder_identity};
+use headwater_log::check::{CheckpointedState, PartitionReport, check_log_dir, log_dir_identity};
 use headwater_log::{
-    AppendOptions, Damage, Disk, FolderOptions, Log, LogConfig, LogFolder, LogIdentity, OpenKind,
+    AppendOptions, Damage, Disk, Log, LogConfig, LogDir, LogDirOptions, LogIdentity, OpenKind,
     Origin, PartitionCheckpoint,
 };
 use headwater_protocol::records::EndTransactionMarker;
@@ -27,7 +27,7 @@ fn config() -> Arc<LogConfig> {
 /// A log folder that no broker uses, locked.
 pub struct Offline {
     disk: Arc<dyn Disk>,
-    folder: LogFolder,
+    folder: LogDir,
     closed: Vec<(LogIdentity, PartitionCheckpoint)>,
     failed: bool,
 }
@@ -39,11 +39,11 @@ impl Offline {
         path: &Path,
         progress: &mut dyn Progress,
     ) -> Result<Self, Error> {
-        let identity = folder_identity(&**disk, path)?;
+        let identity = log_dir_identity(&**disk, path)?;
         let identity = identity.ok_or_else(|| Error::NoIdentity(path.to_owned()))?;
         let id = random_id()?;
-        let options = FolderOptions::new(identity.node, identity.cluster_id.clone(), id);
-        let folder = LogFolder::open(Arc::clone(disk), path, options)?;
+        let options = LogDirOptions::new(identity.node, identity.cluster_id.clone(), id);
+        let folder = LogDir::open(Arc::clone(disk), path, options)?;
         for name in folder.damaged_files() {
             progress.damaged_file(&path.join(name));
         }
@@ -51,13 +51,13 @@ impl Offline {
     }
 
     /// The folder.
-    pub fn folder(&self) -> &LogFolder {
+    pub fn folder(&self) -> &LogDir {
         &self.folder
     }
 
     /// Whether it was stopped cleanly before it was opened here.
     pub fn was_clean(&self) -> bool {
-        self.folder.clean_stop().is_some()
+        self.folder.clean_shutdown().is_some()
     }
 
     /// What its checkpoints say of a partition; the proof of a clean stop counts though it is gone
@@ -66,11 +66,11 @@ impl Offline {
         &self,
         topic: &str,
         partition: PartitionIndex,
-    ) -> Result<Surroundings, Error> {
-        let report = check_folder(&*self.disk, self.folder.path())?;
-        let around = report.surroundings(topic, partition);
+    ) -> Result<CheckpointedState, Error> {
+        let report = check_log_dir(&*self.disk, self.folder.path())?;
+        let around = report.checkpointed_state(topic, partition);
         let clean_stop = self.was_clean() && topic != METADATA_TOPIC;
-        Ok(Surroundings { clean_stop, ..around })
+        Ok(CheckpointedState { clean_stop, ..around })
     }
 
     /// The same for a partition that may have lost records, with the topic that the checkpoints are
@@ -79,9 +79,9 @@ impl Offline {
         &self,
         topic: &str,
         partition: PartitionIndex,
-    ) -> Result<(Surroundings, Option<TopicId>), Error> {
+    ) -> Result<(CheckpointedState, Option<TopicId>), Error> {
         let mut around = self.surroundings(topic, partition)?;
-        let report = check_folder(&*self.disk, self.folder.path())?;
+        let report = check_log_dir(&*self.disk, self.folder.path())?;
         let id = report.topic_id(topic, partition);
         if let Some(topic_id) = id {
             let identity = LogIdentity { topic: topic.to_owned(), topic_id, partition };
@@ -131,7 +131,7 @@ impl Offline {
     }
 
     fn try_recover(&mut self, identity: LogIdentity) -> Result<Recovered, Error> {
-        let name = identity.folder_name();
+        let name = identity.dir_name();
         let known = self.folder.checkpoint(&identity.topic, identity.partition);
         let opened = self.folder.open_log(identity.clone(), config(), now_ms());
         let log = opened.map_err(|error| Error::OpenLog(name.clone(), error.into()))?;
@@ -156,7 +156,7 @@ impl Offline {
             self.closed.iter().any(|(one, _)| one.topic == topic && one.partition == partition)
         };
         let all = self.folder.found().iter().all(|found| opened(&found.topic, found.partition));
-        let outcome = match (self.failed, self.folder.clean_stop()) {
+        let outcome = match (self.failed, self.folder.clean_shutdown()) {
             (false, Some(stop)) => self.folder.close_clean(&self.closed, stop.broker_epoch),
             (false, None) if all => self.folder.close_clean(&self.closed, -1),
             _ => self.folder.write_checkpoints(&self.closed),

@@ -2,8 +2,8 @@
 
 use crate::locks::{LOCK, lock};
 use crate::{Error, system};
-use headwater_log::check::folder_identity;
-use headwater_log::{Disk, DiskTask, FolderOptions, LogFolder, write_whole_durably};
+use headwater_log::check::log_dir_identity;
+use headwater_log::{Disk, DiskTask, LogDir, LogDirOptions, write_whole_durably};
 use headwater_metadata::config::FirstUser;
 use headwater_types::{BrokerId, DirectoryId};
 use serde::Serialize;
@@ -42,14 +42,14 @@ impl Options {
 /// The folder is in use, holds logs, or has served another node.
 pub fn run(folder: &Path, options: &Options) -> Result<Report, Error> {
     let disk = system::disk()?;
-    let named = folder_identity(&*disk, folder)?.map(|identity| identity.node);
+    let named = log_dir_identity(&*disk, folder)?.map(|identity| identity.node);
     let known = options.node.or(named);
     let node = known.unwrap_or(DEFAULT_NODE);
     if named.is_some_and(|named| named != node) {
         undo_format(&*disk, folder)?;
     }
     let id = options.directory_id.map_or_else(system::random_id, Ok)?;
-    LogFolder::format(&*disk, folder, FolderOptions::new(node, None, id))?;
+    LogDir::format(&*disk, folder, LogDirOptions::new(node, None, id))?;
     if !options.users.is_empty() {
         let users = options.users.iter().map(|user| Ok(user.derive(&system::random_id()?.0)));
         let bytes = FirstUser::to_file(users.collect::<Result<_, Error>>()?);
@@ -84,7 +84,7 @@ fn undo_format(disk: &dyn Disk, folder: &Path) -> Result<(), Error> {
     let is_of_format = |name: &str| {
         name.starts_with(LOCK) || [META, FirstUser::FILE, "lost+found"].contains(&name)
     };
-    let has_cluster = folder_identity(disk, folder)?.is_some_and(|own| own.cluster_id.is_some());
+    let has_cluster = log_dir_identity(disk, folder)?.is_some_and(|own| own.cluster_id.is_some());
     if !has_cluster && disk.list(folder)?.iter().all(|entry| is_of_format(&entry.name)) {
         disk.run(&DiskTask::Unlink(folder.join(META)))?;
     }

@@ -5,7 +5,7 @@ use crate::{Error, system};
 use headwater_controller::recovery::{Recovery, RecoveryError};
 use headwater_controller::shell::OtherControllers;
 use headwater_controller::storage::{METADATA_TOPIC, find_lost_entries};
-use headwater_log::check::{FolderIdentity, folder_identity};
+use headwater_log::check::{LogDirIdentity, log_dir_identity};
 use headwater_log::{Disk, LockGuard};
 use headwater_metadata::image::Image;
 use headwater_types::BrokerId;
@@ -37,8 +37,8 @@ pub struct Plan {
 /// The node runs, or the folders hold no usable metadata of it.
 pub fn plan(folder: &Path, options: &Options) -> Result<Plan, Error> {
     let disk = system::disk()?;
-    let FolderIdentity { node, cluster_id, .. } =
-        folder_identity(&*disk, folder)?.ok_or_else(|| Error::NoIdentity(folder.to_owned()))?;
+    let LogDirIdentity { node, cluster_id, .. } =
+        log_dir_identity(&*disk, folder)?.ok_or_else(|| Error::NoIdentity(folder.to_owned()))?;
     let mut locks = vec![lock(&*disk, folder)?];
     let metadata = options.metadata_dir.as_deref().unwrap_or(folder).to_owned();
     if !system::same_file(&metadata, folder) {

@@ -5,7 +5,7 @@ use crate::system::{self, Target};
 use crate::{Error, Progress};
 use headwater_controller::storage::{METADATA_TOPIC, METADATA_TOPIC_ID, salvage};
 use headwater_log::check::{Severity, plan_repair};
-use headwater_log::{Disk, FoundPartition, LogIdentity, survey_folder};
+use headwater_log::{Disk, FoundPartition, LogIdentity, inspect_log_dir};
 use headwater_types::PartitionIndex;
 use serde::Serialize;
 use std::path::PathBuf;
@@ -24,7 +24,7 @@ pub fn run(paths: &[PathBuf], progress: &mut dyn Progress) -> Result<Report, Err
             errors.push(Error::NeedsLogFolder(path.clone()));
             continue;
         };
-        let is_foreign = !survey_folder(&*disk, &data)?.has_own_files;
+        let is_foreign = !inspect_log_dir(&*disk, &data)?.has_own_files;
         let mut offline = Offline::open(&disk, &data, progress)?;
         let mut partitions = Vec::new();
         for found in offline.folder().found().to_vec() {

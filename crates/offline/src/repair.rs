@@ -6,8 +6,8 @@ use crate::system::{self, Target};
 use crate::{Error, Progress};
 use headwater_log::Disk;
 use headwater_log::check::{
-    PartitionReport, RepairPlan, RepairStep, Severity, Surroundings, check_folder, check_journal,
-    folder_identity, plan_repair,
+    CheckpointedState, PartitionReport, RepairPlan, RepairStep, Severity, check_journal,
+    check_log_dir, log_dir_identity, plan_repair,
 };
 use headwater_types::PartitionIndex;
 use serde::Serialize;
@@ -123,7 +123,7 @@ type Guard<'g> = dyn Fn(&RepairPlan) -> Result<(), Error> + 'g;
 
 /// The node of a log folder, if another controller of its cluster answers. Unreadable metadata must not prevent a repair.
 fn member_of_running_cluster(disk: &Arc<dyn Disk>, data: &Path) -> Option<Stopped> {
-    let node = folder_identity(&**disk, data).ok()??.node;
+    let node = log_dir_identity(&**disk, data).ok()??.node;
     Stopped::read(disk, data, node)
         .ok()
         .filter(|member| matches!(member.refuse_running(), Err(Error::ControllersRun(_))))
@@ -143,12 +143,12 @@ fn collect(disk: &dyn Disk, path: &Path, by_folder: &mut ByFolder) -> Result<(),
         Target::Segment(file) => Err(Error::NeedsPartition(file)),
         Target::Partition(folder) => {
             let data = system::parent(&folder);
-            let owned = folder_identity(disk, &data)?.is_some();
+            let owned = log_dir_identity(disk, &data)?.is_some();
             by_folder.entry(owned.then_some(data)).or_default().push(folder);
             Ok(())
         }
         Target::Data(data) => {
-            let report = check_folder(disk, &data)?;
+            let report = check_log_dir(disk, &data)?;
             let owned = report.identity.is_some().then_some(data);
             let partitions = report.partitions.iter().chain(report.lost_partitions());
             let folders = partitions.map(|(_, _, folder)| folder.clone());
@@ -190,7 +190,7 @@ fn mend(
     let parts = parts.and_then(|(topic, index)| Some((topic, PartitionIndex(index.parse().ok()?))));
     let (around, known_id) = match parts {
         Some((topic, index)) => offline.surroundings_and_id(topic, index)?,
-        None => (Surroundings::default(), None),
+        None => (CheckpointedState::default(), None),
     };
     let plan = plan_one(&**disk, folder, &around, progress)?;
     let mut row = Partition::of(&plan);
@@ -225,10 +225,10 @@ fn alone(
     rows: &mut Vec<Partition>,
     progress: &mut dyn Progress,
 ) -> Result<(), Error> {
-    let report = check_folder(&**disk, data)?;
+    let report = check_log_dir(&**disk, data)?;
     let mut partitions = report.partitions.iter().chain(report.lost_partitions());
     let found = partitions.find(|(_, _, path)| path.file_name() == folder.file_name());
-    let around = found.map(|(topic, partition, _)| report.surroundings(topic, *partition));
+    let around = found.map(|(topic, partition, _)| report.checkpointed_state(topic, *partition));
     let around = around.unwrap_or_default();
     let mut plan = plan_one(&**disk, folder, &around, progress)?;
     if !plan.is_empty() && !around.clean_stop {
@@ -254,7 +254,7 @@ fn alone(
 fn plan_one(
     disk: &dyn Disk,
     folder: &Path,
-    around: &Surroundings,
+    around: &CheckpointedState,
     progress: &mut dyn Progress,
 ) -> Result<RepairPlan, Error> {
     plan_repair(disk, folder, around, &mut |bytes| progress.advance(bytes)).map_err(Error::from)

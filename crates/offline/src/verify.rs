@@ -5,7 +5,7 @@ use crate::{Error, Progress};
 use headwater_controller::storage::{METADATA_TOPIC, find_lost_entries};
 use headwater_log::Disk;
 use headwater_log::check::{
-    self, CheckOptions, FolderReport, PartitionReport, Severity, check_folder, check_journal,
+    self, CheckOptions, LogDirReport, PartitionReport, Severity, check_journal, check_log_dir,
     check_partition, check_segment, find_damaged_files,
 };
 use serde::Serialize;
@@ -198,7 +198,7 @@ fn find_jobs(
             jobs.push(Job::Partition { folder, data });
         }
         Target::Data(data) => {
-            let mut report = check_folder(disk, &data)?;
+            let mut report = check_log_dir(disk, &data)?;
             let look = || find_damaged_files(disk, &data).map_err(Error::from);
             // If a broker was beginning a file of its journal anew, a second look finds it whole.
             if !look()?.is_empty() {
@@ -241,7 +241,7 @@ impl Job {
             Self::Partition { folder, data } => (folder, data),
         };
         // The checkpoints are read first, because the records that they promise are there afterwards too.
-        let known = check_folder(disk, data)?;
+        let known = check_log_dir(disk, data)?;
         let around = surroundings(&known, folder);
         let mut report = check_partition(disk, folder, &around, options, progress)?;
         report.findings.extend(known.check_topic_id(&report));
@@ -250,7 +250,7 @@ impl Job {
             return Ok(report);
         }
         // If a broker was writing just there, a second look finds it whole. The journal tells a torn tail from damage.
-        let known = check_folder(disk, data)?;
+        let known = check_log_dir(disk, data)?;
         let around = check_journal(disk, data)?.complete(&report, surroundings(&known, folder));
         let mut report = check_partition(disk, folder, &around, options, &mut |_| {})?;
         report.findings.extend(known.check_topic_id(&report));
@@ -280,9 +280,11 @@ fn lost_metadata(disk: &dyn Disk, log: &PartitionReport) -> Result<Option<Findin
     }))
 }
 
-fn surroundings(data: &FolderReport, folder: &Path) -> headwater_log::check::Surroundings {
+fn surroundings(data: &LogDirReport, folder: &Path) -> headwater_log::check::CheckpointedState {
     let found = data.partitions.iter().find(|(_, _, path)| path.file_name() == folder.file_name());
-    found.map(|(topic, partition, _)| data.surroundings(topic, *partition)).unwrap_or_default()
+    found
+        .map(|(topic, partition, _)| data.checkpointed_state(topic, *partition))
+        .unwrap_or_default()
 }
 
 impl Report {

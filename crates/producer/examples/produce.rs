@@ -27,8 +27,11 @@ pub(crate) async fn produce(bootstrap: &str) -> Result<(), Box<dyn Error>> {
     }
     if let Some(delivery) = last {
         // Waits for the broker.
-        let place = delivery.await?;
-        println!("the last order is {}-{} at {:?}", place.topic, place.partition, place.offset);
+        let metadata = delivery.await?;
+        println!(
+            "the last order is {}-{} at {:?}",
+            metadata.topic, metadata.partition, metadata.offset
+        );
     }
     producer.close(Duration::from_secs(30)).await?;
     Ok(())

@@ -90,9 +90,10 @@ async fn publish(producer: &Producer, topic: &str, body: &[u8]) -> (&'static str
         Err(error) => Err(error),
     };
     match outcome {
-        Ok(place) => {
-            ("201 Created", format!("{}-{} {:?}", place.topic, place.partition, place.offset))
-        }
+        Ok(metadata) => (
+            "201 Created",
+            format!("{}-{} {:?}", metadata.topic, metadata.partition, metadata.offset),
+        ),
         Err(error) if error.disposition() == Disposition::Retriable => {
             ("503 Service Unavailable", error.to_string())
         }

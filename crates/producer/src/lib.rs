@@ -38,13 +38,14 @@
 //! copying.
 
 pub mod calls;
+mod compat;
 pub mod core;
 #[cfg(feature = "net")]
 mod net;
 
 pub use crate::core::{
     Acks, CustomPartitioner, Draft, ProduceError, ProducerConfig, ProducerInterceptor, Record,
-    RecordPlace, TraceHeader, TransactionalConfig, Written, murmur2,
+    RecordMetadata, TraceHeader, TransactionalConfig, Written, murmur2,
 };
 pub use headwater_client::core::admin::PartitionKey;
 pub use headwater_client::core::{GroupMember, TraceContext};
@@ -65,3 +66,6 @@ pub use headwater_protocol::records::{BatchError, Codec, Compression, RecordHead
 pub use headwater_protocol::wire::DecodeError;
 #[cfg(feature = "net")]
 pub use net::*;
+
+// Former names, which released programs use.
+pub use self::RecordMetadata as RecordPlace;

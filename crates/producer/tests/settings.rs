@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use headwater_producer::{
-    Acks, BatchError, CallError, ErrorCode, Offset, ProduceError, ProducerConfig, RecordPlace,
+    Acks, BatchError, CallError, ErrorCode, Offset, ProduceError, ProducerConfig, RecordMetadata,
     Refusal, Str,
 };
 use std::io::Write;
@@ -35,11 +35,12 @@ fn a_program_needs_this_crate_alone() {
             _ => None,
         }
     }
-    fn parts(place: RecordPlace) -> (Str, Option<Offset>) {
-        (place.topic, place.offset)
+    fn parts(metadata: RecordMetadata) -> (Str, Option<Offset>) {
+        (metadata.topic, metadata.offset)
     }
-    let place = RecordPlace { topic: "t".into(), partition: 0, offset: None, timestamp_ms: 0 };
-    assert_eq!(parts(place), (Str::from("t"), None));
+    let metadata =
+        RecordMetadata { topic: "t".into(), partition: 0, offset: None, timestamp_ms: 0 };
+    assert_eq!(parts(metadata), (Str::from("t"), None));
     assert_eq!(cause(ProduceError::Closed), None);
     let refusal: Option<Refusal> = None;
     assert!(!is_gone(&refusal.map_or(ProduceError::Closed, ProduceError::Refused)));

@@ -1,6 +1,6 @@
 //! A follower of one partition: what it fetches, and how it handles the response.
 //!
-//! A follower repeats three steps: it sends [`Follower::next_fetch`], passes the response to [`Follower::answered`],
+//! A follower repeats three steps: it sends [`Follower::next_fetch`], passes the response to [`Follower::handle_response`],
 //! and carries out the returned [`Step`].
 //!
 //! These rules protect committed records:
@@ -65,7 +65,8 @@ pub struct FollowerFetch {
 
 /// The leader's response to a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FetchAnswer {
+#[doc(alias = "FetchAnswer")]
+pub enum LeaderResponse {
     /// Records that continue the follower's log, if there are any.
     Records {
         /// Everything before it is committed.
@@ -115,7 +116,7 @@ pub struct Follower {
     leaders_high_watermark: EndOffset,
     /// The leader's count of marker removals when this log was last known to have missed no marker.
     safe_removals: Option<u64>,
-    was_answered: bool,
+    has_response: bool,
 }
 
 impl Follower {
@@ -126,7 +127,7 @@ impl Follower {
             high_watermark,
             leaders_high_watermark: high_watermark,
             safe_removals: None,
-            was_answered: false,
+            has_response: false,
         }
     }
 
@@ -142,7 +143,7 @@ impl Follower {
 
     /// Whether the leader has responded, and this replica has all records that were committed then.
     pub fn has_caught_up(&self) -> bool {
-        self.was_answered && self.high_watermark >= self.leaders_high_watermark
+        self.has_response && self.high_watermark >= self.leaders_high_watermark
     }
 
     /// How many offsets this replica's high watermark is behind the one that the leader last reported.
@@ -158,10 +159,11 @@ impl Follower {
 
     /// Handles the leader's response to `fetch`. `log` is the current state of the follower's log, and `end_of` looks
     /// up an epoch's end offset in it.
-    pub fn answered(
+    #[doc(alias = "answered")]
+    pub fn handle_response(
         &mut self,
         fetch: &FollowerFetch,
-        answer: FetchAnswer,
+        response: LeaderResponse,
         log: LogPosition,
         end_of: impl FnOnce(LeaderEpoch) -> Option<EpochEnd>,
     ) -> Step {
@@ -170,17 +172,17 @@ impl Follower {
         if fetch.epoch != self.epoch || is_late {
             return Step::Ignore;
         }
-        match answer {
-            FetchAnswer::Records { high_watermark, log_start } => {
+        match response {
+            LeaderResponse::Records { high_watermark, log_start } => {
                 self.leaders_high_watermark = self.leaders_high_watermark.max(high_watermark);
-                self.was_answered = true;
+                self.has_response = true;
                 Step::Append { epoch_max: self.epoch, log_start }
             }
-            FetchAnswer::Diverged(theirs) => {
+            LeaderResponse::Diverged(theirs) => {
                 let own = end_of(theirs.epoch).map_or(log.log_end, |own| own.end);
-                self.cut(own.min(theirs.end).min(log.log_end))
+                self.truncate(own.min(theirs.end).min(log.log_end))
             }
-            FetchAnswer::StartsLater { log_start } => {
+            LeaderResponse::StartsLater { log_start } => {
                 self.high_watermark = log_start.as_end();
                 Step::StartAt { start: log_start }
             }
@@ -199,7 +201,7 @@ impl Follower {
 
     /// Truncation also lowers the high watermarks, because an unclean election may have committed different records
     /// than this replica holds.
-    fn cut(&mut self, end: EndOffset) -> Step {
+    fn truncate(&mut self, end: EndOffset) -> Step {
         self.high_watermark = self.high_watermark.min(end);
         self.leaders_high_watermark = self.leaders_high_watermark.min(end);
         Step::Truncate { end }

@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The metadata of a partition's ISR, apart from its members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct InSyncTerms {
+#[doc(alias = "InSyncTerms")]
+pub struct IsrMetadata {
     /// Increases with each change that the controller makes to the partition.
     pub partition_epoch: i32,
     /// The high watermark does not advance while the ISR is smaller than this (KIP-966). It is `min.insync.replicas`,
@@ -23,7 +24,8 @@ pub struct InSyncTerms {
 
 /// The limits that decide when a replica must leave the ISR, and when it may join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct InSyncLimits {
+#[doc(alias = "InSyncLimits")]
+pub struct IsrLimits {
     /// A replica leaves if it has not fetched for longer than this, in ms.
     pub silence_max_ms: u64,
     /// A replica leaves if it has not caught up for longer than this, in ms.
@@ -35,7 +37,8 @@ pub struct InSyncLimits {
 
 /// An ISR change that a leader requests from the controller.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InSyncWish {
+#[doc(alias = "InSyncWish")]
+pub struct IsrProposal {
     /// The sender's leader epoch.
     pub leader_epoch: LeaderEpoch,
     /// The latest partition epoch that the sender knows. The controller rejects the request if it is stale.
@@ -46,7 +49,8 @@ pub struct InSyncWish {
 
 /// The controller's response to an ISR change request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum InSyncAnswer {
+#[doc(alias = "InSyncAnswer")]
+pub enum IsrResponse {
     /// The controller has committed this ISR.
     Decided {
         /// Its members.
@@ -62,89 +66,89 @@ pub enum InSyncAnswer {
 
 /// The confirmed and pending ISR of one partition.
 #[derive(Clone, Debug)]
-pub(crate) struct InSync {
+pub(crate) struct IsrState {
     /// The leader, which is always a member.
-    me: BrokerId,
-    terms: InSyncTerms,
+    leader_id: BrokerId,
+    metadata: IsrMetadata,
     /// The ISR that the controller has committed.
-    confirmed: BTreeSet<BrokerId>,
+    committed: BTreeSet<BrokerId>,
     /// The members of all requested ISRs that may have taken effect. The flag says whether an earlier request also
     /// named the member, because a rejection of the last request says nothing about the earlier ones. Empty if no
     /// request is pending.
-    requested: BTreeMap<BrokerId, bool>,
+    proposed: BTreeMap<BrokerId, bool>,
     /// The replicas that are about to join the ISR.
     joining: BTreeSet<BrokerId>,
-    /// The union of `confirmed`, `requested` and `joining`.
-    counted: BTreeSet<BrokerId>,
+    /// The union of `committed`, `proposed` and `joining`.
+    maximal: BTreeSet<BrokerId>,
 }
 
-impl InSync {
-    pub fn new(me: BrokerId, members: &[BrokerId], terms: InSyncTerms) -> Self {
+impl IsrState {
+    pub fn new(me: BrokerId, members: &[BrokerId], isr_metadata: IsrMetadata) -> Self {
         let mut new = Self {
-            me,
-            terms,
-            confirmed: BTreeSet::new(),
-            requested: BTreeMap::new(),
+            leader_id: me,
+            metadata: isr_metadata,
+            committed: BTreeSet::new(),
+            proposed: BTreeMap::new(),
             joining: BTreeSet::new(),
-            counted: BTreeSet::new(),
+            maximal: BTreeSet::new(),
         };
-        new.confirm(members);
+        new.commit(members);
         new
     }
 
     /// Applies a committed ISR. Earlier requests can no longer succeed.
-    pub fn confirm(&mut self, members: &[BrokerId]) {
-        self.confirmed = members.iter().copied().collect();
-        self.confirmed.insert(self.me);
-        self.requested.clear();
+    pub fn commit(&mut self, members: &[BrokerId]) {
+        self.committed = members.iter().copied().collect();
+        self.committed.insert(self.leader_id);
+        self.proposed.clear();
         // Otherwise the high watermark would still wait for a member after it leaves the ISR again.
-        self.joining.retain(|replica| !self.confirmed.contains(replica));
-        self.count();
+        self.joining.retain(|replica| !self.committed.contains(replica));
+        self.update_maximal();
     }
 
     /// Applies a change of the partition's metadata or configuration.
-    pub fn follow(&mut self, members: &[BrokerId], terms: InSyncTerms) {
-        self.terms.min = terms.min;
-        if terms.partition_epoch >= self.terms.partition_epoch {
-            self.terms.has_eligible = terms.has_eligible;
+    pub fn apply_metadata(&mut self, members: &[BrokerId], isr_metadata: IsrMetadata) {
+        self.metadata.min = isr_metadata.min;
+        if isr_metadata.partition_epoch >= self.metadata.partition_epoch {
+            self.metadata.has_eligible = isr_metadata.has_eligible;
         }
-        if terms.partition_epoch > self.terms.partition_epoch {
-            self.terms.partition_epoch = terms.partition_epoch;
-            self.confirm(members);
+        if isr_metadata.partition_epoch > self.metadata.partition_epoch {
+            self.metadata.partition_epoch = isr_metadata.partition_epoch;
+            self.commit(members);
         }
     }
 
     /// Handles the controller's response to the request that was made at `partition_epoch`.
-    pub fn answered(&mut self, partition_epoch: i32, answer: &InSyncAnswer) {
-        if partition_epoch != self.terms.partition_epoch {
+    pub fn handle_response(&mut self, partition_epoch: i32, response: &IsrResponse) {
+        if partition_epoch != self.metadata.partition_epoch {
             return;
         }
-        match answer {
-            InSyncAnswer::Decided { in_sync, partition_epoch } => {
-                self.terms.partition_epoch = self.terms.partition_epoch.max(*partition_epoch);
-                self.confirm(in_sync);
+        match response {
+            IsrResponse::Decided { in_sync, partition_epoch } => {
+                self.metadata.partition_epoch = self.metadata.partition_epoch.max(*partition_epoch);
+                self.commit(in_sync);
             }
-            InSyncAnswer::Refused => {
-                self.requested.retain(|_, was_named_before| *was_named_before);
-                self.count();
+            IsrResponse::Refused => {
+                self.proposed.retain(|_, was_named_before| *was_named_before);
+                self.update_maximal();
             }
-            InSyncAnswer::Unknown => {}
+            IsrResponse::Unknown => {}
         }
     }
 
     /// Records the members of a requested ISR. Members of earlier requests still count, because those requests may have
     /// succeeded too.
-    pub fn request(&mut self, members: impl Iterator<Item = BrokerId>) {
-        self.requested.values_mut().for_each(|was_named_before| *was_named_before = true);
+    pub fn propose(&mut self, members: impl Iterator<Item = BrokerId>) {
+        self.proposed.values_mut().for_each(|was_named_before| *was_named_before = true);
         for member in members {
-            self.requested.entry(member).or_insert(false);
+            self.proposed.entry(member).or_insert(false);
         }
-        self.count();
+        self.update_maximal();
     }
 
     /// Whether an ISR change request has no definite outcome yet.
-    pub fn is_open(&self) -> bool {
-        !self.requested.is_empty()
+    pub fn is_in_flight(&self) -> bool {
+        !self.proposed.is_empty()
     }
 
     /// Starts or stops making the high watermark wait for a replica that is not in the ISR yet.
@@ -154,35 +158,35 @@ impl InSync {
             false => self.joining.remove(&replica),
         };
         if has_changed {
-            self.count();
+            self.update_maximal();
         }
     }
 
-    fn count(&mut self) {
-        let Self { confirmed, requested, joining, .. } = self;
+    fn update_maximal(&mut self) {
+        let Self { committed: confirmed, proposed: requested, joining, .. } = self;
         let requested = requested.keys();
-        self.counted = confirmed.iter().chain(requested).chain(&*joining).copied().collect();
+        self.maximal = confirmed.iter().chain(requested).chain(&*joining).copied().collect();
     }
 
     pub fn partition_epoch(&self) -> i32 {
-        self.terms.partition_epoch
+        self.metadata.partition_epoch
     }
 
-    pub fn min(&self) -> usize {
-        self.terms.min
+    pub fn min_isr(&self) -> usize {
+        self.metadata.min
     }
 
-    pub fn confirmed(&self) -> &BTreeSet<BrokerId> {
-        &self.confirmed
+    pub fn committed(&self) -> &BTreeSet<BrokerId> {
+        &self.committed
     }
 
     /// All replicas that the high watermark waits for.
-    pub fn counted(&self) -> &BTreeSet<BrokerId> {
-        &self.counted
+    pub fn maximal(&self) -> &BTreeSet<BrokerId> {
+        &self.maximal
     }
 
     /// Whether the high watermark must not move, because too few replicas are in sync.
-    pub fn is_below_min(&self) -> bool {
-        self.confirmed.len() < self.terms.min || self.terms.has_eligible
+    pub fn is_under_min_isr(&self) -> bool {
+        self.committed.len() < self.metadata.min || self.metadata.has_eligible
     }
 }

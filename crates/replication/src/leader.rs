@@ -8,7 +8,7 @@
 //! never passes the leader's own log end.
 
 use crate::follower::{EpochEnd, FollowerFetch, LogPosition};
-use crate::in_sync::{InSync, InSyncAnswer, InSyncLimits, InSyncTerms, InSyncWish};
+use crate::in_sync::{IsrLimits, IsrMetadata, IsrProposal, IsrResponse, IsrState};
 use headwater_types::{BrokerId, EndOffset, LeaderEpoch, Offset};
 use std::collections::BTreeMap;
 
@@ -92,15 +92,15 @@ pub enum FetchRefused {
 
 /// The written and the durable end of one replica's log.
 #[derive(Clone, Copy, Debug, Default)]
-struct Ends {
+struct EndOffsets {
     log: EndOffset,
     durable: EndOffset,
     /// [`LogPosition::syncs`].
     syncs: bool,
 }
 
-impl Ends {
-    fn counted(self, durability: Durability) -> EndOffset {
+impl EndOffsets {
+    fn effective_end(self, durability: Durability) -> EndOffset {
         match durability {
             Durability::Fsync => self.durable,
             Durability::Replicated if self.syncs => self.durable,
@@ -111,15 +111,15 @@ impl Ends {
 
 /// A log end offset of the leader, and the time when the leader had it.
 #[derive(Clone, Copy, Debug)]
-struct Goal {
+struct CatchUpTarget {
     end: EndOffset,
     at_ms: u64,
 }
 
 /// The leader's state for one follower in the current epoch.
 #[derive(Clone, Copy, Debug, Default)]
-struct Follower {
-    ends: Ends,
+struct FollowerState {
+    ends: EndOffsets,
     /// The follower has durably deleted the records before this offset.
     log_start: Offset,
     is_damaged: bool,
@@ -131,35 +131,40 @@ struct Follower {
     /// When it last fetched.
     fetched_ms: Option<u64>,
     /// The log end that the follower must reach to count as caught up again.
-    goal: Option<Goal>,
+    catch_up_target: Option<CatchUpTarget>,
     /// The last caught-up time: the follower has all records that the leader had then.
     caught_up_ms: Option<u64>,
 }
 
-impl Follower {
+impl FollowerState {
     /// Updates the last caught-up time. A busy leader's log end is always ahead, so the follower is compared with an
     /// earlier log end.
-    fn note_fetch(&mut self, durability: Durability, leaders_end: EndOffset, now_ms: u64) {
-        let end = self.ends.counted(durability);
-        let now = Goal { end: leaders_end, at_ms: now_ms };
+    fn update_caught_up_time(
+        &mut self,
+        durability: Durability,
+        leaders_end: EndOffset,
+        now_ms: u64,
+    ) {
+        let end = self.ends.effective_end(durability);
+        let now = CatchUpTarget { end: leaders_end, at_ms: now_ms };
         self.fetched_ms = Some(now_ms);
         if end >= leaders_end {
             self.caught_up_ms = Some(now_ms);
-        } else if let Some(reached) = self.goal.filter(|goal| end >= goal.end) {
+        } else if let Some(reached) = self.catch_up_target.filter(|target| end >= target.end) {
             self.caught_up_ms = self.caught_up_ms.max(Some(reached.at_ms));
-        } else if self.goal.is_some() {
+        } else if self.catch_up_target.is_some() {
             return;
         }
-        self.goal = Some(now);
+        self.catch_up_target = Some(now);
     }
 
     /// Whether the follower has fetched and caught up recently enough. `since_ms` replaces unknown times.
-    fn keeps_up(
+    fn is_caught_up(
         &self,
         has_all: bool,
         now_ms: u64,
         since_ms: Option<u64>,
-        max: &InSyncLimits,
+        max: &IsrLimits,
     ) -> bool {
         let is_within = |at_ms: Option<u64>, max_ms: u64| {
             at_ms.or(since_ms).is_some_and(|at_ms| now_ms.saturating_sub(at_ms) <= max_ms)
@@ -169,56 +174,57 @@ impl Follower {
     }
 
     /// Whether the follower is close enough to the leader that producers can wait for it while it joins the ISR.
-    fn is_close(&self, has_all: bool, now_ms: u64, max: &InSyncLimits) -> bool {
-        let max = InSyncLimits {
+    fn is_nearly_caught_up(&self, has_all: bool, now_ms: u64, max: &IsrLimits) -> bool {
+        let max = IsrLimits {
             silence_max_ms: max.silence_max_ms.min(max.join_lag_max_ms),
             lag_max_ms: max.lag_max_ms.min(max.join_lag_max_ms),
             ..*max
         };
-        self.keeps_up(has_all, now_ms, None, &max)
+        self.is_caught_up(has_all, now_ms, None, &max)
     }
 }
 
 /// The leader's view of one partition.
 #[derive(Clone, Debug)]
 pub struct Leader {
-    me: BrokerId,
+    broker_id: BrokerId,
     epoch: LeaderEpoch,
     /// The log end when this broker became leader. The log may have records of the same epoch before it.
     start: EndOffset,
     /// A client may have seen a response saying that the records before this offset are deleted.
     deleted_before: Offset,
     durability: Durability,
-    own: Ends,
+    local: EndOffsets,
     /// Followers that have reported in this epoch.
-    followers: BTreeMap<BrokerId, Follower>,
-    in_sync: InSync,
+    followers: BTreeMap<BrokerId, FollowerState>,
+    isr: IsrState,
     /// The time of the first ISR check. A follower's inactivity counts only from then on.
-    reviewed_since_ms: Option<u64>,
+    first_isr_check_ms: Option<u64>,
     high_watermark: EndOffset,
 }
 
 impl Leader {
     /// A leader that has just been elected (or found itself elected at start).
     pub fn new(start: LeaderStart) -> Self {
-        Self::with_terms(start, InSyncTerms::default())
+        Self::with_isr_metadata(start, IsrMetadata::default())
     }
 
     /// Like `new`, with the ISR's metadata.
-    pub fn with_terms(start: LeaderStart, terms: InSyncTerms) -> Self {
+    #[doc(alias = "with_terms")]
+    pub fn with_isr_metadata(start: LeaderStart, isr_metadata: IsrMetadata) -> Self {
         let mut leader = Self {
-            me: start.me,
+            broker_id: start.me,
             epoch: start.epoch,
             start: start.log_end,
             deleted_before: Offset(0),
             durability: start.durability,
-            own: Ends { log: start.log_end, durable: start.durable_end, syncs: false },
+            local: EndOffsets { log: start.log_end, durable: start.durable_end, syncs: false },
             followers: BTreeMap::new(),
-            in_sync: InSync::new(start.me, &start.in_sync, terms),
-            reviewed_since_ms: None,
+            isr: IsrState::new(start.me, &start.in_sync, isr_metadata),
+            first_isr_check_ms: None,
             high_watermark: start.high_watermark.min(start.log_end),
         };
-        leader.advance();
+        leader.advance_high_watermark();
         leader
     }
 
@@ -244,58 +250,66 @@ impl Leader {
         let is_silent = |id: BrokerId| {
             self.followers.get(&id).is_none_or(|one| one.fetched_ms < Some(since_ms))
         };
-        self.counted().chain(eligible.iter().copied()).any(|id| id != self.me && is_silent(id))
+        self.maximal_isr()
+            .chain(eligible.iter().copied())
+            .any(|id| id != self.broker_id && is_silent(id))
     }
 
     /// How many replicas are in sync, this one included.
     pub fn in_sync_count(&self) -> usize {
-        self.in_sync.confirmed().len()
+        self.isr.committed().len()
     }
 
     /// The replicas that the high watermark waits for: those that are in sync, may be, or are about to be.
-    pub fn counted(&self) -> impl Iterator<Item = BrokerId> {
-        self.in_sync.counted().iter().copied()
+    #[doc(alias = "counted")]
+    pub fn maximal_isr(&self) -> impl Iterator<Item = BrokerId> {
+        self.isr.maximal().iter().copied()
     }
 
     /// Whether the high watermark waits for no other replica.
     pub fn is_alone(&self) -> bool {
-        self.in_sync.counted().len() == 1 && !self.in_sync.is_below_min()
+        self.isr.maximal().len() == 1 && !self.isr.is_under_min_isr()
     }
 
     /// Records that the local log grew to `end`. Returns the new high watermark if it moved.
     pub fn appended(&mut self, end: EndOffset) -> Option<EndOffset> {
-        self.own.log = self.own.log.max(end);
-        self.advance()
+        self.local.log = self.local.log.max(end);
+        self.advance_high_watermark()
     }
 
     /// Records that the local log is on stable storage up to `end`. Returns the new high watermark if it moved.
     pub fn synced(&mut self, end: EndOffset) -> Option<EndOffset> {
-        self.own.durable = self.own.durable.max(end.min(self.own.log));
-        self.advance()
+        self.local.durable = self.local.durable.max(end.min(self.local.log));
+        self.advance_high_watermark()
     }
 
     /// Records a follower's reported log position. Returns the new high watermark if it moved.
     ///
     /// The position may move back, because the follower may have truncated its log.
     pub fn reported(&mut self, report: FollowerReport) -> Option<EndOffset> {
-        self.take_report(report, false)
+        self.update_follower_position(report, false)
     }
 
-    fn take_report(&mut self, report: FollowerReport, syncs: bool) -> Option<EndOffset> {
-        let ends = Ends {
+    fn update_follower_position(
+        &mut self,
+        report: FollowerReport,
+        syncs: bool,
+    ) -> Option<EndOffset> {
+        let ends = EndOffsets {
             syncs,
-            log: report.log_end.min(self.own.log),
-            durable: report.durable_end.min(report.log_end).min(self.own.log),
+            log: report.log_end.min(self.local.log),
+            durable: report.durable_end.min(report.log_end).min(self.local.log),
         };
         self.followers.entry(report.replica).or_default().ends = ends;
-        self.advance()
+        self.advance_high_watermark()
     }
 
     /// Handles a follower's fetch. `known` is the lookup of the follower's latest epoch in the leader's log.
     ///
     /// # Errors
     /// Leader and follower are in different epochs. The follower retries once it has newer metadata.
-    pub fn fetched(
+    #[doc(alias = "fetched")]
+    pub fn handle_fetch(
         &mut self,
         by: FollowerRun,
         fetch: &FollowerFetch,
@@ -315,36 +329,37 @@ impl Leader {
                 return Ok(Fetched::Diverged(divergence));
             }
         }
-        if !self.meet(by)? {
+        if !self.check_fetcher(by)? {
             return Ok(Fetched::InStep { moved: None });
         }
         let FollowerRun { replica, .. } = by;
         let report = FollowerReport { replica, log_end: log.log_end, durable_end: log.durable_end };
-        let moved = self.take_report(report, log.syncs);
+        let moved = self.update_follower_position(report, log.syncs);
         if let Some(follower) = self.followers.get_mut(&replica) {
             (follower.log_start, follower.is_damaged) = (log.log_start, log.is_damaged);
             follower.is_full = log.is_full;
-            follower.note_fetch(self.durability, self.own.log, now_ms);
+            follower.update_caught_up_time(self.durability, self.local.log, now_ms);
         }
         Ok(Fetched::InStep { moved })
     }
 
     /// Records a fetch at `at_ms` that omitted this partition, because the follower's position has not changed.
-    pub fn heard(&mut self, by: FollowerRun, at_ms: u64) {
+    #[doc(alias = "heard")]
+    pub fn record_idle_fetch(&mut self, by: FollowerRun, at_ms: u64) {
         if let Some(follower) = self.followers.get_mut(&by.replica)
             && follower.broker_epoch == Some(by.broker_epoch)
             && follower.fetched_ms < Some(at_ms)
         {
-            follower.note_fetch(self.durability, self.own.log, at_ms);
+            follower.update_caught_up_time(self.durability, self.local.log, at_ms);
         }
     }
 
     /// The followers in sync from which a consumer can read at an offset.
     pub fn followers_with(&self, offset: Offset) -> impl Iterator<Item = BrokerId> {
-        let has = move |one: &Follower| {
+        let has = move |one: &FollowerState| {
             !one.is_damaged && one.log_start <= offset && offset.as_end() <= one.ends.log
         };
-        let in_sync = self.in_sync.confirmed().iter().copied();
+        let in_sync = self.isr.committed().iter().copied();
         in_sync.filter(move |id| self.followers.get(id).is_some_and(has))
     }
 
@@ -363,20 +378,22 @@ impl Leader {
     /// The lowest log start offset of the followers in `also` and those that the high watermark waits for. `None` if
     /// there are none.
     pub fn least_log_start(&self, also: impl Iterator<Item = BrokerId>) -> Option<Offset> {
-        let others = self.in_sync.counted().iter().copied().chain(also).filter(|id| *id != self.me);
+        let others =
+            self.isr.maximal().iter().copied().chain(also).filter(|id| *id != self.broker_id);
         others.map(|id| self.followers.get(&id).map_or(Offset(0), |one| one.log_start)).min()
     }
 
     /// Resets the follower's state if its broker has restarted, because a power cut may have shortened its log. Returns
     /// `false` if the fetch is stale because a later one arrived first.
-    fn meet(&mut self, by: FollowerRun) -> Result<bool, FetchRefused> {
+    fn check_fetcher(&mut self, by: FollowerRun) -> Result<bool, FetchRefused> {
         let follower = self.followers.entry(by.replica).or_default();
         if Some(by.broker_epoch) < follower.broker_epoch {
             return Err(FetchRefused::Restarted);
         }
         if Some(by.broker_epoch) > follower.broker_epoch {
-            *follower = Follower { broker_epoch: Some(by.broker_epoch), ..Follower::default() };
-            self.in_sync.set_joining(by.replica, false);
+            *follower =
+                FollowerState { broker_epoch: Some(by.broker_epoch), ..FollowerState::default() };
+            self.isr.set_joining(by.replica, false);
         }
         let has_news = by.fetch_number >= follower.fetch_number;
         follower.fetch_number = follower.fetch_number.max(by.fetch_number);
@@ -385,18 +402,18 @@ impl Leader {
 
     /// Applies an ISR that the controller has committed. Returns the new high watermark if it moved.
     pub fn in_sync_changed(&mut self, in_sync: &[BrokerId]) -> Option<EndOffset> {
-        self.in_sync.confirm(in_sync);
-        self.advance()
+        self.isr.commit(in_sync);
+        self.advance_high_watermark()
     }
 
     /// Applies a change of the partition's metadata or configuration. Returns the new high watermark if it moved.
     pub fn follow_metadata(
         &mut self,
         in_sync: &[BrokerId],
-        terms: InSyncTerms,
+        isr_metadata: IsrMetadata,
     ) -> Option<EndOffset> {
-        self.in_sync.follow(in_sync, terms);
-        self.advance()
+        self.isr.apply_metadata(in_sync, isr_metadata);
+        self.advance_high_watermark()
     }
 
     /// Decides which replicas should be in the ISR. Returns a request for the controller if the ISR should change, or
@@ -405,22 +422,23 @@ impl Leader {
     ///
     /// `may_join` says whether the metadata allows a broker with this broker epoch (-1 for any) in the ISR. The call
     /// may move the high watermark.
-    pub fn review_in_sync(
+    #[doc(alias = "review_in_sync")]
+    pub fn propose_isr_change(
         &mut self,
         now_ms: u64,
-        limits: &InSyncLimits,
+        limits: &IsrLimits,
         may_join: impl Fn(BrokerId, i64) -> bool,
-    ) -> Option<InSyncWish> {
-        let since_ms = Some(*self.reviewed_since_ms.get_or_insert(now_ms));
+    ) -> Option<IsrProposal> {
+        let since_ms = Some(*self.first_isr_check_ms.get_or_insert(now_ms));
         let mut joins = Vec::new();
         for (replica, follower) in &self.followers {
-            if self.in_sync.confirmed().contains(replica) {
+            if self.isr.committed().contains(replica) {
                 continue;
             }
-            let end = follower.ends.counted(self.durability);
+            let end = follower.ends.effective_end(self.durability);
             let is_close = may_join(*replica, follower.broker_epoch.unwrap_or(-1))
-                && follower.is_close(end >= self.own.log, now_ms, limits);
-            self.in_sync.set_joining(*replica, is_close);
+                && follower.is_nearly_caught_up(end >= self.local.log, now_ms, limits);
+            self.isr.set_joining(*replica, is_close);
             let has_deleted = follower.log_start >= self.deleted_before;
             if is_close && has_deleted && end >= self.high_watermark.max(self.start) {
                 joins.push((*replica, follower.broker_epoch.unwrap_or(-1)));
@@ -428,63 +446,64 @@ impl Leader {
         }
         let stays = |replica: BrokerId| {
             let follower = self.followers.get(&replica).copied().unwrap_or_default();
-            let has_all = follower.ends.counted(self.durability) >= self.own.log;
+            let has_all = follower.ends.effective_end(self.durability) >= self.local.log;
             let broker_epoch = follower.broker_epoch.unwrap_or(-1);
             let keeps_up = || {
                 may_join(replica, broker_epoch)
-                    && follower.keeps_up(has_all, now_ms, since_ms, limits)
+                    && follower.is_caught_up(has_all, now_ms, since_ms, limits)
             };
-            (replica == self.me || keeps_up()).then_some((replica, broker_epoch))
+            (replica == self.broker_id || keeps_up()).then_some((replica, broker_epoch))
         };
-        let confirmed = self.in_sync.confirmed().iter();
-        let is_news = self.in_sync.is_open()
+        let confirmed = self.isr.committed().iter();
+        let is_news = self.isr.is_in_flight()
             || !joins.is_empty()
             || confirmed.clone().any(|replica| stays(*replica).is_none());
-        let wish = is_news.then(|| InSyncWish {
+        let proposal = is_news.then(|| IsrProposal {
             leader_epoch: self.epoch,
-            partition_epoch: self.in_sync.partition_epoch(),
+            partition_epoch: self.isr.partition_epoch(),
             members: confirmed.filter_map(|replica| stays(*replica)).chain(joins).collect(),
         });
-        if let Some(wish) = &wish {
-            self.in_sync.request(wish.members.iter().map(|(replica, _)| *replica));
+        if let Some(proposal) = &proposal {
+            self.isr.propose(proposal.members.iter().map(|(replica, _)| *replica));
         }
-        self.advance();
-        wish
+        self.advance_high_watermark();
+        proposal
     }
 
     /// The ISR to request if this leader's disk is full: the in-sync followers that have free space. `None` if they are
     /// too few to commit.
-    pub fn hand_over(&self) -> Option<InSyncWish> {
+    pub fn hand_over(&self) -> Option<IsrProposal> {
         let with_room = |id: &BrokerId| {
             Some((*id, self.followers.get(id).filter(|one| !one.is_full)?.broker_epoch?))
         };
-        let members: Vec<_> = self.in_sync.confirmed().iter().filter_map(with_room).collect();
-        (members.len() >= self.in_sync.min().max(1)).then(|| InSyncWish {
+        let members: Vec<_> = self.isr.committed().iter().filter_map(with_room).collect();
+        (members.len() >= self.isr.min_isr().max(1)).then(|| IsrProposal {
             leader_epoch: self.epoch,
-            partition_epoch: self.in_sync.partition_epoch(),
+            partition_epoch: self.isr.partition_epoch(),
             members,
         })
     }
 
     /// Handles the controller's response to an ISR change request with these epochs, or the loss of that response.
     /// Returns the new high watermark if it moved.
-    pub fn in_sync_answered(
+    #[doc(alias = "in_sync_answered")]
+    pub fn handle_isr_response(
         &mut self,
         leader_epoch: LeaderEpoch,
         partition_epoch: i32,
-        answer: &InSyncAnswer,
+        response: &IsrResponse,
     ) -> Option<EndOffset> {
         if leader_epoch == self.epoch {
-            self.in_sync.answered(partition_epoch, answer);
+            self.isr.handle_response(partition_epoch, response);
         }
-        self.advance()
+        self.advance_high_watermark()
     }
 
     /// Applies a change of the topic's durability. Returns the new high watermark if it moved. It never moves back,
     /// because acknowledgements cannot be revoked.
     pub fn durability_changed(&mut self, durability: Durability) -> Option<EndOffset> {
         self.durability = durability;
-        self.advance()
+        self.advance_high_watermark()
     }
 
     /// Decides whether the written or the synced end counts toward the high watermark.
@@ -499,25 +518,25 @@ impl Leader {
 
     /// Whether the high watermark cannot reach `end` until another replica reaches it or joins the ISR.
     pub fn waits_for_others(&self, end: EndOffset) -> bool {
-        let mut others = self.in_sync.counted().iter().filter(|replica| **replica != self.me);
-        self.in_sync.is_below_min() || others.any(|replica| self.end_of(*replica) < end)
+        let mut others = self.isr.maximal().iter().filter(|replica| **replica != self.broker_id);
+        self.isr.is_under_min_isr() || others.any(|replica| self.end_of(*replica) < end)
     }
 
     /// The end offset of a replica that counts toward the high watermark.
     fn end_of(&self, replica: BrokerId) -> EndOffset {
-        let ends = match replica == self.me {
-            true => self.own,
+        let ends = match replica == self.broker_id {
+            true => self.local,
             false => self.followers.get(&replica).map(|one| one.ends).unwrap_or_default(),
         };
-        ends.counted(self.durability)
+        ends.effective_end(self.durability)
     }
 
-    fn advance(&mut self) -> Option<EndOffset> {
-        debug_assert!(self.high_watermark <= self.own.log, "committed more than was written");
-        if self.in_sync.is_below_min() {
+    fn advance_high_watermark(&mut self) -> Option<EndOffset> {
+        debug_assert!(self.high_watermark <= self.local.log, "committed more than was written");
+        if self.isr.is_under_min_isr() {
             return None;
         }
-        let ends = self.in_sync.counted().iter().map(|replica| self.end_of(*replica));
+        let ends = self.isr.maximal().iter().map(|replica| self.end_of(*replica));
         let least = ends.min().unwrap_or(self.high_watermark);
         if least <= self.high_watermark {
             return None;

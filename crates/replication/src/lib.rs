@@ -21,18 +21,26 @@
 //!   `min.insync.replicas` replicas are in sync.
 //! - A follower truncates to the last epoch that both logs have, never to its own high watermark.
 
+mod compat;
 mod follower;
 mod in_sync;
 mod leader;
 mod markers;
 mod role;
 
-pub use follower::{EpochEnd, FetchAnswer, Follower, FollowerFetch, LogPosition, Step};
+pub use follower::{EpochEnd, Follower, FollowerFetch, LeaderResponse, LogPosition, Step};
 /// Offsets, epochs, ids and Kafka's error codes.
 pub use headwater_types as types;
-pub use in_sync::{InSyncAnswer, InSyncLimits, InSyncTerms, InSyncWish};
+pub use in_sync::{IsrLimits, IsrMetadata, IsrProposal, IsrResponse};
 pub use leader::{
     Durability, FetchRefused, Fetched, FollowerReport, FollowerRun, Leader, LeaderStart,
 };
 pub use markers::RemovedMarkers;
 pub use role::Role;
+
+// Former names, which released programs use.
+pub use self::IsrLimits as InSyncLimits;
+pub use self::IsrMetadata as InSyncTerms;
+pub use self::IsrProposal as InSyncWish;
+pub use self::IsrResponse as InSyncAnswer;
+pub use self::LeaderResponse as FetchAnswer;

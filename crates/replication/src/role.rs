@@ -1,7 +1,7 @@
 //! A replica's role in its partition.
 
 use crate::follower::Follower;
-use crate::in_sync::InSyncTerms;
+use crate::in_sync::IsrMetadata;
 use crate::leader::{Leader, LeaderStart};
 use headwater_types::{BrokerId, EndOffset};
 
@@ -21,10 +21,12 @@ pub enum Role {
 
 impl Role {
     /// The role of the replica that `start` describes. `leader` is the broker to follow, if there is one.
-    pub fn new(leader: Option<BrokerId>, start: LeaderStart, terms: InSyncTerms) -> Self {
+    pub fn new(leader: Option<BrokerId>, start: LeaderStart, isr_metadata: IsrMetadata) -> Self {
         let high_watermark = start.high_watermark.min(start.log_end);
         match leader {
-            Some(leader) if leader == start.me => Self::Leader(Leader::with_terms(start, terms)),
+            Some(leader) if leader == start.me => {
+                Self::Leader(Leader::with_isr_metadata(start, isr_metadata))
+            }
             Some(_) => Self::Follower(Follower::new(start.epoch, high_watermark)),
             None => Self::Unassigned { high_watermark },
         }

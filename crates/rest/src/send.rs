@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use futures_util::FutureExt;
 use headwater_client::MetadataRequestFor;
 use headwater_http::internal::{Operation, Resource};
-use headwater_producer::{Delivery, Disposition, ProduceError, Record, RecordPlace};
+use headwater_producer::{Delivery, Disposition, ProduceError, Record, RecordMetadata};
 use std::pin::pin;
 use tokio::time::timeout;
 
@@ -87,7 +87,7 @@ impl<'a> Sender<'a> {
     }
 }
 
-pub(crate) async fn delivered(call: &Call, sent: Sent) -> Outcome<RecordPlace> {
+pub(crate) async fn delivered(call: &Call, sent: Sent) -> Outcome<RecordMetadata> {
     let mut delivery = pin!(sent?);
     loop {
         match timeout(TOPIC_WAIT, &mut delivery).await {

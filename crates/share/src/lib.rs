@@ -30,8 +30,8 @@ mod tests;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::partition::{
-        Ack, Acquired, Acquisition, Cause, Counts, GivenUp, Limits, LogBatch, RUNS_MAX, Refusal,
-        SharePartition, Want,
+        Ack, AcquireRequest, Acquired, Acquisition, Cause, Counts, Limits, LogBatch, RUNS_MAX,
+        Refusal, SharePartition, Undeliverable,
     };
     pub use crate::sessions::{
         ConnectionKey, SESSION_PARTITIONS_MAX, SessionRequest, SessionStep, Sessions,
@@ -39,5 +39,7 @@ pub mod internal {
     pub use crate::state::{
         DeliveryState, ShareKey, ShareState, StateBatch, StateOp, StateResult, StateWrite,
     };
-    pub use crate::states::{ShareStates, StateEvent, StateNews, StateRecord, StateWorld};
+    pub use crate::states::{
+        ShareStates, StateClusterView, StateEvent, StateNotification, StateRecord,
+    };
 }

@@ -137,7 +137,7 @@ fn options() -> Result<Options, String> {
 fn run(options: &Options) -> io::Result<ExitCode> {
     let begun = Instant::now();
     let limit = options.minutes.map(|minutes| Duration::from_secs(minutes * 60));
-    let mut sum = Sum::default();
+    let mut sum = Totals::default();
     for seed in options.from..options.from.saturating_add(options.seeds) {
         if limit.is_some_and(|limit| begun.elapsed() >= limit) {
             break;
@@ -176,14 +176,14 @@ fn run(options: &Options) -> io::Result<ExitCode> {
             }
         }
         if !outcome.violations.is_empty() {
-            tell(&outcome, machines, options)?;
+            print_outcome(&outcome, machines, options)?;
             if options.shrink {
-                tell_shrunk(&plan, &outcome, options)?;
+                print_shrunk(&plan, &outcome, options)?;
             }
         }
         sum.add(&outcome, counts);
     }
-    sum.tell(begun.elapsed())?;
+    sum.print(begun.elapsed())?;
     Ok(if sum.failed > 0 { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
@@ -206,7 +206,7 @@ fn kind_of(fault: &Fault) -> String {
     format!("{:?}", fault.kind).split_whitespace().next().unwrap_or_default().to_owned()
 }
 
-fn tell(outcome: &Outcome, machines: usize, options: &Options) -> io::Result<()> {
+fn print_outcome(outcome: &Outcome, machines: usize, options: &Options) -> io::Result<()> {
     let words = [
         Some(format!("--machines {machines}")),
         options.calm.then(|| "--calm".to_owned()),
@@ -232,7 +232,7 @@ fn tell(outcome: &Outcome, machines: usize, options: &Options) -> io::Result<()>
     Ok(())
 }
 
-fn tell_shrunk(plan: &Plan, outcome: &Outcome, options: &Options) -> io::Result<()> {
+fn print_shrunk(plan: &Plan, outcome: &Outcome, options: &Options) -> io::Result<()> {
     let Some(first) = outcome.violations.first() else { return Ok(()) };
     let rule = first.rule;
     let redraw = |machines| plan_of(plan.seed, machines, options).ok();
@@ -283,7 +283,7 @@ fn seconds(micros: u64) -> f64 {
 
 /// The totals of all runs.
 #[derive(Default)]
-struct Sum {
+struct Totals {
     runs: u64,
     failed: u64,
     time: u64,
@@ -292,7 +292,7 @@ struct Sum {
     faults: BTreeMap<String, u64>,
 }
 
-impl Sum {
+impl Totals {
     fn add(&mut self, outcome: &Outcome, counts: BTreeMap<&'static str, u64>) {
         self.runs += 1;
         self.failed += u64::from(!outcome.violations.is_empty());
@@ -312,7 +312,7 @@ impl Sum {
         }
     }
 
-    fn tell(&self, took: Duration) -> io::Result<()> {
+    fn print(&self, took: Duration) -> io::Result<()> {
         let Self { runs, failed, events, .. } = self;
         let (time, took) = (seconds(self.time), took.as_secs_f64());
         let (hours, speed) = (time / 3_600.0, time / took.max(1e-9));

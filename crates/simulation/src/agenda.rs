@@ -3,6 +3,9 @@
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
+// Former names, which released programs use.
+pub use self::EventQueue as Agenda;
+
 /// Virtual time in microseconds: either an instant since the start of the simulation, or a duration.
 pub type Micros = u64;
 
@@ -13,7 +16,8 @@ pub const SECOND: Micros = 1_000 * MS;
 
 /// A queue of events ordered by time. Events with the same time keep their insertion order.
 #[derive(Debug)]
-pub struct Agenda<E> {
+#[doc(alias = "Agenda")]
+pub struct EventQueue<E> {
     now: Micros,
     added: u64,
     events: BinaryHeap<Entry<E>>,
@@ -47,13 +51,13 @@ impl<E> Ord for Entry<E> {
     }
 }
 
-impl<E> Default for Agenda<E> {
+impl<E> Default for EventQueue<E> {
     fn default() -> Self {
         Self { now: 0, added: 0, events: BinaryHeap::new() }
     }
 }
 
-impl<E> Agenda<E> {
+impl<E> EventQueue<E> {
     /// The current time, which is the time of the last event taken.
     pub fn now(&self) -> Micros {
         self.now
@@ -84,16 +88,16 @@ mod tests {
 
     #[test]
     fn events_are_ordered_by_time_and_then_by_insertion() {
-        let mut agenda = Agenda::default();
-        agenda.at(20, "c");
-        agenda.at(10, "a");
-        agenda.at(10, "b");
-        assert_eq!(agenda.take(), Some("a"));
-        agenda.at(3, "late");
-        assert_eq!(agenda.take(), Some("b"));
-        assert_eq!((agenda.take(), agenda.now()), (Some("late"), 10));
-        agenda.after(5, "d");
-        assert_eq!((agenda.take(), agenda.now()), (Some("d"), 15));
-        assert_eq!((agenda.take(), agenda.take()), (Some("c"), None));
+        let mut queue = EventQueue::default();
+        queue.at(20, "c");
+        queue.at(10, "a");
+        queue.at(10, "b");
+        assert_eq!(queue.take(), Some("a"));
+        queue.at(3, "late");
+        assert_eq!(queue.take(), Some("b"));
+        assert_eq!((queue.take(), queue.now()), (Some("late"), 10));
+        queue.after(5, "d");
+        assert_eq!((queue.take(), queue.now()), (Some("d"), 15));
+        assert_eq!((queue.take(), queue.take()), (Some("c"), None));
     }
 }

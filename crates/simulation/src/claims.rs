@@ -4,6 +4,9 @@ use crate::agenda::Micros;
 use headwater_history::Key;
 use std::collections::BTreeMap;
 
+// Former names, which released programs use.
+pub use self::ConfirmedOwnership as Agreed;
+
 /// The partitions that the members of each group believe they own.
 ///
 /// Responses may be delayed, so a member's assignment may be stale for a while. Two claims conflict only if one member
@@ -18,7 +21,8 @@ pub struct Claims {
 
 /// A coordinator's response that treats a member as the owner of a partition.
 #[derive(Clone, Copy, Debug)]
-pub struct Agreed<'a> {
+#[doc(alias = "Agreed")]
+pub struct ConfirmedOwnership<'a> {
     /// The group id.
     pub group: &'a str,
     /// The partition.
@@ -38,13 +42,14 @@ impl Claims {
     }
 
     /// Records that a partition was assigned to a member.
-    pub fn take(&mut self, told: &Agreed<'_>) {
-        let owned = self.owners.entry(told.group.to_owned()).or_default();
-        owned.entry(told.key).or_default().insert(told.member.to_owned(), told.now);
+    pub fn take(&mut self, ownership: &ConfirmedOwnership<'_>) {
+        let owned = self.owners.entry(ownership.group.to_owned()).or_default();
+        owned.entry(ownership.key).or_default().insert(ownership.member.to_owned(), ownership.now);
     }
 
     /// Records that a member gave up a partition.
-    pub fn let_go(&mut self, group: &str, key: Key, member: &str) {
+    #[doc(alias = "let_go")]
+    pub fn release(&mut self, group: &str, key: Key, member: &str) {
         let owned = self.owners.get_mut(group).and_then(|owned| owned.get_mut(&key));
         if let Some(owners) = owned {
             owners.remove(member);
@@ -53,16 +58,19 @@ impl Claims {
 
     /// Describes the conflict if another member definitely owned the partition during this request, having neither
     /// given it up nor timed out.
-    pub fn contradicts(&self, told: &Agreed<'_>) -> Option<String> {
-        let owners = self.owners.get(told.group)?.get(&told.key)?;
+    pub fn contradicts(&self, ownership: &ConfirmedOwnership<'_>) -> Option<String> {
+        let owners = self.owners.get(ownership.group)?.get(&ownership.key)?;
         let surely = |(other, since): &(&String, &Micros)| {
-            let until = self.members.get(&(told.group.to_owned(), (*other).clone()));
-            *other != told.member
-                && **since < told.asked_at
-                && until.is_some_and(|until| *until > told.now)
+            let until = self.members.get(&(ownership.group.to_owned(), (*other).clone()));
+            *other != ownership.member
+                && **since < ownership.asked_at
+                && until.is_some_and(|until| *until > ownership.now)
         };
         let (other, _) = owners.iter().find(surely)?;
-        Some(format!("{} {}: {other} has it, not {}", told.group, told.key, told.member))
+        Some(format!(
+            "{} {}: {other} has it, not {}",
+            ownership.group, ownership.key, ownership.member
+        ))
     }
 
     /// Finds a group that has had members, and one of `keys` that has no owner in it.
@@ -79,26 +87,26 @@ impl Claims {
 mod tests {
     use super::*;
 
-    fn told(member: &str, asked_at: Micros, now: Micros) -> Agreed<'_> {
-        Agreed { group: "g", key: Key(1), member, asked_at, now }
+    fn confirmed(member: &str, sent_at: Micros, now: Micros) -> ConfirmedOwnership<'_> {
+        ConfirmedOwnership { group: "g", key: Key(1), member, asked_at: sent_at, now }
     }
 
     #[test]
     fn a_partition_may_be_reassigned_after_its_owner_gave_it_up_or_timed_out() {
         let mut claims = Claims::default();
-        claims.take(&told("a", 5, 10));
+        claims.take(&confirmed("a", 5, 10));
         claims.is_member_until("g", "a", 100);
-        assert!(claims.contradicts(&told("b", 20, 99)).is_some());
-        assert_eq!(claims.contradicts(&told("b", 20, 100)), None, "a was silent");
+        assert!(claims.contradicts(&confirmed("b", 20, 99)).is_some());
+        assert_eq!(claims.contradicts(&confirmed("b", 20, 100)), None, "a was silent");
         assert_eq!(
-            claims.contradicts(&told("b", 10, 99)),
+            claims.contradicts(&confirmed("b", 10, 99)),
             None,
             "it may have been before a's time"
         );
-        assert_eq!(claims.contradicts(&told("a", 20, 99)), None);
+        assert_eq!(claims.contradicts(&confirmed("a", 20, 99)), None);
         assert_eq!(claims.unread(&[Key(1), Key(2)]), Some(("g", Key(2))));
-        claims.let_go("g", Key(1), "a");
-        assert_eq!(claims.contradicts(&told("b", 20, 99)), None);
+        claims.release("g", Key(1), "a");
+        assert_eq!(claims.contradicts(&confirmed("b", 20, 99)), None);
         assert_eq!(claims.unread(&[Key(1)]), Some(("g", Key(1))));
     }
 }

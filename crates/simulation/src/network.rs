@@ -141,7 +141,7 @@ pub struct Speed {
 pub(crate) const SILENCE_MAX: Micros = 3 * SECOND;
 
 /// The interval at which a connection attempt to an unresponsive machine is retried.
-const ASK_AGAIN: Micros = SECOND;
+const CONNECT_RETRY: Micros = SECOND;
 
 /// The network between all clients and machines.
 ///
@@ -156,17 +156,17 @@ pub struct Network {
     pipes: BTreeMap<PipeId, Pipe>,
     opened: u64,
     /// The faults on the route from one party to another.
-    troubles: BTreeMap<(Party, Party), Trouble>,
+    route_faults: BTreeMap<(Party, Party), RouteFaults>,
     /// The time until which each machine is isolated.
-    islands: BTreeMap<MachineId, Micros>,
+    isolated_until: BTreeMap<MachineId, Micros>,
     /// Machines without power.
-    dark: BTreeSet<MachineId>,
+    powered_off: BTreeSet<MachineId>,
     speed: Speed,
     random: Random,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Trouble {
+struct RouteFaults {
     cut_until: Micros,
     clogged_until: Micros,
 }
@@ -174,14 +174,14 @@ struct Trouble {
 #[derive(Debug)]
 struct Pipe {
     ends: Ends,
-    to_client: Lane,
-    to_server: Lane,
+    to_client: DeliveryQueue,
+    to_server: DeliveryQueue,
     /// The side that disappeared without closing the connection.
     vanished: Option<Side>,
 }
 
 #[derive(Debug, Default)]
-struct Lane {
+struct DeliveryQueue {
     pieces: VecDeque<Piece>,
     /// The arrival time of the last piece.
     last_at: Micros,
@@ -195,9 +195,9 @@ impl Network {
         Self {
             pipes: BTreeMap::new(),
             opened: 0,
-            troubles: BTreeMap::new(),
-            islands: BTreeMap::new(),
-            dark: BTreeSet::new(),
+            route_faults: BTreeMap::new(),
+            isolated_until: BTreeMap::new(),
+            powered_off: BTreeSet::new(),
             speed,
             random,
         }
@@ -207,7 +207,7 @@ impl Network {
     pub fn connect(&mut self, now: Micros, ends: Ends) -> (PipeId, Arrival) {
         self.opened += 1;
         let id = PipeId(self.opened);
-        let (to_client, to_server) = (Lane::default(), Lane::default());
+        let (to_client, to_server) = (DeliveryQueue::default(), DeliveryQueue::default());
         self.pipes.insert(id, Pipe { ends, to_client, to_server, vanished: None });
         let mut arrivals = Vec::new();
         self.push(now, id, Side::Server, Piece::Open, &mut arrivals);
@@ -233,9 +233,9 @@ impl Network {
         if let Some(lost) = lost {
             lost.vanished = None;
             let at = now + self.random.between(200 * MS, SILENCE_MAX);
-            let lane = lost.lane(from);
-            lane.ended = false;
-            lane.last_at = lane.last_at.max(at);
+            let queue = lost.queue(from);
+            queue.ended = false;
+            queue.last_at = queue.last_at.max(at);
             return self.push(now, pipe, from, Piece::End, arrivals);
         }
         while bytes.len() > 1 && self.random.per_mille(self.speed.split_per_mille) {
@@ -262,9 +262,9 @@ impl Network {
         self.push(now, pipe, from.other(), Piece::End, arrivals);
         if let Some(pipe) = self.pipes.get_mut(&pipe) {
             // The closing side receives nothing more.
-            let lane = pipe.lane(from);
-            lane.pieces.clear();
-            lane.ended = true;
+            let queue = pipe.queue(from);
+            queue.pieces.clear();
+            queue.ended = true;
         }
     }
 
@@ -273,7 +273,7 @@ impl Network {
         for to in [Side::Client, Side::Server] {
             if let Some(pipe) = self.pipes.get_mut(&id) {
                 // Keep an `End` that is in flight, because no second one would follow it.
-                pipe.lane(to).pieces.retain(|piece| *piece == Piece::End);
+                pipe.queue(to).pieces.retain(|piece| *piece == Piece::End);
             }
             self.push(now, id, to, Piece::End, arrivals);
         }
@@ -281,16 +281,18 @@ impl Network {
 
     /// Cuts a machine's power. It stops responding, and its connections vanish silently. Each peer notices that some
     /// time after it next sends.
-    pub fn darken(&mut self, machine: MachineId) {
-        self.dark.insert(machine);
+    #[doc(alias = "darken")]
+    pub fn power_off(&mut self, machine: MachineId) {
+        self.powered_off.insert(machine);
         for (id, side) in self.pipes_of(Party::Machine(machine)) {
             self.lose_side(id, side);
         }
     }
 
     /// A machine has power again.
-    pub fn lighten(&mut self, machine: MachineId) {
-        self.dark.remove(&machine);
+    #[doc(alias = "lighten")]
+    pub fn power_on(&mut self, machine: MachineId) {
+        self.powered_off.remove(&machine);
     }
 
     /// The machine at a connection's end is gone, as after a power cut. The client learns of it when it sends.
@@ -309,13 +311,13 @@ impl Network {
             // The connection request has not reached the machine yet, so it is retried.
             return;
         }
-        if !pipe.lane(gone.other()).ended {
+        if !pipe.queue(gone.other()).ended {
             pipe.vanished = Some(gone);
         }
-        let lane = pipe.lane(gone);
-        lane.pieces.clear();
-        lane.ended = true;
-        pipe.lane(gone.other()).ended = true;
+        let queue = pipe.queue(gone);
+        queue.pieces.clear();
+        queue.ended = true;
+        pipe.queue(gone.other()).ended = true;
         if pipe.is_over() {
             self.pipes.remove(&id);
         }
@@ -327,9 +329,9 @@ impl Network {
         let Some(pipe) = self.pipes.get_mut(&arrival.pipe) else { return Ok(None) };
         let ends = pipe.ends;
         let route = (ends.at(arrival.to.other()), ends.at(arrival.to));
-        let of_link = self.troubles.get(&route).map_or(0, |trouble| trouble.cut_until);
+        let of_link = self.route_faults.get(&route).map_or(0, |faults| faults.cut_until);
         let of_machine = |party| match party {
-            Party::Machine(machine) => self.islands.get(&machine).copied().unwrap_or(0),
+            Party::Machine(machine) => self.isolated_until.get(&machine).copied().unwrap_or(0),
             Party::Client(_) => 0,
         };
         let cut_until = of_link.max(of_machine(route.0)).max(of_machine(route.1));
@@ -338,10 +340,10 @@ impl Network {
         }
         let asks =
             arrival.to == Side::Server && pipe.to_server.pieces.front() == Some(&Piece::Open);
-        if asks && self.dark.contains(&ends.server) {
-            return Err(arrival.at + ASK_AGAIN);
+        if asks && self.powered_off.contains(&ends.server) {
+            return Err(arrival.at + CONNECT_RETRY);
         }
-        let piece = pipe.lane(arrival.to).pieces.pop_front();
+        let piece = pipe.queue(arrival.to).pieces.pop_front();
         if pipe.is_over() {
             self.pipes.remove(&arrival.pipe);
         }
@@ -368,26 +370,26 @@ impl Network {
 
     /// Blocks the traffic from one party to another until `until`. The bytes are delayed, not lost.
     pub fn cut(&mut self, from: Party, to: Party, until: Micros) {
-        let trouble = self.troubles.entry((from, to)).or_default();
-        trouble.cut_until = trouble.cut_until.max(until);
+        let faults = self.route_faults.entry((from, to)).or_default();
+        faults.cut_until = faults.cut_until.max(until);
     }
 
     /// Slows down the traffic from one party to another until `until`.
     pub fn clog(&mut self, from: Party, to: Party, until: Micros) {
-        let trouble = self.troubles.entry((from, to)).or_default();
-        trouble.clogged_until = trouble.clogged_until.max(until);
+        let faults = self.route_faults.entry((from, to)).or_default();
+        faults.clogged_until = faults.clogged_until.max(until);
     }
 
     /// Blocks all traffic to and from a machine until `until`.
     pub fn isolate(&mut self, machine: MachineId, until: Micros) {
-        let known = self.islands.entry(machine).or_default();
+        let known = self.isolated_until.entry(machine).or_default();
         *known = until.max(*known);
     }
 
     /// Ends all blocking and slowing of traffic.
     pub fn heal(&mut self) {
-        self.troubles.clear();
-        self.islands.clear();
+        self.route_faults.clear();
+        self.isolated_until.clear();
     }
 
     fn push(
@@ -400,24 +402,25 @@ impl Network {
     ) {
         let Some(pipe) = self.pipes.get_mut(&id) else { return };
         let route = (pipe.ends.at(to.other()), pipe.ends.at(to));
-        let clogged = self.troubles.get(&route).is_some_and(|trouble| trouble.clogged_until > now);
+        let clogged =
+            self.route_faults.get(&route).is_some_and(|faults| faults.clogged_until > now);
         let delay = match clogged {
             true => self.random.between(100 * MS, 2 * SECOND),
             false => self.random.around(self.speed.delay),
         };
-        let lane = pipe.lane(to);
-        if lane.ended {
+        let queue = pipe.queue(to);
+        if queue.ended {
             return;
         }
-        lane.ended = piece == Piece::End;
-        lane.pieces.push_back(piece);
-        lane.last_at = lane.last_at.max(now.saturating_add(delay));
-        arrivals.push(Arrival { at: lane.last_at, pipe: id, to });
+        queue.ended = piece == Piece::End;
+        queue.pieces.push_back(piece);
+        queue.last_at = queue.last_at.max(now.saturating_add(delay));
+        arrivals.push(Arrival { at: queue.last_at, pipe: id, to });
     }
 }
 
 impl Pipe {
-    fn lane(&mut self, to: Side) -> &mut Lane {
+    fn queue(&mut self, to: Side) -> &mut DeliveryQueue {
         match to {
             Side::Client => &mut self.to_client,
             Side::Server => &mut self.to_server,
@@ -427,7 +430,7 @@ impl Pipe {
     /// Whether the connection has nothing left to deliver to either side.
     fn is_over(&self) -> bool {
         let lanes = [&self.to_client, &self.to_server];
-        self.vanished.is_none() && lanes.iter().all(|lane| lane.ended && lane.pieces.is_empty())
+        self.vanished.is_none() && lanes.iter().all(|queue| queue.ended && queue.pieces.is_empty())
     }
 }
 
@@ -488,8 +491,8 @@ mod tests {
         let mut network = network();
         let pipe = open(&mut network, ENDS);
         let mut arrivals = Vec::new();
-        network.darken(MACHINE);
-        network.darken(MACHINE);
+        network.power_off(MACHINE);
+        network.power_off(MACHINE);
         network.close(5, pipe, Side::Server, &mut arrivals);
         assert_eq!(arrivals, []);
         network.send(10, pipe, Side::Client, Bytes::from_static(b"x"), &mut arrivals);
@@ -504,7 +507,7 @@ mod tests {
         for gone in [Side::Client, Side::Server] {
             let mut network = network();
             let pipe = open(&mut network, ends);
-            network.darken(if gone == Side::Client { peer } else { MACHINE });
+            network.power_off(if gone == Side::Client { peer } else { MACHINE });
             let mut arrivals = Vec::new();
             network.send(10, pipe, gone.other(), Bytes::from_static(b"x"), &mut arrivals);
             assert_eq!(arrivals.iter().map(|one| one.to).collect::<Vec<_>>(), [gone.other()]);
@@ -512,18 +515,18 @@ mod tests {
         }
         let mut network = network();
         let pipe = open(&mut network, ends);
-        network.darken(peer);
-        network.darken(MACHINE);
+        network.power_off(peer);
+        network.power_off(MACHINE);
         assert_eq!(network.ends(pipe), None, "nobody is left");
     }
 
     #[test]
     fn a_machine_without_power_is_silent_until_it_is_back() {
         let mut network = network();
-        network.darken(MACHINE);
+        network.power_off(MACHINE);
         let (pipe, arrival) = network.connect(0, ENDS);
-        assert_eq!(network.arrive(arrival), Err(arrival.at + ASK_AGAIN));
-        network.lighten(MACHINE);
+        assert_eq!(network.arrive(arrival), Err(arrival.at + CONNECT_RETRY));
+        network.power_on(MACHINE);
         assert_eq!(network.arrive(arrival), Ok(Some(Piece::Open)));
         let mut arrivals = Vec::new();
         network.close(5, pipe, Side::Server, &mut arrivals);

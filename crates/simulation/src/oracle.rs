@@ -6,9 +6,9 @@ mod cluster;
 use crate::agenda::{MS, Micros};
 use crate::claims::Claims;
 use crate::client::jobs::Jobs;
-use crate::client::{Books, RECORD_KEYS};
+use crate::client::{Ledger, RECORD_KEYS};
 use crate::faults::Hazard;
-use crate::invariants::{Invariants, KeptRecords, Sight};
+use crate::invariants::{Invariants, KeptRecords, Observation};
 use crate::network::MachineId;
 use crate::progress::Progress;
 use headwater_history::{End, History, Key, Operation, OperationId, Outcome, Process};
@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 /// How long a response that is due may take in the absence of faults. The simulated disk and network are far faster,
 /// even with a backlog.
-const PROMPT: Micros = 1_500 * MS;
+const RESPONSE_TIME_MAX: Micros = 1_500 * MS;
 
 /// The changes that a topic may undergo, and that its clients must expect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -146,24 +146,24 @@ pub struct Oracle {
     /// The end of the metadata that each machine has applied.
     applied: BTreeMap<MachineId, EndOffset>,
     /// For each machine, the metadata images that it applied for the first time, in order and with their times.
-    learned: BTreeMap<MachineId, Vec<(Micros, Arc<Image>)>>,
+    image_history: BTreeMap<MachineId, Vec<(Micros, Arc<Image>)>>,
     history: History,
     topics: BTreeMap<String, Topic>,
     gone: BTreeSet<TopicId>,
-    /// The topics whose deletion was confirmed. `going` has the unconfirmed deletions, by name.
+    /// The topics whose deletion was confirmed. `deleting` has the unconfirmed deletions, by name.
     deleted: BTreeSet<TopicId>,
-    going: BTreeMap<String, TopicId>,
+    deleting: BTreeMap<String, TopicId>,
     /// For each partition, the end offsets acknowledged to producers, in order and with their times.
-    told: BTreeMap<Key, Vec<(i64, Micros)>>,
+    acknowledged: BTreeMap<Key, Vec<(i64, Micros)>>,
     partitions: BTreeMap<(TopicId, i32), Partition>,
     next_value: u64,
     committed: BTreeMap<Key, i64>,
     /// The highest acknowledged offset commit of each group and partition.
-    of_groups: BTreeMap<(String, Key), i64>,
+    group_offsets: BTreeMap<(String, Key), i64>,
     /// The records that members of groups have finished.
     processed: BTreeMap<(String, Key), Progress>,
     claims: Claims,
-    books: Books,
+    ledger: Ledger,
     jobs: Jobs,
     /// Event counts, by their names in a report.
     counts: BTreeMap<&'static str, u64>,
@@ -172,15 +172,15 @@ pub struct Oracle {
     /// When each transaction coordinator last moved, by its partition.
     coordinator_moved_at: BTreeMap<i32, Micros>,
     /// When a transaction coordinator last moved while the wall clocks differed.
-    misjudged_at: Option<Micros>,
-    rotten: BTreeSet<Key>,
+    skewed_move_at: Option<Micros>,
+    lossy: BTreeSet<Key>,
     invariants: Invariants,
     program_records: KeptRecords,
     violations: Vec<Violation>,
     tally: Tally,
     now: Micros,
     /// Until this time a fault or its effects may delay responses.
-    trouble_until: Micros,
+    disrupted_until: Micros,
     /// Until this time a fault slows down even a cluster that has settled.
     delay_until: Micros,
     /// While a minority is away: the other machines, and since when they have been settled.
@@ -251,10 +251,11 @@ impl Oracle {
     }
 
     /// Records that a topic's deletion was requested. From now on it may be gone.
-    pub fn topic_going(&mut self, name: &str) {
+    #[doc(alias = "topic_going")]
+    pub fn topic_deleting(&mut self, name: &str) {
         let Some(topic) = self.topics.remove(name) else { return };
         self.gone.insert(topic.id);
-        self.going.insert(name.to_owned(), topic.id);
+        self.deleting.insert(name.to_owned(), topic.id);
         let of_topic = (topic.id, 0)..=(topic.id, i32::MAX);
         let keys: Vec<Key> =
             self.partitions.range(of_topic).map(|(_, partition)| partition.key).collect();
@@ -264,13 +265,14 @@ impl Oracle {
     }
 
     /// The id of a topic whose deletion was asked for and not confirmed.
-    pub fn going(&self, name: &str) -> Option<TopicId> {
-        self.going.get(name).copied()
+    #[doc(alias = "going")]
+    pub fn deleting(&self, name: &str) -> Option<TopicId> {
+        self.deleting.get(name).copied()
     }
 
     /// A topic's deletion was confirmed.
     pub fn topic_deleted(&mut self, name: &str) {
-        self.deleted.extend(self.going.remove(name));
+        self.deleted.extend(self.deleting.remove(name));
     }
 
     /// Whether a topic's deletion was confirmed.
@@ -279,21 +281,24 @@ impl Oracle {
     }
 
     /// Records that a partition was acknowledged to a producer up to the offset `before`.
-    pub fn told(&mut self, key: Key, before: i64) {
-        let told = self.told.entry(key).or_default();
+    #[doc(alias = "told")]
+    pub fn record_acknowledged(&mut self, key: Key, before: i64) {
+        let told = self.acknowledged.entry(key).or_default();
         if told.last().is_none_or(|(known, _)| *known < before) {
             told.push((before, self.now));
         }
     }
 
     /// The end offset up to which a partition was acknowledged to producers.
-    pub fn told_before(&self, key: Key) -> i64 {
-        self.told.get(&key).and_then(|told| told.last()).map_or(0, |(before, _)| *before)
+    #[doc(alias = "told_before")]
+    pub fn acknowledged_before(&self, key: Key) -> i64 {
+        self.acknowledged.get(&key).and_then(|told| told.last()).map_or(0, |(before, _)| *before)
     }
 
     /// When a record was acknowledged to a producer, if it was.
-    pub fn told_at(&self, key: Key, offset: i64) -> Option<Micros> {
-        let told = self.told.get(&key)?;
+    #[doc(alias = "told_at")]
+    pub fn acknowledged_at(&self, key: Key, offset: i64) -> Option<Micros> {
+        let told = self.acknowledged.get(&key)?;
         told.get(told.partition_point(|(before, _)| *before <= offset)).map(|(_, at)| *at)
     }
 
@@ -306,21 +311,21 @@ impl Oracle {
     /// at the log end looks like a torn write, so offsets may be reused.
     pub fn damaged(&mut self, key: Key) {
         self.flipped.insert(key);
-        let place = self.partitions.values().find(|place| place.key == key);
-        self.flipped_topics.extend(place.map(|place| place.id));
-        self.excuse(key);
+        let partition = self.partitions.values().find(|partition| partition.key == key);
+        self.flipped_topics.extend(partition.map(|partition| partition.id));
+        self.allow_loss(key);
     }
 
     /// The clients of a partition may lose records from now on.
-    fn excuse(&mut self, key: Key) {
+    fn allow_loss(&mut self, key: Key) {
         self.history.damaged(key, Offset(0));
-        self.rotten.insert(key);
+        self.lossy.insert(key);
         self.invariants.forget(key);
     }
 
     /// Whether a partition's only copy was damaged, or given up in an unclean election.
     pub fn is_rotten(&self, key: Key) -> bool {
-        self.rotten.contains(&key)
+        self.lossy.contains(&key)
     }
 
     /// Whether bits may have changed in the only good copy of a partition.
@@ -340,8 +345,10 @@ impl Oracle {
 
     /// The `topic-partition` name of a key in the history.
     pub fn describe(&self, key: Key) -> String {
-        let place = self.partitions.values().find(|place| place.key == key);
-        place.map_or_else(String::new, |place| format!("{}-{}", place.topic, place.index))
+        let partition = self.partitions.values().find(|partition| partition.key == key);
+        partition.map_or_else(String::new, |partition| {
+            format!("{}-{}", partition.topic, partition.index)
+        })
     }
 
     /// All partitions of the existing topics.
@@ -363,13 +370,13 @@ impl Oracle {
     /// Records an acknowledged offset commit.
     pub fn group_committed_to(&mut self, group: &str, key: Key, offset: i64) {
         self.tally.committed += 1;
-        let known = self.of_groups.entry((group.to_owned(), key)).or_insert(offset);
+        let known = self.group_offsets.entry((group.to_owned(), key)).or_insert(offset);
         *known = offset.max(*known);
     }
 
     /// The highest offset that a group has surely committed for a partition.
     pub fn group_committed(&self, group: &str, key: Key) -> i64 {
-        self.of_groups.get(&(group.to_owned(), key)).copied().unwrap_or(0)
+        self.group_offsets.get(&(group.to_owned(), key)).copied().unwrap_or(0)
     }
 
     /// Records that a group member has processed a record.
@@ -383,8 +390,8 @@ impl Oracle {
     }
 
     /// The transfers of the bank.
-    pub(crate) fn books(&mut self) -> &mut Books {
-        &mut self.books
+    pub(crate) fn ledger(&mut self) -> &mut Ledger {
+        &mut self.ledger
     }
 
     /// The work of the share group.
@@ -394,7 +401,7 @@ impl Oracle {
 
     /// A broker has acknowledged a record of a user's program, or has served it. `content` is a digest of the record.
     pub fn note_program_record(&mut self, id: TopicPartition, offset: i64, content: u64) {
-        if !self.was_unclean(id) && !self.program_records.note(id, offset, content) {
+        if !self.was_unclean(id) && !self.program_records.record(id, offset, content) {
             let topic = self.image().and_then(|image| image.topic(id.topic));
             let topic = topic.map_or(id.topic.to_string(), |topic| topic.name.to_string());
             let problem = format!("{topic}-{}: two records have the offset {offset}", id.partition);
@@ -420,14 +427,14 @@ impl Oracle {
     }
 
     /// A fault has set the wall clock of a machine.
-    pub(crate) fn note_set_clock(&mut self) {
+    pub(crate) fn record_clock_change(&mut self) {
         self.clocks_differ = true;
     }
 
     /// Whether a transaction that began at `since` may be aborted before its timeout. A new coordinator compares its own
     /// wall clock with the start time that its predecessor has stored.
     pub(crate) fn may_time_out_early(&self, since: Micros) -> bool {
-        self.misjudged_at.is_some_and(|at| at >= since)
+        self.skewed_move_at.is_some_and(|at| at >= since)
     }
 
     /// The owners of partitions in groups.
@@ -486,9 +493,10 @@ impl Oracle {
     }
 
     /// Checks an observation against the invariants.
-    pub fn see(&mut self, sight: &Sight<'_>) {
+    #[doc(alias = "see")]
+    pub fn observe(&mut self, observation: &Observation<'_>) {
         let mut broken = Vec::new();
-        self.invariants.see(sight, &mut broken);
+        self.invariants.check(observation, &mut broken);
         for (rule, what) in broken {
             self.violated(rule, what);
         }
@@ -510,18 +518,19 @@ impl Oracle {
     }
 
     /// Records a fault that may delay responses until `until`.
-    pub fn trouble(&mut self, until: Micros) {
-        self.trouble_until = self.trouble_until.max(until);
+    #[doc(alias = "trouble")]
+    pub fn record_disruption(&mut self, until: Micros) {
+        self.disrupted_until = self.disrupted_until.max(until);
     }
 
     /// Whether a response that was due at `since` is late. A fault excuses only the time until its effects have ended.
     pub fn is_late(&self, since: Micros) -> bool {
-        self.now.saturating_sub(since.max(self.trouble_until)) > PROMPT
+        self.now.saturating_sub(since.max(self.disrupted_until)) > RESPONSE_TIME_MAX
     }
 
     /// Whether the last `time` microseconds were free of faults and their effects.
     pub fn is_calm_for(&self, time: Micros) -> bool {
-        self.trouble_until.saturating_add(time) <= self.now
+        self.disrupted_until.saturating_add(time) <= self.now
     }
 }
 
@@ -532,11 +541,12 @@ mod tests {
     #[test]
     fn a_fault_excuses_delays_only_until_its_effects_end() {
         let mut oracle = Oracle::new(3);
-        oracle.trouble(10 * PROMPT);
-        let is_late = [5 * PROMPT, 11 * PROMPT, 11 * PROMPT + 1].map(|now| {
-            oracle.set_now(now);
-            oracle.is_late(0)
-        });
+        oracle.record_disruption(10 * RESPONSE_TIME_MAX);
+        let is_late = [5 * RESPONSE_TIME_MAX, 11 * RESPONSE_TIME_MAX, 11 * RESPONSE_TIME_MAX + 1]
+            .map(|now| {
+                oracle.set_now(now);
+                oracle.is_late(0)
+            });
         assert_eq!(is_late, [false, false, true]);
     }
 }

@@ -22,7 +22,7 @@ use headwater_metadata::config::{BrokerConfig, Layers, ServerConfig, ServerConfi
 use std::sync::Arc;
 
 /// The time at which faults begin. Topics and producers exist by then.
-const CALM: Micros = 5 * SECOND;
+const FAULTS_START: Micros = 5 * SECOND;
 /// The time at which faults end on a single machine.
 const RUN_TIME: Micros = 240 * SECOND;
 /// The time at which faults end in a cluster. It is earlier, because a cluster does more work per second.
@@ -290,9 +290,9 @@ fn draw_faults(
     cluster: Option<&ClusterPlan>,
     until: Micros,
 ) -> Vec<Fault> {
-    let mut faults = faults::draw(seed, machines, CALM, until);
+    let mut faults = faults::draw(seed, machines, FAULTS_START, until);
     if let Some(cluster) = cluster {
-        faults.extend(faults::scenes(seed, machines, cluster.session, CALM..until));
+        faults.extend(faults::scenes(seed, machines, cluster.session, FAULTS_START..until));
         faults.sort_by_key(|fault| fault.at);
     }
     let hazard = hazard_of(cluster);

@@ -1,50 +1,50 @@
 //! A run: machines, network and clients share one event queue and one thread.
 
+mod inject;
 mod phases;
 mod recovery;
 mod replicas;
 mod settling;
 mod shares;
-mod strike;
 mod verification;
 
-use crate::agenda::{Agenda, MS, Micros, SECOND};
+use crate::agenda::{EventQueue, MS, Micros, SECOND};
 use crate::client::cores::{ConsumerProgram, ProducerProgram, Running};
 use crate::client::{
-    Administrator, Auditor, Client, Member, Operator, Passerby, Producer, Reader, Single, Tables,
-    Teller, Wish, Workload,
+    Administrator, Auditor, Client, Member, NetworkAction, OneShotProducer, Operator, Producer,
+    RawClient, Reader, TableWriter, Teller, Workload,
 };
 use crate::faults::{Fault, REPLACE_TIME};
-use crate::invariants::{Settles, Sight};
-use crate::machine::{Alarm, End, Ended, Machine, Observed, Output, Reaction};
+use crate::invariants::{Observation, Settles};
+use crate::machine::{End, Ended, Machine, Observed, Output, StepEffects, Timer};
 use crate::network::{
     Arrival, ClientId, Ends, MachineId, Network, Party, Piece, PipeId, Port, SILENCE_MAX, Side,
 };
 use crate::oracle::{Oracle, Tally, TopicKind, Violation};
 use crate::plan::{MachinePlan, Plan};
 use crate::random::Random;
-use crate::trace::{KIND_ALARM, KIND_ARRIVAL, KIND_DISK, KIND_FAULT, KIND_WAKE, Trace};
+use crate::trace::{KIND_ARRIVAL, KIND_DISK, KIND_FAULT, KIND_TIMER, KIND_WAKE, Trace};
 use headwater_history::{Options, check};
-use headwater_node::{DiscardReason, Fact};
+use headwater_node::{DiscardReason, NodeEvent};
+use inject::SlowJoin;
 use phases::Phase;
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use strike::SlowJoin;
 use verification::Verification;
 
 /// How often all logs and resources of the brokers are checked.
 const SWEEP_EVERY: Micros = 15 * SECOND;
 /// How often the end offsets of all replicas in a cluster are checked. They are also checked after each metadata change
 /// and each fetch, and before a broker is ended.
-const SURVEY_EVERY: Micros = 250 * MS;
+const END_OFFSET_CHECK_INTERVAL: Micros = 250 * MS;
 /// How many sweeps pass from one comparison of the replicas to the next.
 const SWEEPS_PER_COMPARISON: u32 = 4;
 /// How long a fault may still delay responses after it has ended, while a machine starts, connections reopen and
 /// backlogs drain.
-const AFTERMATH: Micros = 3 * SECOND;
+const GRACE_PERIOD: Micros = 3 * SECOND;
 /// How long a cluster needs to elect a controller, and then leaders of partitions.
-const ELECTIONS: Micros = 5 * SECOND;
+const ELECTION_TIME: Micros = 5 * SECOND;
 /// How long a broker is down at most.
 const LONGEST_DOWN: Micros = 4 * SECOND;
 /// The last octet of the IP address from which machines connect.
@@ -57,7 +57,7 @@ pub(crate) const PROGRAM_RECORDS: &str = "records of programs";
 #[derive(Debug)]
 enum Event {
     /// A machine's timer fires.
-    Alarm(MachineId, Alarm),
+    Timer(MachineId, Timer),
     /// Something arrives on a connection.
     Arrival(Arrival),
     /// A client has asked to be woken.
@@ -65,9 +65,9 @@ enum Event {
     /// A fault begins. The number is its index in the plan.
     Fault(usize),
     /// A machine's full disk has room again.
-    DiskHasRoom(MachineId),
+    DiskSpaceFreed(MachineId),
     /// A planned crash is overdue, because the machine has not reached its disk operation.
-    DoomIsDue(MachineId),
+    CrashOverdue(MachineId),
     /// A machine is replaced.
     Replace {
         /// The machine.
@@ -76,11 +76,11 @@ enum Event {
         seed: u64,
     },
     /// Checks whether the current phase is over.
-    Look,
+    CheckPhase,
     /// Checks all logs and resources of the brokers.
     Sweep,
     /// Checks the end offsets of all replicas.
-    Survey,
+    CheckEndOffsets,
     /// A rolling restart reaches a machine, with this downtime.
     Roll(MachineId, Micros),
 }
@@ -115,7 +115,7 @@ const EVENTS_AT_ONCE_MAX: u32 = 1_000_000;
 /// A run in progress.
 pub struct Simulation {
     plan: Plan,
-    agenda: Agenda<Event>,
+    queue: EventQueue<Event>,
     machines: Vec<Machine>,
     network: Network,
     clients: Vec<Box<dyn Client>>,
@@ -130,8 +130,8 @@ pub struct Simulation {
     /// Clients may work until this time, even after the faults are over.
     work_until: Micros,
     /// How long a fault may still delay responses after it has ended.
-    aftermath: Micros,
-    happened: Vec<Fault>,
+    grace_period: Micros,
+    injected: Vec<Fault>,
     verification: Verification,
     arrivals: Vec<Arrival>,
     /// The number of sweeps so far.
@@ -155,27 +155,28 @@ impl Simulation {
         let stream = |label: &str| Random::named(seed, label);
         let count = plan.machines.len().max(1);
         let mut oracle = Oracle::new(count);
-        let mut aftermath = AFTERMATH;
-        let mut agenda = Agenda::default();
+        let mut grace_period = GRACE_PERIOD;
+        let mut queue = EventQueue::default();
         if let Some(cluster) = &plan.cluster {
-            agenda.at(SURVEY_EVERY, Event::Survey);
+            queue.at(END_OFFSET_CHECK_INTERVAL, Event::CheckEndOffsets);
             oracle.set_hazard(cluster.hazard);
-            oracle.note_settings(&plan);
+            oracle.record_settings(&plan);
             // The controller notices a silent broker only after its session timeout.
-            aftermath += cluster.session + ELECTIONS;
-            oracle.trouble(aftermath);
+            grace_period += cluster.session + ELECTION_TIME;
+            oracle.record_disruption(grace_period);
         }
         let mut clients = Vec::new();
         let mut add = |workload: Box<dyn Workload>| {
             let random = stream(&format!("client {}", clients.len()));
             let home = MachineId(clients.len() % count);
-            clients.push(Box::new(Single::new(workload, random, home, count)) as Box<dyn Client>);
+            clients
+                .push(Box::new(RawClient::new(workload, random, home, count)) as Box<dyn Client>);
         };
         let hazard = plan.cluster.as_ref().map(|cluster| cluster.hazard);
         add(Box::new(Administrator::new(plan.admin.clone()).with_hazard(hazard)));
         if let Some(hazard) = hazard {
             add(Box::new(Operator::new(hazard, &plan.faults)));
-            add(Box::new(Tables::new(hazard, plan.slowdown)));
+            add(Box::new(TableWriter::new(hazard, plan.slowdown)));
         }
         for producer in &plan.producers {
             add(Box::new(Producer::new(*producer)));
@@ -191,7 +192,7 @@ impl Simulation {
         }
         if plan.tellers > 0 {
             add(Box::<Auditor>::default());
-            add(Box::<Passerby>::default());
+            add(Box::<OneShotProducer>::default());
         }
         for program in &plan.producer_programs {
             let mut random = stream(&format!("client {}", clients.len()));
@@ -210,13 +211,13 @@ impl Simulation {
                 _ => stream(&format!("machine {place}")),
             };
             machines.push(Machine::new(config.clone(), *clock, random));
-            agenda.at(0, Event::Alarm(MachineId(place), Alarm::Start { life: 0 }));
+            queue.at(0, Event::Timer(MachineId(place), Timer::Start { life: 0 }));
         }
         for (place, fault) in plan.faults.iter().enumerate() {
-            agenda.at(fault.at, Event::Fault(place));
+            queue.at(fault.at, Event::Fault(place));
         }
-        agenda.at(plan.heals_at, Event::Look);
-        agenda.at(SWEEP_EVERY, Event::Sweep);
+        queue.at(plan.heals_at, Event::CheckPhase);
+        queue.at(SWEEP_EVERY, Event::Sweep);
         Self {
             machines,
             network: Network::new(plan.speed, stream("network")),
@@ -228,8 +229,8 @@ impl Simulation {
             phase: Phase::Faults,
             settles: Settles::with_all(Micros::MAX),
             work_until: 0,
-            aftermath,
-            happened: Vec::new(),
+            grace_period,
+            injected: Vec::new(),
             verification: Verification::default(),
             arrivals: Vec::new(),
             sweeps: 0,
@@ -238,7 +239,7 @@ impl Simulation {
             away_since: 0,
             slow_join: None,
             offsets_replicas: plan.offsets_replicas(),
-            agenda,
+            queue,
             plan,
         }
     }
@@ -274,20 +275,20 @@ impl Simulation {
         let (mut before, mut at_once) = (0, 0);
         while self.phase != Phase::Over
             && self.oracle.violations().is_empty()
-            && let Some(event) = self.agenda.take()
+            && let Some(event) = self.queue.take()
         {
-            let now = self.agenda.now();
+            let now = self.queue.now();
             at_once = if std::mem::replace(&mut before, now) == now { at_once + 1 } else { 0 };
             self.oracle.set_now(now);
             before_event(now);
             if at_once == EVENTS_AT_ONCE_MAX {
                 self.oracle.violated(TIME_PASSES, format!("{at_once} events at one instant"));
-            } else if let Err(panic) = catch_unwind(AssertUnwindSafe(|| self.happen(event))) {
-                self.oracle.violated("nothing panics", panic_words(&*panic).to_owned());
+            } else if let Err(panic) = catch_unwind(AssertUnwindSafe(|| self.handle_event(event))) {
+                self.oracle.violated("nothing panics", panic_message(&*panic).to_owned());
             }
         }
         for machine in &self.machines {
-            self.trace.event(self.agenda.now(), KIND_DISK, machine.disk().fingerprint());
+            self.trace.event(self.queue.now(), KIND_DISK, machine.disk().fingerprint());
             self.oracle.count_many("failed syncs", machine.failed_syncs());
         }
         if let count @ 1.. = self.oracle.program_records().count() {
@@ -301,10 +302,10 @@ impl Simulation {
             seed: self.plan.seed,
             hash: self.trace.hash(),
             events: self.trace.events(),
-            time: self.agenda.now(),
+            time: self.queue.now(),
             tally: self.oracle.tally(),
-            faults: self.happened,
-            lives: self.machines.iter().map(Machine::life).sum(),
+            faults: self.injected,
+            lives: self.machines.iter().map(Machine::incarnation).sum(),
             violations: self.oracle.violations().to_vec(),
         };
         (outcome, self.trace, self.oracle.counts().clone())
@@ -321,11 +322,11 @@ impl Simulation {
         }
     }
 
-    fn happen(&mut self, event: Event) {
-        let now = self.agenda.now();
+    fn handle_event(&mut self, event: Event) {
+        let now = self.queue.now();
         match event {
-            Event::Alarm(id, alarm) => self.alarm(id, alarm, now),
-            Event::Arrival(arrival) => self.arrive(arrival, now),
+            Event::Timer(id, timer) => self.handle_timer(id, timer, now),
+            Event::Arrival(arrival) => self.handle_arrival(arrival, now),
             Event::Wake(client, at) => {
                 let due = self.wakes.get_mut(client.0).filter(|wake| **wake == Some(at));
                 if let Some(wake) = due {
@@ -340,81 +341,81 @@ impl Simulation {
                 {
                     self.trace.event(now, KIND_FAULT, place as u64);
                     self.trace
-                        .say(now, || format!("FAULT machine-{}: {:?}", fault.machine, fault.kind));
-                    self.strike(&fault, now);
-                    self.happened.push(fault);
+                        .log(now, || format!("FAULT machine-{}: {:?}", fault.machine, fault.kind));
+                    self.inject(&fault, now);
+                    self.injected.push(fault);
                 }
             }
-            Event::DiskHasRoom(id) => {
+            Event::DiskSpaceFreed(id) => {
                 if let Some(machine) = self.machines.get_mut(id.0) {
-                    machine.limit_room(None);
+                    machine.limit_free_space(None);
                 }
             }
-            Event::DoomIsDue(id) => {
+            Event::CrashOverdue(id) => {
                 let machine = self.machines.get_mut(id.0);
-                if let Some((end, down)) = machine.and_then(Machine::take_doom) {
+                if let Some((end, down)) = machine.and_then(Machine::take_planned_crash) {
                     self.end(id, end, down, now);
                 }
             }
             Event::Replace { machine, seed } => {
-                if self.machines.get(machine.0).is_some_and(Machine::lies) {
+                if self.machines.get(machine.0).is_some_and(Machine::has_failing_sync) {
                     self.end(machine, End::PowerCut { seed }, REPLACE_TIME, now);
                 }
             }
             Event::Roll(id, down) if self.phase == Phase::Faults => {
-                self.oracle.trouble(now + down + self.aftermath);
+                self.oracle.record_disruption(now + down + self.grace_period);
                 self.stop(id, down, now);
             }
             Event::Roll(..) => {}
-            Event::Survey => {
-                self.survey(now);
-                self.agenda.after(SURVEY_EVERY, Event::Survey);
+            Event::CheckEndOffsets => {
+                self.check_end_offsets(now);
+                self.queue.after(END_OFFSET_CHECK_INTERVAL, Event::CheckEndOffsets);
             }
-            Event::Look => self.look(now),
+            Event::CheckPhase => self.advance_phase(now),
             Event::Sweep => {
                 self.sweep(now);
-                self.agenda.after(SWEEP_EVERY, Event::Sweep);
+                self.queue.after(SWEEP_EVERY, Event::Sweep);
             }
         }
     }
 
-    fn alarm(&mut self, id: MachineId, alarm: Alarm, now: Micros) {
+    fn handle_timer(&mut self, id: MachineId, timer: Timer, now: Micros) {
         let Some(machine) = self.machines.get_mut(id.0) else { return };
         if let Some(later) = machine.paused_until(now) {
-            return self.agenda.at(later, Event::Alarm(id, alarm));
+            return self.queue.at(later, Event::Timer(id, timer));
         }
-        let number = match alarm {
-            Alarm::Todo { number, .. } => number,
-            Alarm::Start { life } => u64::from(life),
+        let number = match timer {
+            Timer::Todo { number, .. } => number,
+            Timer::Start { life } => u64::from(life),
         };
-        self.trace.event(now, KIND_ALARM, number ^ of_machine(id));
-        self.trace.say_of(id, now, || machine.describe(alarm));
-        if alarm == (Alarm::Start { life: machine.life() }) {
-            self.network.lighten(id);
+        self.trace.event(now, KIND_TIMER, number ^ of_machine(id));
+        self.trace.log_for(id, now, || machine.describe(timer));
+        if timer == (Timer::Start { life: machine.incarnation() }) {
+            self.network.power_on(id);
         }
-        let reaction = machine.ring(alarm, now);
-        self.react(id, reaction, now);
+        let effects = machine.handle_timer(timer, now);
+        self.apply_effects(id, effects, now);
     }
 
-    fn arrive(&mut self, arrival: Arrival, now: Micros) {
+    fn handle_arrival(&mut self, arrival: Arrival, now: Micros) {
         let Some(ends) = self.network.ends(arrival.pipe) else { return };
         let party = ends.at(arrival.to);
         if let Party::Machine(id) = party
             && let Some(later) = self.machines.get(id.0).and_then(|one| one.paused_until(now))
         {
-            return self.agenda.at(later, Event::Arrival(arrival));
+            return self.queue.at(later, Event::Arrival(arrival));
         }
         let piece = match self.network.arrive(Arrival { at: now, ..arrival }) {
             Ok(Some(piece)) => piece,
             Ok(None) => return,
-            Err(later) => return self.agenda.at(later, Event::Arrival(arrival)),
+            Err(later) => return self.queue.at(later, Event::Arrival(arrival)),
         };
         self.trace.event(now, KIND_ARRIVAL, arrival.pipe.0);
         if let Piece::Bytes(bytes) = &piece {
             self.trace.bytes(bytes);
         }
         let machine = if let Party::Machine(id) = party { id } else { ends.server };
-        self.trace.say_of(machine, now, || {
+        self.trace.log_for(machine, now, || {
             let what = match &piece {
                 Piece::Open => "open".to_owned(),
                 Piece::Bytes(bytes) => format!("{} bytes", bytes.len()),
@@ -448,8 +449,8 @@ impl Simulation {
         let pipe = arrival.pipe;
         match piece {
             Piece::Open if arrival.to == Side::Client => {
-                let reaction = machine.connected(pipe, ends.server, now);
-                self.react(id, reaction, now);
+                let effects = machine.connected(pipe, ends.server, now);
+                self.apply_effects(id, effects, now);
             }
             Piece::Open => {
                 let peer = match ends.client {
@@ -461,16 +462,16 @@ impl Simulation {
                 } else {
                     self.network.close(now, pipe, arrival.to, &mut self.arrivals);
                 }
-                self.post();
+                self.schedule_arrivals();
             }
             Piece::Bytes(bytes) => {
-                let reaction = machine.receive(pipe, bytes, now);
-                self.react(id, reaction, now);
+                let effects = machine.receive(pipe, bytes, now);
+                self.apply_effects(id, effects, now);
             }
             Piece::End => {
-                let reaction = machine.closed(pipe, now);
+                let effects = machine.closed(pipe, now);
                 self.network.close(now, pipe, arrival.to, &mut self.arrivals);
-                self.react(id, reaction, now);
+                self.apply_effects(id, effects, now);
             }
         }
     }
@@ -478,31 +479,31 @@ impl Simulation {
     fn with_client(
         &mut self,
         id: ClientId,
-        act: impl FnOnce(&mut dyn Client, Micros, &mut Oracle) -> Vec<Wish>,
+        act: impl FnOnce(&mut dyn Client, Micros, &mut Oracle) -> Vec<NetworkAction>,
     ) {
-        let now = self.agenda.now();
+        let now = self.queue.now();
         let Some(client) = self.clients.get_mut(id.0) else { return };
         for wish in act(&mut **client, now, &mut self.oracle) {
             match wish {
-                Wish::Connect(server) => {
+                NetworkAction::Connect(server) => {
                     let ends = Ends { client: Party::Client(id), server, port: Port::Broker };
                     let (pipe, arrival) = self.network.connect(now, ends);
                     client.connecting(pipe, now);
                     self.arrivals.push(arrival);
                 }
-                Wish::Send(pipe, bytes) => {
+                NetworkAction::Send(pipe, bytes) => {
                     // An idle connection discovers a power cut only now, however long ago it happened.
                     if self.network.has_vanished(pipe, Side::Client) {
-                        self.oracle.note_delay(now + SILENCE_MAX);
+                        self.oracle.record_delay(now + SILENCE_MAX);
                     }
                     self.network.send(now, pipe, Side::Client, bytes, &mut self.arrivals);
                 }
-                Wish::Close(pipe) => {
+                NetworkAction::Close(pipe) => {
                     self.network.close(now, pipe, Side::Client, &mut self.arrivals);
                 }
             }
         }
-        self.post();
+        self.schedule_arrivals();
         self.schedule_wake(id);
     }
 
@@ -512,16 +513,16 @@ impl Simulation {
         if let Some(at) = at.filter(|at| *at < Micros::MAX)
             && wake.is_none_or(|known| known > at)
         {
-            let at = at.max(self.agenda.now());
+            let at = at.max(self.queue.now());
             *wake = Some(at);
-            self.agenda.at(at, Event::Wake(id, at));
+            self.queue.at(at, Event::Wake(id, at));
         }
     }
 
     /// Schedules the network's pending arrivals.
-    fn post(&mut self) {
+    fn schedule_arrivals(&mut self) {
         for arrival in self.arrivals.drain(..) {
-            self.agenda.at(arrival.at, Event::Arrival(arrival));
+            self.queue.at(arrival.at, Event::Arrival(arrival));
         }
     }
 
@@ -534,42 +535,42 @@ impl Simulation {
     }
 
     /// Carries out the effects of a machine's step.
-    fn react(&mut self, id: MachineId, reaction: Reaction, now: Micros) {
+    fn apply_effects(&mut self, id: MachineId, effects: StepEffects, now: Micros) {
         if self.oracle.is_cluster() {
-            self.note_metadata(id, now);
+            self.observe_metadata(id, now);
         } else if !self.oracle.program_records().is_empty()
             && let Some(node) = self.machines.get(id.0).and_then(Machine::node)
         {
             // A program may remove a cleanup policy before the replicas are read.
-            self.oracle.note_policies(&node.view().image);
+            self.oracle.record_policies(&node.view().image);
         }
-        for message in &reaction.raft_messages {
-            self.show_raft_message(id, message);
+        for message in &effects.raft_messages {
+            self.observe_raft_message(id, message);
         }
-        for observed in &reaction.observed {
+        for observed in &effects.observed {
             match observed {
                 Observed::Wish(wish) => {
-                    self.oracle.see(&Sight::Wished(wish));
+                    self.oracle.observe(&Observation::Wished(wish));
                     self.slow_down_join(id, wish, now);
                 }
                 Observed::Fetch(fetch) => {
                     self.oracle.fetched(*fetch);
-                    self.survey_fetch(id, fetch, now);
+                    self.check_after_fetch(id, fetch, now);
                 }
                 Observed::StaleAppend(fetch) => {
                     let rule = "a follower ignores an answer of an earlier epoch";
                     self.oracle.violated(rule, format!("{}: {fetch:?}", id.host()));
                 }
                 Observed::MetadataLost => {
-                    self.oracle.see(&Sight::DiskLost(id.broker()));
-                    self.oracle.trouble(now + LONGEST_DOWN + self.aftermath);
+                    self.oracle.observe(&Observation::DiskLost(id.broker()));
+                    self.oracle.record_disruption(now + LONGEST_DOWN + self.grace_period);
                 }
             }
         }
-        for (rule, what) in reaction.broken {
+        for (rule, what) in effects.broken {
             self.oracle.violated(rule, what);
         }
-        for output in reaction.outputs {
+        for output in effects.outputs {
             match output {
                 Output::Send(pipe, bytes) => {
                     let from = self.side(pipe, id);
@@ -579,7 +580,7 @@ impl Simulation {
                             self.machines.get_mut(id.0).and_then(Machine::process)
                         && process.waits_on(pipe)
                     {
-                        self.oracle.note_delay(now + SILENCE_MAX);
+                        self.oracle.record_delay(now + SILENCE_MAX);
                     }
                     self.network.send(now, pipe, from, bytes, &mut self.arrivals);
                 }
@@ -598,15 +599,15 @@ impl Simulation {
                 Output::Dies(_) | Output::Refuses(_) | Output::Stopped => {}
             }
         }
-        for fact in reaction.facts {
-            self.judge(id, &fact);
-            self.trace.say_of(id, now, || format!("NOTE {fact:?}"));
+        for event in effects.facts {
+            self.check_node_event(id, &event);
+            self.trace.log_for(id, now, || format!("NOTE {event:?}"));
         }
-        for (at, alarm) in reaction.alarms {
-            self.agenda.at(at, Event::Alarm(id, alarm));
+        for (at, timer) in effects.alarms {
+            self.queue.at(at, Event::Timer(id, timer));
         }
-        if let Some(Ended { end, why, lied }) = reaction.ended {
-            self.trace.say_of(id, now, || {
+        if let Some(Ended { end, why, lied }) = effects.ended {
+            self.trace.log_for(id, now, || {
                 format!("ended by {end:?} {}", why.as_deref().unwrap_or_default())
             });
             if let Some(why) = why
@@ -616,15 +617,15 @@ impl Simulation {
             }
             // Extend the fault period, because a crash may come late: during a startup, or at a much later disk
             // operation.
-            self.oracle.trouble(now + LONGEST_DOWN + self.aftermath);
+            self.oracle.record_disruption(now + LONGEST_DOWN + self.grace_period);
             if let Some(machine) = self.machines.get(id.0) {
                 // Hash the disk too, because two runs with the same messages may store different data.
                 self.trace.event(now, KIND_DISK, machine.disk().fingerprint());
             }
             self.verify_files(id);
-            self.cut_off(id, end, now);
+            self.drop_connections(id, end, now);
         }
-        self.post();
+        self.schedule_arrivals();
     }
 
     /// Checks all logs and resources of the brokers.
@@ -639,8 +640,8 @@ impl Simulation {
             self.oracle.violated(rule, what);
         }
         for (id, machine) in (0..).map(MachineId).zip(&mut self.machines) {
-            for account in machine.accounts() {
-                self.oracle.see(&Sight::Holds { broker: id.broker(), account });
+            for usage in machine.resource_usage() {
+                self.oracle.observe(&Observation::Holds { broker: id.broker(), account: usage });
             }
         }
         self.sweeps += 1;
@@ -650,47 +651,49 @@ impl Simulation {
     }
 
     /// Checks a broker's event. A broker must not report damage that no fault has caused.
-    fn judge(&mut self, id: MachineId, fact: &Fact) {
-        match fact {
-            Fact::TransactionFenced { .. } => self.oracle.count("transactions fenced"),
-            Fact::TransactionTimedOut { .. } => self.oracle.count("transactions timed out"),
-            Fact::LogDiscarded { replica, reason: DiscardReason::Damaged } => {
-                self.judge_repair(id, replica)
+    fn check_node_event(&mut self, id: MachineId, event: &NodeEvent) {
+        match event {
+            NodeEvent::TransactionFenced { .. } => self.oracle.count("transactions fenced"),
+            NodeEvent::TransactionTimedOut { .. } => self.oracle.count("transactions timed out"),
+            NodeEvent::LogDiscarded { replica, reason: DiscardReason::Damaged } => {
+                self.check_repair(id, replica)
             }
             _ => {}
         }
-        let (Fact::LogDamaged { replica, .. }
-        | Fact::LogUnusable { replica, .. }
-        | Fact::LogUncleanable { replica, .. }) = fact
+        let (NodeEvent::LogDamaged { replica, .. }
+        | NodeEvent::LogUnusable { replica, .. }
+        | NodeEvent::LogUncleanable { replica, .. }) = event
         else {
             return;
         };
         let Some(machine) = self.machines.get(id.0) else { return };
-        if let Fact::LogDamaged { damage, .. } = fact
-            && machine.would_forget(damage, self.agenda.now())
+        if let NodeEvent::LogDamaged { damage, .. } = event
+            && machine.would_forget(damage, self.queue.now())
         {
-            self.oracle.violated("known damage is known after a kill", format!("{fact:?}"));
+            self.oracle.violated("known damage is known after a kill", format!("{event:?}"));
         }
         let topic = self.oracle.topic(&replica.topic).map(|topic| topic.id);
         let place = topic.and_then(|topic| self.oracle.partition(topic, replica.partition.0));
         if machine.has_decayed(&replica.topic, replica.partition)
-            || machine.has_decayed_folder(&replica.folder)
+            || machine.has_decayed_log_dir(&replica.folder)
             || place.is_some_and(|place| self.oracle.is_flipped(place.key))
         {
             if self.oracle.is_cluster() {
                 // The repair begins now, however old the damage is.
-                self.oracle.trouble(self.agenda.now() + self.aftermath);
+                self.oracle.record_disruption(self.queue.now() + self.grace_period);
             }
-        } else if !machine.lies() && (place.is_some() || TopicKind::of(&replica.topic).is_none()) {
+        } else if !machine.has_failing_sync()
+            && (place.is_some() || TopicKind::of(&replica.topic).is_none())
+        {
             self.oracle
-                .violated("what nobody has damaged is not called damaged", format!("{fact:?}"));
+                .violated("what nobody has damaged is not called damaged", format!("{event:?}"));
         }
     }
 
     /// Ends the connections of a broker process that has ended.
-    fn cut_off(&mut self, id: MachineId, end: End, now: Micros) {
+    fn drop_connections(&mut self, id: MachineId, end: End, now: Micros) {
         match end {
-            End::PowerCut { .. } => self.network.darken(id),
+            End::PowerCut { .. } => self.network.power_off(id),
             End::Kill | End::Stop => {
                 for (pipe, side) in self.network.pipes_of(Party::Machine(id)) {
                     self.network.close(now, pipe, side, &mut self.arrivals);
@@ -701,10 +704,10 @@ impl Simulation {
 
     fn end(&mut self, id: MachineId, end: End, down: Micros, now: Micros) {
         // Only this broker may know the newest high watermarks.
-        self.survey(now);
+        self.check_end_offsets(now);
         if let Some(machine) = self.machines.get_mut(id.0) {
-            let reaction = machine.end(end, down, now);
-            self.react(id, reaction, now);
+            let effects = machine.end(end, down, now);
+            self.apply_effects(id, effects, now);
         }
     }
 
@@ -715,14 +718,14 @@ impl Simulation {
     /// Asks a broker to stop.
     fn stop(&mut self, id: MachineId, down: Micros, now: Micros) {
         if let Some(machine) = self.machines.get_mut(id.0) {
-            let reaction = machine.stop(down, now);
-            self.react(id, reaction, now);
+            let effects = machine.stop(down, now);
+            self.apply_effects(id, effects, now);
         }
     }
 }
 
 /// The message of a panic.
-pub(crate) fn panic_words(panic: &(dyn Any + Send)) -> &str {
+pub(crate) fn panic_message(panic: &(dyn Any + Send)) -> &str {
     let words = panic.downcast_ref::<String>().map(String::as_str);
     words.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("without a word")
 }
@@ -740,7 +743,7 @@ mod tests {
     fn a_run_fails_if_time_stands_still() {
         let mut simulation = Simulation::new(Plan::draw(1).unwrap(), Trace::default());
         for _ in 0..=EVENTS_AT_ONCE_MAX {
-            simulation.agenda.at(1, Event::Wake(ClientId(0), Micros::MAX));
+            simulation.queue.at(1, Event::Wake(ClientId(0), Micros::MAX));
         }
         let rules: Vec<_> = simulation.run().0.violations.iter().map(|one| one.rule).collect();
         assert_eq!(rules, ["time passes"]);

@@ -11,7 +11,7 @@ use std::io::Write;
 const LINES_KEPT: usize = 400;
 
 /// Kinds of events in the hash of a run.
-pub(crate) const KIND_ALARM: u64 = 1;
+pub(crate) const KIND_TIMER: u64 = 1;
 pub(crate) const KIND_ARRIVAL: u64 = 2;
 pub(crate) const KIND_WAKE: u64 = 3;
 pub(crate) const KIND_FAULT: u64 = 4;
@@ -22,7 +22,7 @@ pub(crate) const KIND_DISK: u64 = 5;
 pub struct Trace {
     hash: u64,
     events: u64,
-    in_words: bool,
+    keeps_text: bool,
     lines: VecDeque<String>,
     /// Whether each line is printed as it comes.
     follow: bool,
@@ -45,7 +45,7 @@ impl fmt::Display for Recorded {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { at, kind, detail, hash } = *self;
         let event = match kind {
-            KIND_ALARM => "a machine takes a step".to_owned(),
+            KIND_TIMER => "a machine takes a step".to_owned(),
             KIND_ARRIVAL => format!("something arrives on connection {detail}"),
             KIND_WAKE => format!("client {detail} wakes"),
             KIND_FAULT => format!("fault {detail} begins"),
@@ -59,12 +59,12 @@ impl fmt::Display for Recorded {
 impl Trace {
     /// A trace that also keeps text, which is slower.
     pub fn in_words() -> Self {
-        Self { in_words: true, ..Self::default() }
+        Self { keeps_text: true, ..Self::default() }
     }
 
     /// A trace that keeps text, and prints each line to standard error at once.
     pub fn followed() -> Self {
-        Self { in_words: true, follow: true, ..Self::default() }
+        Self { keeps_text: true, follow: true, ..Self::default() }
     }
 
     /// Omits from the text the events that concern only other machines.
@@ -92,9 +92,10 @@ impl Trace {
     }
 
     /// Logs a line about a machine, if text is enabled for that machine.
-    pub fn say_of(&mut self, machine: MachineId, at: Micros, words: impl FnOnce() -> String) {
+    #[doc(alias = "say_of")]
+    pub fn log_for(&mut self, machine: MachineId, at: Micros, words: impl FnOnce() -> String) {
         if self.only.is_none_or(|only| only == machine) {
-            self.say(at, || format!("{}: {}", machine.host(), words()));
+            self.log(at, || format!("{}: {}", machine.host(), words()));
         }
     }
 
@@ -126,8 +127,9 @@ impl Trace {
     }
 
     /// Logs a line, if text is enabled.
-    pub fn say(&mut self, at: Micros, words: impl FnOnce() -> String) {
-        if !self.in_words {
+    #[doc(alias = "say")]
+    pub fn log(&mut self, at: Micros, words: impl FnOnce() -> String) {
+        if !self.keeps_text {
             return;
         }
         let line = format!("{:>12} {}", Seconds(at), words());
@@ -208,7 +210,7 @@ mod tests {
     #[test]
     fn a_line_has_its_time_to_the_microsecond() {
         let mut trace = Trace::in_words();
-        trace.say(595_907_001, || "words".to_owned());
+        trace.log(595_907_001, || "words".to_owned());
         assert!(trace.lines().eq(["  595.907001 words"]));
     }
 }

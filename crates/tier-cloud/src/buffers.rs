@@ -5,19 +5,19 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The memory limit for idle buffers.
-const SPARE_BYTES_MAX: usize = 32 << 20;
+const IDLE_BYTES_MAX: usize = 32 << 20;
 /// Smaller buffers are left to the allocator.
 const BUFFER_BYTES_MIN: usize = 1 << 20;
 
 #[derive(Clone, Default)]
-pub(crate) struct Buffers(Arc<Mutex<VecDeque<Vec<u8>>>>);
+pub(crate) struct BufferPool(Arc<Mutex<VecDeque<Vec<u8>>>>);
 
-struct Lent(Vec<u8>, Buffers);
+struct PooledBuffer(Vec<u8>, BufferPool);
 
-impl Buffers {
+impl BufferPool {
     /// An empty buffer for this many bytes. It is at most an eighth larger, because the cache counts only the length.
     pub fn take(&self, length: usize) -> Vec<u8> {
-        let (mut spare, fitting) = (self.spare(), length..=length + length / 8);
+        let (mut spare, fitting) = (self.idle(), length..=length + length / 8);
         let found = spare.iter().position(|one| fitting.contains(&one.capacity()));
         let found = found.and_then(|at| spare.remove(at));
         drop(spare);
@@ -25,30 +25,30 @@ impl Buffers {
     }
 
     /// Wraps a buffer in `Bytes`. It returns to the pool when the last slice is dropped.
-    pub fn lend(&self, buffer: Vec<u8>) -> Bytes {
+    pub fn wrap(&self, buffer: Vec<u8>) -> Bytes {
         if buffer.len() < BUFFER_BYTES_MIN {
             return Bytes::from(buffer);
         }
-        Bytes::from_owner(Lent(buffer, self.clone()))
+        Bytes::from_owner(PooledBuffer(buffer, self.clone()))
     }
 
-    fn spare(&self) -> MutexGuard<'_, VecDeque<Vec<u8>>> {
+    fn idle(&self) -> MutexGuard<'_, VecDeque<Vec<u8>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl AsRef<[u8]> for Lent {
+impl AsRef<[u8]> for PooledBuffer {
     fn as_ref(&self) -> &[u8] {
         &self.0
     }
 }
 
-impl Drop for Lent {
+impl Drop for PooledBuffer {
     fn drop(&mut self) {
         self.0.clear();
-        let mut spare = self.1.spare();
+        let mut spare = self.1.idle();
         spare.push_back(std::mem::take(&mut self.0));
-        while spare.iter().map(Vec::capacity).sum::<usize>() > SPARE_BYTES_MAX {
+        while spare.iter().map(Vec::capacity).sum::<usize>() > IDLE_BYTES_MAX {
             spare.pop_front();
         }
     }
@@ -60,31 +60,31 @@ mod tests {
 
     const LENGTH: usize = 4 << 20;
 
-    fn filled(buffers: &Buffers, length: usize) -> Bytes {
+    fn filled(buffers: &BufferPool, length: usize) -> Bytes {
         let mut buffer = buffers.take(length);
         assert!(buffer.is_empty());
         buffer.resize(length, 1);
-        buffers.lend(buffer)
+        buffers.wrap(buffer)
     }
 
     #[test]
     fn a_buffer_is_used_again_for_a_similar_length_once_its_slices_are_gone() {
-        let buffers = Buffers::default();
+        let buffers = BufferPool::default();
         let slice = filled(&buffers, LENGTH).slice(..1);
         let address = slice.as_ptr();
-        assert!(buffers.spare().is_empty());
+        assert!(buffers.idle().is_empty());
         drop(slice);
         assert!(buffers.take(LENGTH / 2).capacity() < LENGTH);
-        assert_eq!(buffers.spare().len(), 1);
+        assert_eq!(buffers.idle().len(), 1);
         assert_eq!(filled(&buffers, LENGTH + 1).as_ptr(), address);
     }
 
     #[test]
     fn spare_memory_is_limited() {
-        let buffers = Buffers::default();
+        let buffers = BufferPool::default();
         drop([LENGTH; 10].map(|length| filled(&buffers, length)));
-        assert_eq!(buffers.spare().len(), 7);
-        drop(filled(&buffers, SPARE_BYTES_MAX));
-        assert!(buffers.spare().is_empty());
+        assert_eq!(buffers.idle().len(), 7);
+        drop(filled(&buffers, IDLE_BYTES_MAX));
+        assert!(buffers.idle().is_empty());
     }
 }

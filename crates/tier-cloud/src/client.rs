@@ -1,6 +1,6 @@
 //! Builds the client for a cloud object store.
 
-use crate::explain::cause;
+use crate::explain::root_cause;
 use crate::options::{Cloud, Options, refuse, target};
 use crate::store::CloudStore;
 use async_trait::async_trait;
@@ -26,7 +26,7 @@ const RETRY_TIME_MAX: Duration = Duration::from_secs(45);
 pub fn open(settings: &StoreSettings) -> Result<Arc<dyn Store>, Error> {
     let target = target(settings, &|name| std::env::var(name).ok())?;
     let client = build(target.cloud, &target.options)
-        .map_err(|error| refusal(cause(&error).to_string(), &target.options))?;
+        .map_err(|error| refusal(root_cause(&error).to_string(), &target.options))?;
     Ok(Arc::new(CloudStore::new(client, target.prefix)))
 }
 
@@ -77,16 +77,16 @@ fn build(cloud: Cloud, options: &Options) -> object_store::Result<Box<dyn Object
 struct Reconnecting;
 
 #[derive(Debug)]
-struct Service(HttpClient);
+struct RetryingService(HttpClient);
 
 impl HttpConnector for Reconnecting {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(Service(ReqwestConnector::default().connect(options)?)))
+        Ok(HttpClient::new(RetryingService(ReqwestConnector::default().connect(options)?)))
     }
 }
 
 #[async_trait]
-impl HttpService for Service {
+impl HttpService for RetryingService {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         self.0.execute(request).await.map_err(|error| match error.kind() {
             HttpErrorKind::Interrupted | HttpErrorKind::Unknown => {

@@ -9,7 +9,7 @@ use object_store::Error as Failure;
 const MESSAGE_CHARS_MAX: usize = 300;
 
 /// The instance metadata hosts that the library asks for credentials if it has none.
-const MACHINE_LOGINS: [&str; 2] = ["//169.254.169.254/", "//metadata.google.internal/"];
+const INSTANCE_METADATA_HOSTS: [&str; 2] = ["//169.254.169.254/", "//metadata.google.internal/"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
@@ -34,11 +34,11 @@ impl Action {
 pub(crate) fn explain(failure: &Failure, action: Action, key: &str) -> Error {
     use ErrorKind::{Conflict, Damaged, Misconfigured, NotFound, Unavailable};
     let text = failure.to_string();
-    let code = element(&text, "Code");
+    let code = xml_element(&text, "Code");
     let status = text.split_once("status code: ").and_then(|(_, rest)| rest.get(..3));
     let reason = match status {
-        None if code.is_empty() => cause(failure).to_string(),
-        _ => format!("{} {code} {}", status.unwrap_or("200"), element(&text, "Message")),
+        None if code.is_empty() => root_cause(failure).to_string(),
+        _ => format!("{} {code} {}", status.unwrap_or("200"), xml_element(&text, "Message")),
     };
     let reason: String =
         reason.trim_end_matches([' ', '.']).chars().take(MESSAGE_CHARS_MAX).collect();
@@ -58,7 +58,7 @@ pub(crate) fn explain(failure: &Failure, action: Action, key: &str) -> Error {
         ("408" | "409" | "412" | "429", _)
         | (_, "RequestTimeout" | "ExpiredToken" | "KMS.ThrottlingException")
         | (_, "NoSuchUpload" | "IncompleteBody" | "BadDigest") => (Unavailable, ""),
-        _ if MACHINE_LOGINS.iter().any(|host| text.contains(host)) => (
+        _ if INSTANCE_METADATA_HOSTS.iter().any(|host| text.contains(host)) => (
             Unavailable,
             "this machine's role gave no login, so give it one or set the keys in remote.log.storage.*",
         ),
@@ -107,13 +107,13 @@ pub(crate) fn too_short(key: &str) -> Error {
 }
 
 /// The first line of the first XML element of this name.
-fn element<'a>(text: &'a str, name: &str) -> &'a str {
+fn xml_element<'a>(text: &'a str, name: &str) -> &'a str {
     let rest = text.split_once(&format!("<{name}>")).map_or("", |(_, rest)| rest);
     rest.split(['<', '\n', '\r']).next().unwrap_or_default()
 }
 
 /// The innermost error.
-pub(crate) fn cause<'a>(
+pub(crate) fn root_cause<'a>(
     mut error: &'a (dyn std::error::Error + 'static),
 ) -> &'a (dyn std::error::Error + 'static) {
     while let Some(source) = error.source() {

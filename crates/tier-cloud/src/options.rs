@@ -30,7 +30,7 @@ const SECRET_KEY: &str = "aws_secret_access_key";
 const ACCOUNT: &str = "azure_storage_account_name";
 const ACCOUNT_KEY: &str = "azure_storage_account_key";
 
-const AMAZON_LOGIN: &[&str] = &[
+const AMAZON_CREDENTIALS: &[&str] = &[
     KEY_ID,
     SECRET_KEY,
     "aws_session_token",
@@ -52,14 +52,14 @@ const OTHER_URLS: [&str; 5] = [
 ];
 
 /// Pairs of options in which the library would silently ignore the first without the second.
-const NEEDS: [(&str, &str); 3] = [
+const OPTION_DEPENDENCIES: [(&str, &str); 3] = [
     ("aws_sse_kms_key_id", "aws_server_side_encryption"),
     ("aws_sse_customer_key_base64", "aws_server_side_encryption"),
     ("aws_role_arn", "aws_web_identity_token_file"),
 ];
 
 impl Cloud {
-    fn main_name(self, name: &str) -> Option<String> {
+    fn canonical_name(self, name: &str) -> Option<String> {
         fn of<K: FromStr + AsRef<str>>(name: &str) -> Option<String> {
             name.parse::<K>().ok().map(|key| key.as_ref().to_owned())
         }
@@ -72,10 +72,10 @@ impl Cloud {
 
     /// The environment variables, in lower case. A group is read only if the settings have none of its options, so a
     /// key from the settings is never combined with a token from the environment.
-    fn variables(self) -> &'static [&'static [&'static str]] {
+    fn env_vars(self) -> &'static [&'static [&'static str]] {
         match self {
             Self::Amazon => &[
-                AMAZON_LOGIN,
+                AMAZON_CREDENTIALS,
                 &["aws_region", "aws_default_region"],
                 &["aws_endpoint_url_s3", "aws_endpoint_url"],
                 &["aws_role_arn"],
@@ -119,10 +119,10 @@ pub(crate) fn target(
     variable: &dyn Fn(&str) -> Option<String>,
 ) -> Result<Target, Error> {
     let (cloud, bucket, prefix) = parse_url(&settings.url)?;
-    let given = given(cloud, bucket, settings)?;
+    let given = configured_options(cloud, bucket, settings)?;
     let mut options = given.clone();
-    for group in cloud.variables() {
-        let names = || group.iter().filter_map(|name| Some((*name, cloud.main_name(name)?)));
+    for group in cloud.env_vars() {
+        let names = || group.iter().filter_map(|name| Some((*name, cloud.canonical_name(name)?)));
         if names().any(|(_, main)| given.contains_key(&main)) {
             continue;
         }
@@ -132,7 +132,7 @@ pub(crate) fn target(
             }
         }
     }
-    for (name, needed) in NEEDS {
+    for (name, needed) in OPTION_DEPENDENCIES {
         if given.contains_key(name) && !options.contains_key(needed) {
             return Err(refuse("options", &format!("{name} needs {needed}")));
         }
@@ -143,7 +143,7 @@ pub(crate) fn target(
     }
     let is_off = |value: String| value.eq_ignore_ascii_case("true");
     if cloud == Cloud::Amazon
-        && !AMAZON_LOGIN.iter().copied().chain(["aws_skip_signature"]).any(has)
+        && !AMAZON_CREDENTIALS.iter().copied().chain(["aws_skip_signature"]).any(has)
         && variable("AWS_EC2_METADATA_DISABLED").is_some_and(is_off)
     {
         return Err(refuse("access.key.id", "the environment has no login, so give the keys"));
@@ -183,12 +183,16 @@ fn parse_url(url: &str) -> Result<(Cloud, &str, &str), Error> {
 }
 
 /// The options that the settings give.
-fn given(cloud: Cloud, bucket: &str, settings: &StoreSettings) -> Result<Options, Error> {
+fn configured_options(
+    cloud: Cloud,
+    bucket: &str,
+    settings: &StoreSettings,
+) -> Result<Options, Error> {
     let mut options = Options::new();
     let pairs = settings.options.as_deref().unwrap_or_default().split(',');
     for (at, pair) in pairs.filter(|pair| !pair.trim().is_empty()).enumerate() {
         let known = pair.split_once('=').and_then(|(name, value)| {
-            Some((cloud.main_name(&name.trim().to_lowercase())?, value.trim().to_owned()))
+            Some((cloud.canonical_name(&name.trim().to_lowercase())?, value.trim().to_owned()))
         });
         // Do not quote the name, because after a comma in a secret it is part of that secret.
         let Some((name, value)) = known else {

@@ -1,6 +1,6 @@
 //! Blocking calls with deadlines, over an asynchronous client.
 
-use crate::buffers::Buffers;
+use crate::buffers::BufferPool;
 use crate::explain::{Action, explain, too_short};
 use bytes::Bytes;
 use headwater_tier::internal::{Error, ErrorKind, Parts, Store, Version};
@@ -27,14 +27,14 @@ const THREADS_MAX: usize = 4;
 pub(crate) struct CloudStore {
     client: Box<dyn ObjectStore>,
     prefix: String,
-    buffers: Buffers,
-    runtime: OnceLock<Background>,
+    buffers: BufferPool,
+    runtime: OnceLock<BackgroundRuntime>,
 }
 
 /// A runtime that an async task may drop.
-struct Background(Option<Runtime>);
+struct BackgroundRuntime(Option<Runtime>);
 
-impl Drop for Background {
+impl Drop for BackgroundRuntime {
     fn drop(&mut self) {
         if let Some(runtime) = self.0.take() {
             runtime.shutdown_background();
@@ -90,7 +90,7 @@ impl Store for CloudStore {
             if bytes.len() < length {
                 return Err(too_short(key));
             }
-            each(self.buffers.lend(bytes));
+            each(self.buffers.wrap(bytes));
         }
         // The connection is used again only if its body was read to the end.
         let end = poll_fn(|context| body.as_mut().poll_next(context));
@@ -129,16 +129,14 @@ impl Store for CloudStore {
         sent
     }
 
-    fn list(&self, folder: &str) -> Result<Vec<String>, Error> {
-        let path = self.path(folder)?;
-        let listed =
-            self.run(Action::List, folder, self.client.list_with_delimiter(Some(&path)))?;
-        let folders = listed.common_prefixes.iter().filter_map(Path::filename);
+    fn list(&self, dir: &str) -> Result<Vec<String>, Error> {
+        let path = self.path(dir)?;
+        let listed = self.run(Action::List, dir, self.client.list_with_delimiter(Some(&path)))?;
+        let dirs = listed.common_prefixes.iter().filter_map(Path::filename);
         // Some tools mark a folder with an object of the folder's own name.
         let objects = listed.objects.iter().map(|one| &one.location).filter(|one| **one != path);
         let objects = objects.filter_map(Path::filename).map(str::to_owned);
-        let mut names: Vec<String> =
-            folders.map(|name| format!("{name}/")).chain(objects).collect();
+        let mut names: Vec<String> = dirs.map(|name| format!("{name}/")).chain(objects).collect();
         names.sort();
         Ok(names)
     }
@@ -154,7 +152,7 @@ impl Store for CloudStore {
 
 impl CloudStore {
     pub fn new(client: Box<dyn ObjectStore>, prefix: String) -> Self {
-        Self { client, prefix, buffers: Buffers::default(), runtime: OnceLock::new() }
+        Self { client, prefix, buffers: BufferPool::default(), runtime: OnceLock::new() }
     }
 
     fn path(&self, key: &str) -> Result<Path, Error> {
@@ -205,7 +203,7 @@ impl CloudStore {
                 .enable_all()
                 .build()?;
             // Another caller may have been faster.
-            let _ = self.runtime.set(Background(Some(runtime)));
+            let _ = self.runtime.set(BackgroundRuntime(Some(runtime)));
         }
         let runtime = self.runtime.get().and_then(|background| background.0.as_ref());
         runtime.ok_or_else(|| std::io::Error::other("the store is closed"))

@@ -133,7 +133,7 @@ fn objects_of_any_size_are_written_read_and_listed() {
 
 /// A store whose server responds to every request with this status and body. The receiver gets each request's first
 /// line.
-fn answering(status: u16, body: String) -> (Arc<dyn Store>, mpsc::Receiver<String>) {
+fn store_responding_with(status: u16, body: String) -> (Arc<dyn Store>, mpsc::Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     let (sender, requests) = mpsc::channel();
@@ -173,7 +173,7 @@ fn each_error_response_maps_to_its_kind_and_leaks_no_secret() {
     ] {
         let body =
             format!("<Error><Code>{code}</Code><Message>Sorry</Message><T>{SECRET}</T></Error>");
-        let (store, _) = answering(status, body);
+        let (store, _) = store_responding_with(status, body);
         let version = Version { tag: Some("1".to_owned()), id: None };
         for (error, kind) in [
             (store.get_range("key", 0..1).unwrap_err(), read),
@@ -187,7 +187,7 @@ fn each_error_response_maps_to_its_kind_and_leaks_no_secret() {
 
 #[test]
 fn the_errors_of_a_wrong_endpoint_name_the_setting() {
-    let (store, _) = answering(200, String::new());
+    let (store, _) = store_responding_with(200, String::new());
     let error = store.list("check/").unwrap_err();
     assert!(error.message.contains("without the bucket"), "{error}");
     let source = "received corrupt message of type InvalidContentType".into();
@@ -199,7 +199,7 @@ fn the_errors_of_a_wrong_endpoint_name_the_setting() {
 fn a_failed_upload_is_aborted() {
     let body =
         "<InitiateMultipartUploadResult><UploadId>7</UploadId></InitiateMultipartUploadResult>";
-    let (store, requests) = answering(200, body.to_owned());
+    let (store, requests) = store_responding_with(200, body.to_owned());
     let stop = Error::new(ErrorKind::Local, "stop");
     let mut parts = [Ok(Some(Bytes::from(vec![0u8; PART_BYTES]))), Err(stop.clone())].into_iter();
     assert_eq!(store.upload("key", &mut || parts.next().unwrap()), Err(stop));

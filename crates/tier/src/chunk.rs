@@ -4,8 +4,8 @@ use crate::batches::{self, Batch};
 use crate::error::{Error, ErrorKind, if_found};
 use crate::format::load;
 use crate::index::Index;
-use crate::manifest::{Place, Segment};
-use crate::store::{Pace, Store};
+use crate::manifest::{RemoteLocation, Segment};
+use crate::store::{Store, ThrottleFn};
 use bytes::Bytes;
 use headwater_protocol::records::{ReceivedBatch, crc32c};
 use headwater_types::{EndOffset, LeaderEpoch, Offset};
@@ -37,13 +37,13 @@ impl Chunk {
     /// Reads chunks with one request. `each` gets one result per chunk number, in order and as soon as it arrives.
     pub fn load(
         store: &dyn Store,
-        place: &Place,
+        location: &RemoteLocation,
         segment: &Segment,
         index: &Index,
         mut numbers: Range<usize>,
         each: &mut dyn FnMut(Result<Self, Error>),
     ) {
-        let key = place.key(segment, "log");
+        let key = location.key(segment, "log");
         let entries = index.entries.iter().take(numbers.end).skip(numbers.start);
         let lengths: Vec<u64> = entries.map(|entry| entry.length).collect();
         let first = index.entries.get(numbers.start);
@@ -156,14 +156,14 @@ impl Chunk {
 /// store, and failing would leave the partition under-replicated.
 pub fn replica_start(
     store: &dyn Store,
-    place: &Place,
+    location: &RemoteLocation,
     leaders_start: Offset,
     skipped: &mut dyn FnMut(Error),
 ) -> Result<(Offset, Option<Bytes>), Error> {
-    let manifest = if_found(load(store, place))?;
+    let manifest = if_found(load(store, location))?;
     for segment in manifest.iter().flat_map(|manifest| &manifest.segments) {
         if let Some(blob) = segment.snapshot.filter(|_| segment.end.next() >= leaders_start) {
-            match blob.read(store, &place.key(segment, "snapshot")) {
+            match blob.read(store, &location.key(segment, "snapshot")) {
                 Ok(snapshot) => return Ok((segment.end.next(), Some(snapshot))),
                 Err(error) if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Damaged) => {
                     skipped(error);
@@ -178,24 +178,24 @@ pub fn replica_start(
 /// Reads and checks the objects of a segment. Returns their size.
 pub fn verify_segment(
     store: &dyn Store,
-    place: &Place,
+    location: &RemoteLocation,
     segment: &Segment,
-    pace: &mut Pace<'_>,
+    pace: &mut ThrottleFn<'_>,
 ) -> Result<u64, Error> {
     pace(segment.index.bytes as usize)?;
-    let index = Index::load(store, place, segment)?;
+    let index = Index::load(store, location, segment)?;
     for first in (0..index.entries.len()).step_by(CHUNKS_PER_REQUEST) {
         let numbers = first..index.entries.len().min(first + CHUNKS_PER_REQUEST);
         numbers.clone().try_for_each(|number| pace(index.chunk_bytes(number)))?;
         let mut failure = None;
-        Chunk::load(store, place, segment, &index, numbers, &mut |chunk| {
+        Chunk::load(store, location, segment, &index, numbers, &mut |chunk| {
             failure = failure.take().or(chunk.err());
         });
         failure.map_or(Ok(()), Err)?;
     }
     if let Some(blob) = segment.snapshot {
         pace(blob.bytes as usize)?;
-        blob.read(store, &place.key(segment, "snapshot"))?;
+        blob.read(store, &location.key(segment, "snapshot"))?;
     }
     Ok(segment.bytes + segment.index.bytes + segment.snapshot.map_or(0, |blob| blob.bytes))
 }

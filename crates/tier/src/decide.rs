@@ -1,11 +1,11 @@
 //! The leader's decisions, as functions of the manifest and the local log. They do no I/O.
 
-use crate::local::{Local, LocalSegment, Retention};
+use crate::local::{LocalSegment, LocalState, Retention};
 use crate::manifest::{EpochStart, Manifest, Segment, SegmentName, epoch_at};
 use headwater_types::{EndOffset, Offset};
 
 /// Whether the log has lost or never had the partition's records, so that the manifest is all there is.
-pub(crate) fn is_blank(local: &Local) -> bool {
+pub(crate) fn is_blank(local: &LocalState) -> bool {
     local.end == EndOffset(0) && local.has_uploads
 }
 
@@ -17,7 +17,7 @@ pub(crate) fn drop_snapshots(manifest: &mut Manifest) {
 }
 
 /// The offset at which the manifest diverges from this log after an unclean election, if it does.
-pub(crate) fn divergence(manifest: &Manifest, local: &Local) -> Option<Offset> {
+pub(crate) fn divergence(manifest: &Manifest, local: &LocalState) -> Option<Offset> {
     // The manifest's last leader cannot have known a later epoch.
     let later = local.epochs.iter().find(|one| one.epoch > manifest.leader_epoch);
     // The local log no longer has these offsets, but epochs never decrease, so they cannot have had a higher epoch than
@@ -38,16 +38,16 @@ pub(crate) fn divergence(manifest: &Manifest, local: &Local) -> Option<Offset> {
     manifest.end().covers(limit).then_some(limit)
 }
 
-/// Truncates the manifest at `limit`, and moves the removed segments to `cut`.
+/// Truncates the manifest at `limit`, and moves the removed segments to `truncate`.
 ///
 /// The segments that stay keep their aborted transactions. Those hold the coordinator's decisions, also where the new
 /// log has lost the markers.
-pub(crate) fn cut(manifest: &mut Manifest, limit: Offset) {
+pub(crate) fn truncate(manifest: &mut Manifest, limit: Offset) {
     // Otherwise the new records at these offsets would count as deleted.
     manifest.start = manifest.start.min(limit);
     let whole = manifest.segments.partition_point(|one| !one.end.covers(limit));
     for segment in manifest.segments.split_off(whole) {
-        if !manifest.names(segment.name()) {
+        if !manifest.references(segment.name()) {
             manifest.cut.push(segment);
         }
         if segment.base.max(manifest.start) < limit {
@@ -86,20 +86,27 @@ fn add_epochs(epochs: &mut Vec<EpochStart>, from: &[EpochStart], start: Offset, 
     }
 }
 
-pub(crate) fn add_segment(manifest: &mut Manifest, segment: Segment, local: &Local) {
+pub(crate) fn add_segment(manifest: &mut Manifest, segment: Segment, local: &LocalState) {
     add_epochs(&mut manifest.epochs, &local.epochs, segment.base, segment.end);
     manifest.segments.push(segment);
 }
 
 /// The local segment to upload next, and the first offset to take from it.
-pub(crate) fn next_upload(manifest: &Manifest, local: &Local) -> Option<(Offset, LocalSegment)> {
+pub(crate) fn next_upload(
+    manifest: &Manifest,
+    local: &LocalState,
+) -> Option<(Offset, LocalSegment)> {
     let from = manifest.end().next().max(local.start);
     let segment = local.segments.iter().find(|one| one.end.covers(from))?;
     (segment.end <= local.last_stable && !local.is_copy_disabled).then_some((from, *segment))
 }
 
 /// The new start offset that total retention over both tiers requires, if it has to move.
-pub(crate) fn retained_start(manifest: &Manifest, local: &Local, now_ms: i64) -> Option<Offset> {
+pub(crate) fn retained_start(
+    manifest: &Manifest,
+    local: &LocalState,
+    now_ms: i64,
+) -> Option<Offset> {
     // As in Kafka, a local segment whose first part is in the store adds nothing to the size. So no byte counts twice.
     let remote_end = manifest.end();
     let counted = |base: Offset, bytes: u64| if remote_end.covers(base) { 0 } else { bytes };
@@ -109,7 +116,7 @@ pub(crate) fn retained_start(manifest: &Manifest, local: &Local, now_ms: i64) ->
     let active_base = local.segments.last().map_or(local.start, |last| last.end.next());
     let active_bytes = counted(active_base, local.active_bytes);
     let limit = local.last_stable.max(remote_end);
-    let end = expired(remote.chain(beyond), active_bytes, limit, local.retention, now_ms)?;
+    let end = expired_end(remote.chain(beyond), active_bytes, limit, local.retention, now_ms)?;
     // Move the start past a following gap too, because its records are older than those after it, and no consumer could
     // get past it.
     let next = manifest.segments.iter().find(|one| one.end > end);
@@ -117,7 +124,7 @@ pub(crate) fn retained_start(manifest: &Manifest, local: &Local, now_ms: i64) ->
 }
 
 /// The offset before which the local log may delete everything.
-pub(crate) fn local_start(manifest: &Manifest, local: &Local, now_ms: i64) -> Offset {
+pub(crate) fn local_start(manifest: &Manifest, local: &LocalState, now_ms: i64) -> Offset {
     // Keep local data until the metadata records the uploads, because until then a missing manifest would go unnoticed.
     if !local.has_uploads {
         return manifest.start;
@@ -128,13 +135,14 @@ pub(crate) fn local_start(manifest: &Manifest, local: &Local, now_ms: i64) -> Of
         let since_ms = if one.newest_ms > now_ms { one.modified_ms } else { one.newest_ms };
         (one.end, one.bytes, since_ms)
     });
-    let end = expired(segments, local.active_bytes, manifest.end(), local.local_retention, now_ms);
+    let end =
+        expired_end(segments, local.active_bytes, manifest.end(), local.local_retention, now_ms);
     end.map_or(manifest.start, EndOffset::next)
 }
 
 /// Applies Kafka's retention to the end, size and time of each closed segment. Returns the end of the last expired
 /// segment, which is at most `limit`.
-fn expired(
+fn expired_end(
     segments: impl Iterator<Item = (EndOffset, u64, i64)> + Clone,
     active_bytes: u64,
     limit: EndOffset,
@@ -163,5 +171,5 @@ pub(crate) fn is_garbage(manifest: &Manifest, name: SegmentName) -> bool {
     let (base, term) = name;
     term <= manifest.term
         && (base < manifest.start || manifest.segment_of(base).is_some())
-        && !manifest.names(name)
+        && !manifest.references(name)
 }

@@ -52,9 +52,9 @@ struct FileStore {
 }
 
 /// A file that is removed unless it was renamed.
-struct Temporary(PathBuf);
+struct TempFile(PathBuf);
 
-impl Drop for Temporary {
+impl Drop for TempFile {
     fn drop(&mut self) {
         let _ = fs::remove_file(&self.0);
     }
@@ -66,7 +66,7 @@ impl Store for FileStore {
         if size > bytes_max {
             return Err(Error::damaged(key, format!("it is larger than {bytes_max} bytes")));
         }
-        let bytes = read(file, 0..size).map_err(|error| self.failed("read", key, &error))?;
+        let bytes = read(file, 0..size).map_err(|error| self.io_error("read", key, &error))?;
         let version = version_of(&bytes);
         Ok((bytes, version))
     }
@@ -76,7 +76,7 @@ impl Store for FileStore {
         if size < range.end {
             return Err(Error::damaged(key, format!("it is shorter than {} bytes", range.end)));
         }
-        read(file, range).map_err(|error| self.failed("read", key, &error))
+        read(file, range).map_err(|error| self.io_error("read", key, &error))
     }
 
     fn put_if(
@@ -85,7 +85,7 @@ impl Store for FileStore {
         bytes: Bytes,
         expected: Option<&Version>,
     ) -> Result<Version, Error> {
-        let failed = |error: io::Error| self.failed("write", key, &error);
+        let failed = |error: io::Error| self.io_error("write", key, &error);
         let (path, version) = (self.path(key)?, version_of(&bytes));
         let mut rest = Some(bytes);
         let temporary = self.write_temporary(key, &path, &mut || Ok(rest.take()))?;
@@ -107,23 +107,24 @@ impl Store for FileStore {
         let path = self.path(key)?;
         let temporary = self.write_temporary(key, &path, parts)?;
         let renamed = fs::rename(&temporary.0, &path).and_then(|()| sync_parent(&path));
-        renamed.map_err(|error| self.failed("write", key, &error))
+        renamed.map_err(|error| self.io_error("write", key, &error))
     }
 
-    fn list(&self, folder: &str) -> Result<Vec<String>, Error> {
-        let path = match folder.strip_suffix('/') {
-            None if folder.is_empty() => self.root.clone(),
-            key => self.path(key.unwrap_or(folder))?,
+    fn list(&self, dir: &str) -> Result<Vec<String>, Error> {
+        let path = match dir.strip_suffix('/') {
+            None if dir.is_empty() => self.root.clone(),
+            key => self.path(key.unwrap_or(dir))?,
         };
-        let listed = names(&path, usize::MAX).and_then(|names| self.check_root().map(|()| names));
-        let mut names = listed.map_err(|error| self.failed("list", folder, &error))?;
+        let listed =
+            list_names(&path, usize::MAX).and_then(|names| self.check_root().map(|()| names));
+        let mut names = listed.map_err(|error| self.io_error("list", dir, &error))?;
         names.sort();
         Ok(names)
     }
 
     fn delete(&self, key: &str) -> Result<(), Error> {
         let path = self.path(key)?;
-        self.remove(key, &path).map_err(|error| self.failed("delete", key, &error))
+        self.remove(key, &path).map_err(|error| self.io_error("delete", key, &error))
     }
 }
 
@@ -136,8 +137,8 @@ impl FileStore {
     }
 
     /// The directories between the root and a file, innermost first.
-    fn folders<'a>(&self, path: &'a Path) -> Vec<&'a Path> {
-        path.ancestors().skip(1).take_while(|folder| *folder != self.root.as_path()).collect()
+    fn dirs<'a>(&self, path: &'a Path) -> Vec<&'a Path> {
+        path.ancestors().skip(1).take_while(|dir| *dir != self.root.as_path()).collect()
     }
 
     fn check_root(&self) -> io::Result<()> {
@@ -151,7 +152,7 @@ impl FileStore {
             Err(error) if is_missing(&error) && self.check_root().is_ok() => {
                 Err(Error::new(ErrorKind::NotFound, format!("the object {key} is missing")))
             }
-            Err(error) => Err(self.failed("read", key, &error)),
+            Err(error) => Err(self.io_error("read", key, &error)),
         }
     }
 
@@ -161,12 +162,12 @@ impl FileStore {
         key: &str,
         path: &Path,
         parts: &mut Parts<'_>,
-    ) -> Result<Temporary, Error> {
-        let failed = |error: io::Error| self.failed("write", key, &error);
+    ) -> Result<TempFile, Error> {
+        let failed = |error: io::Error| self.io_error("write", key, &error);
         let random = RandomState::new().hash_one(key);
         let path = path.with_file_name(format!("{TEMPORARY}{random:016x}"));
         let mut file = self.create(&path).map_err(failed)?;
-        let temporary = Temporary(path);
+        let temporary = TempFile(path);
         while let Some(bytes) = parts()? {
             file.write_all(&bytes).map_err(failed)?;
         }
@@ -180,7 +181,7 @@ impl FileStore {
                 Err(error) if is_missing(&error) => {}
                 created => return created,
             }
-            match self.folders(path).into_iter().rev().try_for_each(create_folder) {
+            match self.dirs(path).into_iter().rev().try_for_each(ensure_dir) {
                 Err(error) if is_missing(&error) => {}
                 created => created?,
             }
@@ -202,16 +203,16 @@ impl FileStore {
             synced => synced?,
         }
         // This stops at the first directory that is not empty.
-        let _ = self.folders(path).into_iter().try_for_each(fs::remove_dir);
+        let _ = self.dirs(path).into_iter().try_for_each(fs::remove_dir);
         Ok(())
     }
 
     /// The lock ends when the file is dropped.
     #[expect(clippy::disallowed_methods, reason = "no call waits for a lock with a deadline")]
     fn lock(&self, key: &str) -> io::Result<File> {
-        let folder = self.root.join("~locks");
-        create_folder(&folder)?;
-        let path = folder.join((crc32c(key.as_bytes()) % LOCKS).to_string());
+        let dir = self.root.join("~locks");
+        ensure_dir(&dir)?;
+        let path = dir.join((crc32c(key.as_bytes()) % LOCKS).to_string());
         let file = File::options().write(true).create(true).truncate(false).open(&path)?;
         for _ in 0..LOCK_TRIES_MAX {
             match file.try_lock() {
@@ -223,7 +224,7 @@ impl FileStore {
         Err(io::Error::other(format!("another broker holds the lock {}", path.display())))
     }
 
-    fn failed(&self, verb: &str, key: &str, error: &io::Error) -> Error {
+    fn io_error(&self, verb: &str, key: &str, error: &io::Error) -> Error {
         let kind = match error.kind() {
             io::ErrorKind::PermissionDenied
             | io::ErrorKind::ReadOnlyFilesystem
@@ -258,10 +259,10 @@ fn read(mut file: File, range: Range<u64>) -> io::Result<Bytes> {
     Ok(Bytes::from(bytes))
 }
 
-fn create_folder(folder: &Path) -> io::Result<()> {
-    match fs::create_dir(folder) {
+fn ensure_dir(dir: &Path) -> io::Result<()> {
+    match fs::create_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-        created => created.and_then(|()| sync_parent(folder)),
+        created => created.and_then(|()| sync_parent(dir)),
     }
 }
 
@@ -270,9 +271,9 @@ fn sync_parent(path: &Path) -> io::Result<()> {
 }
 
 /// Lists at most `count_max` objects and non-empty directories. It also removes old temporary files.
-fn names(folder: &Path, count_max: usize) -> io::Result<Vec<String>> {
+fn list_names(dir: &Path, count_max: usize) -> io::Result<Vec<String>> {
     let mut found = Vec::new();
-    let entries = match fs::read_dir(folder) {
+    let entries = match fs::read_dir(dir) {
         Err(error) if is_missing(&error) => return Ok(found),
         entries => entries?,
     };
@@ -287,7 +288,7 @@ fn names(folder: &Path, count_max: usize) -> io::Result<Vec<String>> {
             }
         } else if !entry.file_type()?.is_dir() {
             found.push(name);
-        } else if !names(&entry.path(), 1)?.is_empty() {
+        } else if !list_names(&entry.path(), 1)?.is_empty() {
             found.push(name + "/");
         }
         if found.len() == count_max {

@@ -4,7 +4,7 @@
 //! damaged manifest is never taken for a newer one.
 
 use crate::error::Error;
-use crate::manifest::{Blob, EpochStart, Manifest, Place, Segment};
+use crate::manifest::{BlobDigest, EpochStart, Manifest, RemoteLocation, Segment};
 use crate::store::{Store, Version};
 use bytes::Bytes;
 use headwater_protocol::records::crc32c;
@@ -27,16 +27,16 @@ const BLOB_BYTES_MAX: u64 = 1 << 30;
 const SEGMENT_BYTES_MAX: u64 = 1 << 40;
 
 /// Reads and checks a partition's manifest.
-pub fn load(store: &dyn Store, place: &Place) -> Result<Manifest, Error> {
-    load_with_version(store, place).map(|(manifest, _)| manifest)
+pub fn load(store: &dyn Store, location: &RemoteLocation) -> Result<Manifest, Error> {
+    load_with_version(store, location).map(|(manifest, _)| manifest)
 }
 
 pub(crate) fn load_with_version(
     store: &dyn Store,
-    place: &Place,
+    location: &RemoteLocation,
 ) -> Result<(Manifest, Version), Error> {
-    let (bytes, version) = store.get(&place.manifest_key(), MANIFEST_BYTES_MAX)?;
-    Ok((decode(&bytes, place)?, version))
+    let (bytes, version) = store.get(&location.manifest_key(), MANIFEST_BYTES_MAX)?;
+    Ok((decode(&bytes, location)?, version))
 }
 
 /// Raises the revision, and writes the manifest if the stored one has the version `expected`.
@@ -46,9 +46,11 @@ pub(crate) fn save(
     expected: Option<&Version>,
 ) -> Result<Version, Error> {
     manifest.revision += 1;
-    let (key, bytes) = (manifest.place.manifest_key(), encode(manifest));
+    let (key, bytes) = (manifest.location.manifest_key(), encode(manifest));
     let is_large = bytes.len() as u64 > MANIFEST_BYTES_MAX;
-    if let Some(flaw) = flaw(manifest).or(is_large.then_some("it is larger than 64 MiB")) {
+    if let Some(flaw) =
+        violated_invariant(manifest).or(is_large.then_some("it is larger than 64 MiB"))
+    {
         return Err(Error::misconfigured(format!("a new {key} cannot be written: {flaw}")));
     }
     store.put_if(&key, bytes, expected)
@@ -64,10 +66,10 @@ pub(crate) fn with_checksum(rest: &str) -> Bytes {
 
 /// Each segment has a line of its own.
 pub(crate) fn encode(manifest: &Manifest) -> Bytes {
-    let Manifest { place, leader_epoch, term, revision, start, partitions, .. } = manifest;
+    let Manifest { location, leader_epoch, term, revision, start, partitions, .. } = manifest;
     let text = |text: &str| Value::from(text).to_string();
-    let (topic, cluster_id) = (text(&place.topic), text(&manifest.cluster_id));
-    let (tier_id, partition) = (place.tier_id, place.partition);
+    let (topic, cluster_id) = (text(&location.topic), text(&manifest.cluster_id));
+    let (tier_id, partition) = (location.tier_id, location.partition);
     let configs = manifest.configs.iter().map(|(name, value)| text(name) + ":" + &text(value));
     let configs = join(configs);
     let epochs = join(manifest.epochs.iter().map(|one| format!("[{},{}]", one.epoch, one.start)));
@@ -90,7 +92,7 @@ fn join(parts: impl Iterator<Item = String>) -> String {
 
 fn encode_segment(segment: &Segment) -> String {
     let Segment { base, end, term, bytes, max_timestamp, newest_ms, .. } = segment;
-    let blob = |blob: Blob| format!("[{},{}]", blob.bytes, blob.crc);
+    let blob = |blob: BlobDigest| format!("[{},{}]", blob.bytes, blob.crc);
     let index = blob(segment.index);
     let snapshot = segment.snapshot.map_or_else(|| "null".to_owned(), blob);
     format!(
@@ -100,8 +102,8 @@ fn encode_segment(segment: &Segment) -> String {
     )
 }
 
-pub(crate) fn decode(bytes: &[u8], place: &Place) -> Result<Manifest, Error> {
-    let key = place.manifest_key();
+pub(crate) fn decode(bytes: &[u8], location: &RemoteLocation) -> Result<Manifest, Error> {
+    let key = location.manifest_key();
     let parts = bytes.split_at_checked(head(0).len());
     if parts.is_none_or(|(first, rest)| first != head(crc32c(rest)).as_bytes()) {
         return Err(Error::damaged(&key, "its checksum is wrong"));
@@ -114,10 +116,13 @@ pub(crate) fn decode(bytes: &[u8], place: &Place) -> Result<Manifest, Error> {
     let Some(manifest) = parse(&json).filter(|_| version == Some(VERSION)) else {
         return Err(Error::damaged(&key, "a field is missing or malformed"));
     };
-    if manifest.place != *place {
-        return Err(Error::damaged(&key, format!("it belongs into {}", manifest.place.folder())));
+    if manifest.location != *location {
+        return Err(Error::damaged(
+            &key,
+            format!("it belongs into {}", manifest.location.prefix()),
+        ));
     }
-    match flaw(&manifest) {
+    match violated_invariant(&manifest) {
         Some(flaw) => Err(Error::damaged(&key, flaw)),
         None => Ok(manifest),
     }
@@ -137,7 +142,7 @@ fn parse(json: &Value) -> Option<Manifest> {
         configs.insert(name.clone(), value.as_str()?.to_owned());
     }
     Some(Manifest {
-        place: Place {
+        location: RemoteLocation {
             topic: json.get("topic")?.as_str()?.into(),
             tier_id: json.get("tier_id")?.as_str()?.parse().ok()?,
             partition: PartitionIndex(number(json.get("partition"))?),
@@ -169,9 +174,9 @@ fn parse_segment(json: &Value) -> Option<Segment> {
     })
 }
 
-fn parse_blob(json: &Value) -> Option<Blob> {
+fn parse_blob(json: &Value) -> Option<BlobDigest> {
     let [bytes, crc] = json.as_array()?.as_slice() else { return None };
-    Some(Blob { bytes: number(Some(bytes))?, crc: number(Some(crc))? })
+    Some(BlobDigest { bytes: number(Some(bytes))?, crc: number(Some(crc))? })
 }
 
 fn parse_epoch(json: &Value) -> Option<EpochStart> {
@@ -181,7 +186,7 @@ fn parse_epoch(json: &Value) -> Option<EpochStart> {
 }
 
 /// The first invariant that does not hold.
-fn flaw(manifest: &Manifest) -> Option<&'static str> {
+fn violated_invariant(manifest: &Manifest) -> Option<&'static str> {
     let Manifest { segments, cut, epochs, start, .. } = manifest;
     let is_sound = |one: &Segment| {
         let blobs = one.index.bytes.max(one.snapshot.map_or(0, |blob| blob.bytes));

@@ -7,8 +7,8 @@
 //! ```
 
 use crate::error::Error;
-use crate::local::Aborted;
-use crate::manifest::{Place, Segment};
+use crate::local::AbortedTxn;
+use crate::manifest::{RemoteLocation, Segment};
 use crate::store::Store;
 use bytes::{Buf, BufMut, Bytes, TryGetError};
 use headwater_types::{EndOffset, Offset, ProducerId};
@@ -35,13 +35,17 @@ pub struct Index {
     /// The segment's end in the manifest.
     end: EndOffset,
     /// Sorted by marker offset. Each is paired with the lowest first offset among itself and all later ones.
-    aborted: Vec<(Aborted, Offset)>,
+    aborted: Vec<(AbortedTxn, Offset)>,
 }
 
 impl Index {
     /// Reads and checks the index.
-    pub fn load(store: &dyn Store, place: &Place, segment: &Segment) -> Result<Self, Error> {
-        let key = place.key(segment, "chunks");
+    pub fn load(
+        store: &dyn Store,
+        location: &RemoteLocation,
+        segment: &Segment,
+    ) -> Result<Self, Error> {
+        let key = location.key(segment, "chunks");
         let mut bytes = segment.index.read(store, &key)?;
         let short = |_: TryGetError| Error::damaged(&key, "it is cut short");
         let version = bytes.try_get_u32().map_err(short)?;
@@ -86,13 +90,13 @@ impl Index {
     }
 
     /// The aborted transactions that overlap these offsets, in the order of their markers.
-    pub fn aborted(&self, offsets: Range<Offset>) -> Vec<Aborted> {
+    pub fn aborted(&self, offsets: Range<Offset>) -> Vec<AbortedTxn> {
         let first = self.aborted.partition_point(|(one, _)| one.last < offsets.start);
         let near = self.aborted.iter().skip(first).take_while(|(_, least)| *least < offsets.end);
         near.map(|(one, _)| *one).filter(|one| one.first < offsets.end).collect()
     }
 
-    pub(crate) fn encode(entries: &[Entry], aborted: &[Aborted]) -> Bytes {
+    pub(crate) fn encode(entries: &[Entry], aborted: &[AbortedTxn]) -> Bytes {
         let mut out: Vec<u8> = Vec::new();
         out.put_u32(VERSION);
         out.put_u64(entries.len() as u64);
@@ -127,7 +131,7 @@ impl Index {
         for _ in 0..transactions {
             let producer = ProducerId(bytes.try_get_i64()?);
             let (first, last) = (Offset(bytes.try_get_i64()?), Offset(bytes.try_get_i64()?));
-            index.aborted.push((Aborted { producer, first, last }, first));
+            index.aborted.push((AbortedTxn { producer, first, last }, first));
         }
         index.aborted.sort_by_key(|(one, _)| one.last);
         let mut so_far = Offset(i64::MAX);

@@ -44,10 +44,12 @@ pub mod internal {
     pub use crate::file::open_file_store;
     pub use crate::format::load;
     pub use crate::index::Index;
-    pub use crate::local::{Aborted, Local, LocalLog, LocalSegment, Retention, Source};
-    pub use crate::manifest::{Blob, EpochStart, Manifest, Place, Segment};
+    pub use crate::local::{
+        AbortedTxn, LocalLog, LocalSegment, LocalState, Retention, UploadSource,
+    };
+    pub use crate::manifest::{BlobDigest, EpochStart, Manifest, RemoteLocation, Segment};
     pub use crate::owner::{check_owner, check_store, owner, take_over_store};
     pub use crate::store::{OpenStore, Parts, Store, StoreSettings, Version};
     pub use crate::topics::{delete_topic, stored_manifests, stored_topics, take_over_topic};
-    pub use crate::uploader::{Note, Step, Uploader};
+    pub use crate::uploader::{LogMessage, Step, Uploader};
 }

@@ -34,7 +34,7 @@ pub struct Retention {
 
 /// The state of a leader's log and topic at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Local {
+pub struct LocalState {
     /// The local start.
     pub start: Offset,
     /// The end of the log.
@@ -48,7 +48,7 @@ pub struct Local {
     /// The epochs from `start` on, sorted.
     pub epochs: Vec<EpochStart>,
     /// The records before it are to be deleted from both tiers.
-    pub wanted_start: Offset,
+    pub requested_start: Offset,
     /// The limits for both tiers together.
     pub retention: Retention,
     /// The limits for the local tier.
@@ -65,7 +65,7 @@ pub struct Local {
 
 /// An aborted transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Aborted {
+pub struct AbortedTxn {
     /// Its producer.
     pub producer: ProducerId,
     /// Its first record.
@@ -75,11 +75,11 @@ pub struct Aborted {
 }
 
 /// The content of one upload.
-pub struct Source {
+pub struct UploadSource {
     /// The bytes of the segment's file from the first wanted batch on, unchecked.
     pub batches: Box<dyn Read + Send>,
     /// All aborted transactions that overlap those offsets, also if their markers are in later segments.
-    pub aborted: Vec<Aborted>,
+    pub aborted: Vec<AbortedTxn>,
     /// The producer snapshot at the segment's end, in Kafka's format.
     pub snapshot: Option<Bytes>,
 }
@@ -87,10 +87,10 @@ pub struct Source {
 /// A log during one leader epoch. Its reads may block on the disk, and fail as fenced once that leadership has ended.
 pub trait LocalLog {
     /// The present state.
-    fn state(&self) -> Result<Local, Error>;
+    fn state(&self) -> Result<LocalState, Error>;
 
     /// Opens the closed segment that ends at `end`, from the batch that has `from`, or the next one.
-    fn open(&self, from: Offset, end: EndOffset) -> Result<Source, Error>;
+    fn open(&self, from: Offset, end: EndOffset) -> Result<UploadSource, Error>;
 
     /// Reports a confirmed manifest whose start has moved during an upload, so that DeleteRecords need not wait for the
     /// upload.

@@ -17,7 +17,7 @@ pub(crate) type SegmentName = (Offset, u64);
 
 /// The location of a partition's objects in the store.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Place {
+pub struct RemoteLocation {
     /// The topic's name.
     pub topic: Arc<str>,
     /// It is new each time that tiering is turned on for a topic, so no key prefix is used twice.
@@ -26,15 +26,15 @@ pub struct Place {
     pub partition: PartitionIndex,
 }
 
-impl Place {
+impl RemoteLocation {
     /// The partition's key prefix, which ends in `/`.
-    pub fn folder(&self) -> String {
+    pub fn prefix(&self) -> String {
         format!("topics/{}/{}/{}/", self.topic, self.tier_id, self.partition.0)
     }
 
     /// The key of the manifest.
     pub fn manifest_key(&self) -> String {
-        format!("{}{MANIFEST_NAME}", self.folder())
+        format!("{}{MANIFEST_NAME}", self.prefix())
     }
 
     /// The key of a segment's object with the extension `log`, `chunks` or `snapshot`.
@@ -43,7 +43,7 @@ impl Place {
     }
 
     pub(crate) fn key_of(&self, name: SegmentName, extension: &str) -> String {
-        self.folder() + &object_name(name, extension)
+        self.prefix() + &object_name(name, extension)
     }
 
     /// Deletes all objects of a segment. A snapshot may exist although the manifest has dropped it.
@@ -66,14 +66,14 @@ pub(crate) fn parse_object_name(text: &str) -> Option<SegmentName> {
 
 /// The size and checksum of an object that is read whole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Blob {
+pub struct BlobDigest {
     /// Its size.
     pub bytes: u64,
     /// Its CRC-32C.
     pub crc: u32,
 }
 
-impl Blob {
+impl BlobDigest {
     pub(crate) fn of(bytes: &[u8]) -> Self {
         Self { bytes: bytes.len() as u64, crc: crc32c(bytes) }
     }
@@ -104,9 +104,9 @@ pub struct Segment {
     /// The time from which retention counts its age.
     pub newest_ms: i64,
     /// The index of its chunks and aborted transactions.
-    pub index: Blob,
+    pub index: BlobDigest,
     /// The state of the producers at `end`.
-    pub snapshot: Option<Blob>,
+    pub snapshot: Option<BlobDigest>,
 }
 
 impl Segment {
@@ -128,7 +128,7 @@ pub struct EpochStart {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manifest {
     /// The partition's location in the store.
-    pub place: Place,
+    pub location: RemoteLocation,
     /// The cluster that may change it.
     pub cluster_id: String,
     /// The epoch of the last leader that has claimed it.
@@ -175,7 +175,7 @@ impl Manifest {
     }
 
     /// Whether an entry of `segments` or `cut` has this name.
-    pub(crate) fn names(&self, name: SegmentName) -> bool {
+    pub(crate) fn references(&self, name: SegmentName) -> bool {
         self.segment_of(name.0).into_iter().chain(&self.cut).any(|one| one.name() == name)
     }
 }

@@ -22,7 +22,7 @@ pub fn owner(store: &dyn Store) -> Result<Option<String>, Error> {
 pub fn check_owner(store: &dyn Store, cluster_id: &str) -> Result<(), Error> {
     match owner(store)? {
         Some(found) if found == cluster_id => Ok(()),
-        Some(found) => Err(foreign(&found)),
+        Some(found) => Err(wrong_owner_error(&found)),
         None => Err(Error::misconfigured(format!(
             "the store has no {KEY}; check remote.log.storage.url, and that the store was not emptied"
         ))),
@@ -33,16 +33,16 @@ pub fn check_owner(store: &dyn Store, cluster_id: &str) -> Result<(), Error> {
 pub fn check_store(store: &dyn Store, cluster_id: &str, node_id: i32) -> Result<(), Error> {
     let found = owner(store)?;
     if let Some(other) = found.as_deref().filter(|found| *found != cluster_id) {
-        return Err(foreign(other));
+        return Err(wrong_owner_error(other));
     }
     let key = format!("check-{node_id}-{}", CHECKS.fetch_add(1, Ordering::Relaxed));
     // An earlier process may have left it.
     store.delete(&key)?;
-    let (tried, deleted) = (try_conditions(store, &key), store.delete(&key));
+    let (tried, deleted) = (check_conditional_writes(store, &key), store.delete(&key));
     tried.and(deleted)?;
     // Listing needs its own permission. This prefix is empty, so the check costs one request.
     store.list("check/")?;
-    if found.is_some() || if_allowed(store.put_if(KEY, encode(cluster_id), None))?.is_some() {
+    if found.is_some() || unless_conflict(store.put_if(KEY, encode(cluster_id), None))?.is_some() {
         return Ok(());
     }
     check_owner(store, cluster_id)
@@ -57,13 +57,13 @@ pub fn take_over_store(store: &dyn Store, cluster_id: &str) -> Result<(), Error>
         _ => {}
     }
     let version = found.map(|(_, version)| version);
-    if_allowed(store.put_if(KEY, encode(cluster_id), version.as_ref()))?;
+    unless_conflict(store.put_if(KEY, encode(cluster_id), version.as_ref()))?;
     check_owner(store, cluster_id)
 }
 
-fn try_conditions(store: &dyn Store, key: &str) -> Result<(), Error> {
+fn check_conditional_writes(store: &dyn Store, key: &str) -> Result<(), Error> {
     let put = |text: &'static str, expected: Option<&Version>| {
-        if_allowed(store.put_if(key, Bytes::from_static(text.as_bytes()), expected))
+        unless_conflict(store.put_if(key, Bytes::from_static(text.as_bytes()), expected))
     };
     let unfit = |fault: &str| {
         Error::misconfigured(format!(
@@ -88,14 +88,14 @@ fn try_conditions(store: &dyn Store, key: &str) -> Result<(), Error> {
 }
 
 /// Turns the error of a failed condition into `None`.
-fn if_allowed(written: Result<Version, Error>) -> Result<Option<Version>, Error> {
+fn unless_conflict(written: Result<Version, Error>) -> Result<Option<Version>, Error> {
     match written {
         Err(error) if error.kind == ErrorKind::Conflict => Ok(None),
         other => other.map(Some),
     }
 }
 
-fn foreign(owner: &str) -> Error {
+fn wrong_owner_error(owner: &str) -> Error {
     Error::misconfigured(format!(
         "the store belongs to the cluster {owner}, as its {KEY} says; give each cluster a prefix \
          of its own in remote.log.storage.url, or run `headwater tier restore` if that cluster is lost"

@@ -3,7 +3,7 @@
 use crate::decide::drop_snapshots;
 use crate::error::{Error, ErrorKind, if_found};
 use crate::format::{load, load_with_version, save};
-use crate::manifest::{Manifest, Place};
+use crate::manifest::{Manifest, RemoteLocation};
 use crate::owner::check_owner;
 use crate::store::Store;
 use headwater_types::{LeaderEpoch, PartitionIndex, Uuid};
@@ -14,9 +14,9 @@ const TAKE_OVER_TRIES_MAX: usize = 5;
 /// The names and tier ids of the topics in the store, by listing alone.
 pub fn stored_topics(store: &dyn Store) -> Result<Vec<(String, Uuid)>, Error> {
     let mut topics = Vec::new();
-    for name in folders(store, "topics/")? {
-        for folder in folders(store, &format!("topics/{name}/"))? {
-            topics.extend(folder.parse::<Uuid>().ok().map(|tier_id| (name.clone(), tier_id)));
+    for name in list_dirs(store, "topics/")? {
+        for dir in list_dirs(store, &format!("topics/{name}/"))? {
+            topics.extend(dir.parse::<Uuid>().ok().map(|tier_id| (name.clone(), tier_id)));
         }
     }
     Ok(topics)
@@ -30,12 +30,12 @@ pub fn stored_manifests(
     tier_id: Uuid,
 ) -> Result<Vec<Manifest>, Error> {
     let mut manifests = Vec::new();
-    for place in places(store, name, tier_id)? {
-        match if_found(load(store, &place))? {
+    for location in partition_locations(store, name, tier_id)? {
+        match if_found(load(store, &location))? {
             Some(manifest) => manifests.push(manifest),
-            None if store.list(&place.folder())?.is_empty() => {}
+            None if store.list(&location.prefix())?.is_empty() => {}
             None => {
-                let message = format!("the manifest {} is missing", place.manifest_key());
+                let message = format!("the manifest {} is missing", location.manifest_key());
                 return Err(Error::new(ErrorKind::NotFound, message));
             }
         }
@@ -54,13 +54,17 @@ pub fn take_over_topic(
     check_owner(store, cluster_id)?;
     // Nothing is written unless all manifests can be read.
     let manifests = stored_manifests(store, name, tier_id)?;
-    manifests.iter().map(|manifest| take_over(store, cluster_id, &manifest.place)).collect()
+    manifests.iter().map(|manifest| take_over(store, cluster_id, &manifest.location)).collect()
 }
 
-fn take_over(store: &dyn Store, cluster_id: &str, place: &Place) -> Result<Manifest, Error> {
+fn take_over(
+    store: &dyn Store,
+    cluster_id: &str,
+    location: &RemoteLocation,
+) -> Result<Manifest, Error> {
     let mut tries = 1;
     loop {
-        let (mut manifest, version) = load_with_version(store, place)?;
+        let (mut manifest, version) = load_with_version(store, location)?;
         manifest.cluster_id = cluster_id.to_owned();
         manifest.term += 1;
         manifest.leader_epoch = LeaderEpoch(manifest.leader_epoch.0.saturating_add(1));
@@ -83,16 +87,16 @@ pub fn delete_topic(
     objects_max: usize,
 ) -> Result<bool, Error> {
     check_owner(store, cluster_id)?;
-    let places = places(store, name, tier_id)?;
+    let locations = partition_locations(store, name, tier_id)?;
     // This fences the leaders, and no manifest ever names a deleted object.
-    places.iter().try_for_each(|place| store.delete(&place.manifest_key()))?;
+    locations.iter().try_for_each(|location| store.delete(&location.manifest_key()))?;
     let mut deleted = 0;
-    for folder in places.iter().map(Place::folder) {
-        for object in store.list(&folder)?.iter().filter(|name| !name.ends_with('/')) {
+    for dir in locations.iter().map(RemoteLocation::prefix) {
+        for object in store.list(&dir)?.iter().filter(|name| !name.ends_with('/')) {
             if deleted == objects_max {
                 return Ok(false);
             }
-            store.delete(&format!("{folder}{object}"))?;
+            store.delete(&format!("{dir}{object}"))?;
             deleted += 1;
         }
     }
@@ -100,23 +104,31 @@ pub fn delete_topic(
 }
 
 /// The partitions that have a directory in the store, in order.
-fn places(store: &dyn Store, name: &str, tier_id: Uuid) -> Result<Vec<Place>, Error> {
+fn partition_locations(
+    store: &dyn Store,
+    name: &str,
+    tier_id: Uuid,
+) -> Result<Vec<RemoteLocation>, Error> {
     // The name may come from a request.
     if matches!(name, "" | "." | "..") || name.contains('/') {
         return Err(Error::misconfigured(format!("{name:?} is no name of a topic")));
     }
-    let mut places = Vec::new();
-    for folder in folders(store, &format!("topics/{name}/{tier_id}/"))? {
-        let index = folder.parse::<i32>().ok();
-        if let Some(index) = index.filter(|index| *index >= 0 && index.to_string() == folder) {
-            places.push(Place { topic: name.into(), tier_id, partition: PartitionIndex(index) });
+    let mut locations = Vec::new();
+    for dir in list_dirs(store, &format!("topics/{name}/{tier_id}/"))? {
+        let index = dir.parse::<i32>().ok();
+        if let Some(index) = index.filter(|index| *index >= 0 && index.to_string() == dir) {
+            locations.push(RemoteLocation {
+                topic: name.into(),
+                tier_id,
+                partition: PartitionIndex(index),
+            });
         }
     }
-    places.sort();
-    Ok(places)
+    locations.sort();
+    Ok(locations)
 }
 
-fn folders(store: &dyn Store, parent: &str) -> Result<Vec<String>, Error> {
+fn list_dirs(store: &dyn Store, parent: &str) -> Result<Vec<String>, Error> {
     let names = store.list(parent)?;
     Ok(names.iter().filter_map(|name| name.strip_suffix('/')).map(str::to_owned).collect())
 }

@@ -4,9 +4,9 @@ use crate::batches::{self, NO_TIMESTAMP};
 use crate::chunk::CHUNK_BYTES;
 use crate::error::{Error, ErrorKind};
 use crate::index::{Entry, Index};
-use crate::local::{LocalSegment, Source};
-use crate::manifest::{Blob, Place, Segment, SegmentName};
-use crate::store::{Pace, Store};
+use crate::local::{LocalSegment, UploadSource};
+use crate::manifest::{BlobDigest, RemoteLocation, Segment, SegmentName};
+use crate::store::{Store, ThrottleFn};
 use bytes::Bytes;
 use headwater_protocol::records::{LENGTH_OVERHEAD_BYTES, crc32c};
 use headwater_types::Offset;
@@ -18,18 +18,18 @@ const SPARE_BYTES: usize = 1 << 20;
 /// Writes the objects of the segment `name`, and returns its entry.
 pub(crate) fn upload(
     store: &dyn Store,
-    place: &Place,
+    location: &RemoteLocation,
     name: SegmentName,
     local: LocalSegment,
-    source: Source,
-    pace: &mut Pace<'_>,
+    source: UploadSource,
+    pace: &mut ThrottleFn<'_>,
 ) -> Result<Segment, Error> {
     let (base, term) = name;
     let mut chunks =
         Chunker { file: source.batches, local, base, next: base, position: 0, entries: Vec::new() };
-    store.upload(&place.key_of(name, "log"), &mut || {
+    store.upload(&location.key_of(name, "log"), &mut || {
         let chunk = chunks.next_chunk().map_err(|reason| {
-            let (topic, partition, end) = (&place.topic, place.partition, local.end);
+            let (topic, partition, end) = (&location.topic, location.partition, local.end);
             let segment = format!("the local segment {}..{end} of {topic}-{partition}", local.base);
             Error::new(ErrorKind::Local, format!("{segment} cannot be uploaded: {reason}"))
         })?;
@@ -47,11 +47,11 @@ pub(crate) fn upload(
     entries.push(last);
     let max_timestamp = entries.iter().map(|one| one.max_timestamp).fold(max_timestamp, i64::max);
 
-    let mut put = |extension: &str, bytes: Bytes| -> Result<Blob, Error> {
+    let mut put = |extension: &str, bytes: Bytes| -> Result<BlobDigest, Error> {
         pace(bytes.len())?;
-        let blob = Blob::of(&bytes);
+        let blob = BlobDigest::of(&bytes);
         let mut rest = Some(bytes);
-        store.upload(&place.key_of(name, extension), &mut || Ok(rest.take()))?;
+        store.upload(&location.key_of(name, extension), &mut || Ok(rest.take()))?;
         Ok(blob)
     };
     let index = put("chunks", Index::encode(&entries, &source.aborted))?;

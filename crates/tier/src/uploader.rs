@@ -7,10 +7,10 @@ use crate::chunk::verify_segment;
 use crate::decide;
 use crate::error::{Error, ErrorKind, if_found};
 use crate::format::{SEGMENTS_MAX, load_with_version, save};
-use crate::local::{Local, LocalLog, LocalSegment};
-use crate::manifest::{MANIFEST_NAME, Manifest, Place, SegmentName, parse_object_name};
+use crate::local::{LocalLog, LocalSegment, LocalState};
+use crate::manifest::{MANIFEST_NAME, Manifest, RemoteLocation, SegmentName, parse_object_name};
 use crate::owner::check_owner;
-use crate::store::{Pace, Store, Version};
+use crate::store::{Store, ThrottleFn, Version};
 use crate::upload::upload;
 use headwater_types::{EndOffset, LeaderEpoch, Offset};
 use std::collections::BTreeSet;
@@ -31,12 +31,12 @@ pub struct Step {
     /// The size of the objects that this step has added.
     pub uploaded_bytes: u64,
     /// Messages for the broker's log.
-    pub notes: Vec<Note>,
+    pub messages: Vec<LogMessage>,
 }
 
 /// A message for the broker's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Note {
+pub enum LogMessage {
     /// Records were deleted as the user wants.
     Deletion(String),
     /// Records were lost.
@@ -46,7 +46,7 @@ pub enum Note {
 /// Uploads and deletes the segments of one partition during one leader epoch.
 #[derive(Debug)]
 pub struct Uploader {
-    place: Place,
+    location: RemoteLocation,
     cluster_id: String,
     leader_epoch: LeaderEpoch,
     claim: Option<Claim>,
@@ -58,7 +58,7 @@ pub struct Uploader {
     cleans_next: bool,
     /// Log messages that wait for the next successful step, because the write that they describe may happen in a failed
     /// one.
-    notes: Vec<Note>,
+    messages: Vec<LogMessage>,
 }
 
 /// This leader's ownership of the manifest during one term.
@@ -70,7 +70,7 @@ struct Claim {
     is_waiting: bool,
     is_listed: bool,
     /// Segments that may have objects although the manifest does not name them.
-    unnamed: BTreeSet<SegmentName>,
+    orphans: BTreeSet<SegmentName>,
 }
 
 enum Work {
@@ -81,21 +81,21 @@ enum Work {
 
 impl Uploader {
     /// An uploader that has claimed nothing yet.
-    pub fn new(place: Place, cluster_id: String, leader_epoch: LeaderEpoch) -> Self {
+    pub fn new(location: RemoteLocation, cluster_id: String, leader_epoch: LeaderEpoch) -> Self {
         Self {
-            place,
+            location,
             cluster_id,
             leader_epoch,
             claim: None,
             revision: 0,
             reported: None,
             cleans_next: false,
-            notes: Vec::new(),
+            messages: Vec::new(),
         }
     }
 
     /// Does one thing: a claim, a move of the start, one upload, or a bounded clean-up. An idle step does not call the
-    /// store. `pace` is called with the size of each piece of an upload or its check, may block, and ends the step with
+    /// store. `throttle` is called with the size of each piece of an upload or its check, may block, and ends the step with
     /// its error.
     ///
     /// A claim after an error counts as the step's work only if it changes the reported offsets. So a persistent
@@ -105,7 +105,7 @@ impl Uploader {
         store: &dyn Store,
         log: &dyn LocalLog,
         now_ms: i64,
-        pace: &mut Pace<'_>,
+        throttle: &mut ThrottleFn<'_>,
     ) -> Result<Step, Error> {
         let local = log.state()?;
         let held = self.claim.take().filter(|claim| {
@@ -122,7 +122,7 @@ impl Uploader {
         let work = if is_new && (claim.is_waiting || self.reported != Some(news(&claim.manifest))) {
             Work::Done
         } else {
-            self.work(&mut claim, store, log, &local, now_ms, pace)?
+            self.work(&mut claim, store, log, &local, now_ms, throttle)?
         };
         let (start, end, local_start) = news(&claim.manifest);
         let manifest = Arc::clone(&claim.manifest);
@@ -133,12 +133,12 @@ impl Uploader {
             local_start,
             has_more: !matches!(work, Work::Idle),
             uploaded_bytes: if let Work::Uploaded(bytes) = work { bytes } else { 0 },
-            notes: std::mem::take(&mut self.notes),
+            messages: std::mem::take(&mut self.messages),
         })
     }
 
-    fn new_claim(&mut self, store: &dyn Store, local: &Local) -> Result<Claim, Error> {
-        let (mut manifest, version) = match if_found(load_with_version(store, &self.place))? {
+    fn new_claim(&mut self, store: &dyn Store, local: &LocalState) -> Result<Claim, Error> {
+        let (mut manifest, version) = match if_found(load_with_version(store, &self.location))? {
             Some((manifest, version)) => (manifest, Some(version)),
             None => (self.first_manifest(store, local)?, None),
         };
@@ -147,30 +147,30 @@ impl Uploader {
         if is_waiting {
             decide::drop_snapshots(&mut manifest);
         } else if let Some(limit) = decide::divergence(&manifest, local) {
-            decide::cut(&mut manifest, limit);
-            self.note(Note::Loss(format!(
+            decide::truncate(&mut manifest, limit);
+            self.report(LogMessage::Loss(format!(
                 "The offsets {limit}..{end} in the store are not those of this leader's log. The \
                  manifest keeps their segments as cut, and the start is {}.",
                 manifest.start
             )));
         }
         if self.revision == 0 && !manifest.segments.is_empty() {
-            self.note_gap(manifest.end(), local.start);
+            self.report_gap(manifest.end(), local.start);
         }
         manifest.leader_epoch = self.leader_epoch;
         manifest.term += 1;
         let version = save(store, &mut manifest, version.as_ref())?;
         self.revision = manifest.revision;
         let manifest = Arc::new(manifest);
-        Ok(Claim { manifest, version, is_waiting, is_listed: false, unnamed: BTreeSet::new() })
+        Ok(Claim { manifest, version, is_waiting, is_listed: false, orphans: BTreeSet::new() })
     }
 
     /// Creates the first manifest. Fails if there has ever been one, because a new one would hide the records in the
     /// store, and then delete them.
-    fn first_manifest(&self, store: &dyn Store, local: &Local) -> Result<Manifest, Error> {
-        let key = self.place.manifest_key();
+    fn first_manifest(&self, store: &dyn Store, local: &LocalState) -> Result<Manifest, Error> {
+        let key = self.location.manifest_key();
         check_owner(store, &self.cluster_id)?;
-        let names = store.list(&self.place.folder())?;
+        let names = store.list(&self.location.prefix())?;
         if names.iter().any(|name| name == MANIFEST_NAME) {
             return Err(Error::new(ErrorKind::Conflict, format!("{key} has just been created")));
         } else if local.has_uploads || self.revision > 0 || !names.is_empty() {
@@ -178,7 +178,7 @@ impl Uploader {
             return Err(Error::new(ErrorKind::NotFound, message));
         }
         Ok(Manifest {
-            place: self.place.clone(),
+            location: self.location.clone(),
             cluster_id: self.cluster_id.clone(),
             leader_epoch: self.leader_epoch,
             term: 0,
@@ -193,7 +193,7 @@ impl Uploader {
     }
 
     fn check_claimable(&self, manifest: &Manifest) -> Result<(), Error> {
-        let key = self.place.manifest_key();
+        let key = self.location.manifest_key();
         let Manifest { cluster_id, leader_epoch, revision, .. } = manifest;
         if *cluster_id != self.cluster_id {
             Err(Error::misconfigured(format!("{key} belongs to the cluster {cluster_id}")))
@@ -213,22 +213,22 @@ impl Uploader {
         claim: &mut Claim,
         store: &dyn Store,
         log: &dyn LocalLog,
-        local: &Local,
+        local: &LocalState,
         now_ms: i64,
-        pace: &mut Pace<'_>,
+        pace: &mut ThrottleFn<'_>,
     ) -> Result<Work, Error> {
         let manifest = Arc::clone(&claim.manifest);
         claim.is_waiting &= local.end < manifest.end();
         if claim.is_waiting {
             return Ok(Work::Idle);
         }
-        if self.follow_wanted_start(claim, store, local)? {
+        if self.apply_requested_start(claim, store, local)? {
             return Ok(Work::Done);
         }
         if manifest.segments.is_empty() && local.start > manifest.start {
             // Objects in between show that the manifest was rolled back. Moving the start would delete them.
-            claim.list(store)?;
-            let mut between = claim.unnamed.range((manifest.start, 0u64)..(local.start, 0u64));
+            claim.list_orphans(store)?;
+            let mut between = claim.orphans.range((manifest.start, 0u64)..(local.start, 0u64));
             if !local.has_uploads || between.next().is_none() {
                 return self.move_start(claim, store, local.start, "where the local log starts");
             }
@@ -241,18 +241,18 @@ impl Uploader {
         if let Some(start) = decide::retained_start(&manifest, local, now_ms) {
             return self.move_start(claim, store, start, "because of retention");
         }
-        if std::mem::take(&mut self.cleans_next) && claim.clean(store)? {
+        if std::mem::take(&mut self.cleans_next) && claim.delete_orphans(store)? {
             return Ok(Work::Done);
         }
         let Some((from, segment)) = decide::next_upload(&manifest, local) else {
-            return Ok(if claim.clean(store)? { Work::Done } else { Work::Idle });
+            return Ok(if claim.delete_orphans(store)? { Work::Done } else { Work::Idle });
         };
         self.cleans_next = true;
         // An upload may take minutes, so move the start during it. If each DeleteRecords aborted the upload, frequent
         // ones would stop all uploads.
         let mut before_piece = |bytes: usize| -> Result<(), Error> {
             pace(bytes)?;
-            if self.follow_wanted_start(claim, store, &log.state()?)? {
+            if self.apply_requested_start(claim, store, &log.state()?)? {
                 log.start_moved(Arc::clone(&claim.manifest));
             }
             match segment.end.covers(claim.manifest.start) {
@@ -260,26 +260,26 @@ impl Uploader {
                 false => Err(Error::new(ErrorKind::Local, "the segment was deleted")),
             }
         };
-        let copied = copy(store, log, &manifest, local, from, segment, &mut before_piece);
+        let copied = copy_segment(store, log, &manifest, local, from, segment, &mut before_piece);
         if !segment.end.covers(claim.manifest.start) {
-            claim.unnamed.insert((from, manifest.term));
+            claim.orphans.insert((from, manifest.term));
             return Ok(Work::Done);
         }
         let (mut next, bytes) = copied?;
         next.revision = claim.manifest.revision;
         decide::move_start(&mut next, claim.manifest.start);
-        self.note_gap(manifest.end(), from);
+        self.report_gap(manifest.end(), from);
         self.write(claim, store, next).map(|()| Work::Uploaded(bytes))
     }
 
     /// Returns whether the start has moved.
-    fn follow_wanted_start(
+    fn apply_requested_start(
         &mut self,
         claim: &mut Claim,
         store: &dyn Store,
-        local: &Local,
+        local: &LocalState,
     ) -> Result<bool, Error> {
-        let start = local.wanted_start.min(local.end.next());
+        let start = local.requested_start.min(local.end.next());
         if start <= claim.manifest.start {
             return Ok(false);
         }
@@ -295,10 +295,10 @@ impl Uploader {
     ) -> Result<Work, Error> {
         let mut next = Manifest::clone(&claim.manifest);
         let text = format!("The start moves from {} to {start}, {reason}.", next.start);
-        self.note(Note::Deletion(text));
+        self.report(LogMessage::Deletion(text));
         let dropped = decide::move_start(&mut next, start);
         self.write(claim, store, next)?;
-        claim.unnamed.extend(dropped);
+        claim.orphans.extend(dropped);
         Ok(Work::Done)
     }
 
@@ -314,78 +314,78 @@ impl Uploader {
         Ok(())
     }
 
-    fn note_gap(&mut self, remote_end: EndOffset, local_start: Offset) {
+    fn report_gap(&mut self, remote_end: EndOffset, local_start: Offset) {
         if local_start > remote_end.next() {
             let text = format!("The offsets {remote_end}..{local_start} are in neither tier.");
-            self.note(Note::Loss(text));
+            self.report(LogMessage::Loss(text));
         }
     }
 
-    fn note(&mut self, note: Note) {
-        if !self.notes.contains(&note) {
-            self.notes.push(note);
+    fn report(&mut self, message: LogMessage) {
+        if !self.messages.contains(&message) {
+            self.messages.push(message);
         }
     }
 }
 
 /// Uploads a local segment from an offset on, and reads it back. Returns the manifest to write, and the size of the objects.
-fn copy(
+fn copy_segment(
     store: &dyn Store,
     log: &dyn LocalLog,
     manifest: &Manifest,
-    local: &Local,
+    local: &LocalState,
     from: Offset,
     segment: LocalSegment,
-    pace: &mut Pace<'_>,
+    throttle: &mut ThrottleFn<'_>,
 ) -> Result<(Manifest, u64), Error> {
-    let (place, name) = (&manifest.place, (from, manifest.term));
+    let (location, name) = (&manifest.location, (from, manifest.term));
     if manifest.segments.len() + manifest.cut.len() >= SEGMENTS_MAX {
         return Err(Error::misconfigured(format!(
             "{} has {SEGMENTS_MAX} segments, which is the limit; lower the topic's retention, and \
              raise its segment.bytes or segment.ms",
-            place.manifest_key()
+            location.manifest_key()
         )));
     }
     let source = log.open(from, segment.end)?;
-    let copied = upload(store, place, name, segment, source, pace).and_then(|uploaded| {
-        let bytes = verify_segment(store, place, &uploaded, pace)?;
+    let copied = upload(store, location, name, segment, source, throttle).and_then(|uploaded| {
+        let bytes = verify_segment(store, location, &uploaded, throttle)?;
         let mut next = manifest.clone();
         decide::add_segment(&mut next, uploaded, local);
         // The file may have been truncated while it was read.
         if decide::divergence(&next, &log.state()?).is_some() {
-            let key = place.key(&uploaded, "log");
+            let key = location.key(&uploaded, "log");
             return Err(Error::new(ErrorKind::Local, format!("the log has changed under {key}")));
         }
         Ok((next, bytes))
     });
     if copied.is_err() {
         // No manifest has named these objects. If deleting them fails too, a later term deletes them as orphans.
-        let _ = place.delete(store, name);
+        let _ = location.delete(store, name);
     }
     copied
 }
 
 impl Claim {
     /// Finds the objects that earlier terms have left, once in each term.
-    fn list(&mut self, store: &dyn Store) -> Result<(), Error> {
+    fn list_orphans(&mut self, store: &dyn Store) -> Result<(), Error> {
         if !self.is_listed {
-            let objects = store.list(&self.manifest.place.folder())?;
+            let objects = store.list(&self.manifest.location.prefix())?;
             let names = objects.iter().filter_map(|object| parse_object_name(object));
-            self.unnamed.extend(names.filter(|name| !self.manifest.names(*name)));
+            self.orphans.extend(names.filter(|name| !self.manifest.references(*name)));
             self.is_listed = true;
         }
         Ok(())
     }
 
     /// Returns whether it has deleted something.
-    fn clean(&mut self, store: &dyn Store) -> Result<bool, Error> {
-        self.list(store)?;
-        let unnamed = self.unnamed.iter().copied();
+    fn delete_orphans(&mut self, store: &dyn Store) -> Result<bool, Error> {
+        self.list_orphans(store)?;
+        let unnamed = self.orphans.iter().copied();
         let garbage = unnamed.filter(|name| decide::is_garbage(&self.manifest, *name));
         let garbage: Vec<SegmentName> = garbage.take(DELETIONS_MAX).collect();
         for name in &garbage {
-            self.manifest.place.delete(store, *name)?;
-            self.unnamed.remove(name);
+            self.manifest.location.delete(store, *name)?;
+            self.orphans.remove(name);
         }
         Ok(!garbage.is_empty())
     }

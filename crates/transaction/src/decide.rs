@@ -1,7 +1,7 @@
 //! The state transitions of Apache Kafka's coordinator: computes a transactional id's next state from a change.
 
 use crate::transaction::LAST_EPOCH;
-use crate::{Change, Partitions, Producer, Protocol, State, Transaction, World};
+use crate::{Change, ClusterView, Partitions, Producer, Protocol, State, Transaction};
 use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, ProducerId, buggify};
 
@@ -22,99 +22,104 @@ pub(crate) enum Verdict {
 }
 
 pub(crate) fn decide(
-    known: Option<&Transaction>,
+    current: Option<&Transaction>,
     change: &Change,
-    world: &dyn World,
+    cluster: &dyn ClusterView,
     now_ms: i64,
 ) -> Result<Verdict, ErrorCode> {
     let unknown = ErrorCode::InvalidProducerIdMapping;
     match change {
         Change::Init { timeout_ms, expected } => {
-            if !(1..=world.settings().timeout_max_ms).contains(timeout_ms) {
+            if !(1..=cluster.settings().timeout_max_ms).contains(timeout_ms) {
                 return Err(ErrorCode::InvalidTransactionTimeout);
             }
-            init(known, *expected, world, |producer| {
+            init_producer_id(current, *expected, cluster, |producer| {
                 Transaction::empty(producer, *timeout_ms, now_ms)
             })
         }
         Change::Add { producer, partitions, protocol } => {
-            add(known.ok_or(unknown)?, *producer, partitions, *protocol, now_ms)
+            add_partitions(current.ok_or(unknown)?, *producer, partitions, *protocol, now_ms)
         }
         Change::Verify { producer, partitions } => {
-            verify(known.ok_or(unknown)?, *producer, partitions)
+            verify(current.ok_or(unknown)?, *producer, partitions)
         }
         Change::End { producer, commit, protocol: Protocol::First } => {
-            end_first(known.ok_or(unknown)?, *producer, *commit, now_ms)
+            end_txn_v1(current.ok_or(unknown)?, *producer, *commit, now_ms)
         }
         Change::End { producer, commit, protocol: Protocol::Second } => {
-            end_second(known.ok_or(unknown)?, *producer, *commit, world, now_ms)
+            end_txn_v2(current.ok_or(unknown)?, *producer, *commit, cluster, now_ms)
         }
     }
 }
 
 /// The state after the coordinator aborts an open transaction on its own. The markers' higher epoch fences the
 /// producer.
-pub(crate) fn fenced(known: &Transaction, protocol: Protocol, now_ms: i64) -> Transaction {
-    Transaction { producer: known.producer.bumped(), ..prepared(known, false, protocol, now_ms) }
+pub(crate) fn fenced(current: &Transaction, protocol: Protocol, now_ms: i64) -> Transaction {
+    Transaction {
+        producer: current.producer.bumped(),
+        ..prepared(current, false, protocol, now_ms)
+    }
 }
 
-fn prepared(known: &Transaction, commit: bool, protocol: Protocol, now_ms: i64) -> Transaction {
+fn prepared(current: &Transaction, commit: bool, protocol: Protocol, now_ms: i64) -> Transaction {
     Transaction {
         state: if commit { State::PrepareCommit } else { State::PrepareAbort },
         protocol,
         updated_ms: now_ms,
-        previous_epoch: Some(known.producer.epoch).filter(|_| protocol == Protocol::Second),
-        ..known.clone()
+        previous_epoch: Some(current.producer.epoch).filter(|_| protocol == Protocol::Second),
+        ..current.clone()
     }
 }
 
-fn draw(world: &dyn World) -> Result<ProducerId, ErrorCode> {
-    world.draw_producer_id().ok_or(ErrorCode::CoordinatorLoadInProgress)
+fn allocate_producer_id(cluster: &dyn ClusterView) -> Result<ProducerId, ErrorCode> {
+    cluster.draw_producer_id().ok_or(ErrorCode::CoordinatorLoadInProgress)
 }
 
 /// Whether the sender exhausted the epochs of the previous producer id, and missed the response with the new id.
-fn repeats_overflow(known: &Transaction, sender: Producer) -> bool {
-    known.previous_id == Some(sender.id)
+fn is_retry_after_epoch_overflow(current: &Transaction, sender: Producer) -> bool {
+    current.previous_id == Some(sender.id)
         && sender.epoch.0 >= LAST_EPOCH
-        && known.producer.epoch.0 == 0
+        && current.producer.epoch.0 == 0
 }
 
-fn init(
-    known: Option<&Transaction>,
+fn init_producer_id(
+    current: Option<&Transaction>,
     expected: Option<Producer>,
-    world: &dyn World,
+    cluster: &dyn ClusterView,
     empty: impl FnOnce(Producer) -> Transaction,
 ) -> Result<Verdict, ErrorCode> {
-    let Some(known) = known else {
-        return Ok(Verdict::Next(empty(Producer::new(draw(world)?.0, 0))));
+    let Some(current) = current else {
+        return Ok(Verdict::Next(empty(Producer::new(allocate_producer_id(cluster)?.0, 0))));
     };
     let is_repeat = |sender: Producer| {
-        sender.id == known.producer.id && Some(sender.epoch) == known.previous_epoch
-            || known.previous_epoch.is_some() && repeats_overflow(known, sender)
+        sender.id == current.producer.id && Some(sender.epoch) == current.previous_epoch
+            || current.previous_epoch.is_some() && is_retry_after_epoch_overflow(current, sender)
     };
-    let is_current = |sender| sender == known.producer || sender == known.next_producer();
+    let is_current = |sender| sender == current.producer || sender == current.next_producer();
     // Check this first. Unlike in Apache Kafka, a fenced producer cannot abort its successor's transaction.
     if expected.is_some_and(|sender| !is_current(sender) && !is_repeat(sender)) {
         return Err(ErrorCode::ProducerFenced);
     }
     let is_repeat = expected.is_some_and(is_repeat);
-    match known.state {
+    match current.state {
         State::PrepareCommit | State::PrepareAbort => Ok(Verdict::Hold),
         State::Ongoing if is_repeat => Err(ErrorCode::ProducerFenced),
         State::Ongoing => Ok(Verdict::Fence),
-        _ if is_repeat && known.producer.epoch.0 <= LAST_EPOCH => {
-            Ok(Verdict::Unchanged(known.producer))
+        _ if is_repeat && current.producer.epoch.0 <= LAST_EPOCH => {
+            Ok(Verdict::Unchanged(current.producer))
         }
         _ => {
-            let (producer, previous_id) = match known.producer.epoch.0 >= LAST_EPOCH {
-                true => (Producer::new(draw(world)?.0, 0), Some(known.producer.id)),
+            let (producer, previous_id) = match current.producer.epoch.0 >= LAST_EPOCH {
+                true => {
+                    (Producer::new(allocate_producer_id(cluster)?.0, 0), Some(current.producer.id))
+                }
                 false
-                    if known.producer.epoch.0 < LAST_EPOCH - 1
+                    if current.producer.epoch.0 < LAST_EPOCH - 1
                         && buggify::fires("epochs run out") =>
                 {
-                    (Producer::new(known.producer.id.0, LAST_EPOCH - 1), known.previous_id)
+                    (Producer::new(current.producer.id.0, LAST_EPOCH - 1), current.previous_id)
                 }
-                false => (known.producer.bumped(), known.previous_id),
+                false => (current.producer.bumped(), current.previous_id),
             };
             let previous_epoch = expected.map(|sender| sender.epoch);
             Ok(Verdict::Next(Transaction { previous_id, previous_epoch, ..empty(producer) }))
@@ -123,41 +128,41 @@ fn init(
 }
 
 /// Checks that a sender is the producer of the open or the next transaction.
-fn check_sender(known: &Transaction, sender: Producer) -> Result<(), ErrorCode> {
-    let ids = [Some(known.producer.id), known.next_id, known.previous_id];
+fn check_sender(current: &Transaction, sender: Producer) -> Result<(), ErrorCode> {
+    let ids = [Some(current.producer.id), current.next_id, current.previous_id];
     if !ids.contains(&Some(sender.id)) {
         Err(ErrorCode::InvalidProducerIdMapping)
-    } else if sender != known.next_producer() || sender.epoch.0 > LAST_EPOCH {
+    } else if sender != current.next_producer() || sender.epoch.0 > LAST_EPOCH {
         Err(ErrorCode::ProducerFenced)
     } else {
         Ok(())
     }
 }
 
-fn includes(known: &Transaction, partitions: &Partitions) -> bool {
+fn includes(current: &Transaction, partitions: &Partitions) -> bool {
     let has = |(topic, indexes)| {
-        known.partitions.get::<Str>(topic).is_some_and(|own| own.is_superset(indexes))
+        current.partitions.get::<Str>(topic).is_some_and(|own| own.is_superset(indexes))
     };
-    known.state == State::Ongoing && partitions.iter().all(has)
+    current.state == State::Ongoing && partitions.iter().all(has)
 }
 
-fn add(
-    known: &Transaction,
+fn add_partitions(
+    current: &Transaction,
     sender: Producer,
     partitions: &Partitions,
     protocol: Protocol,
     now_ms: i64,
 ) -> Result<Verdict, ErrorCode> {
-    check_sender(known, sender)?;
-    if known.state.is_prepared() {
+    check_sender(current, sender)?;
+    if current.state.is_prepared() {
         return Ok(Verdict::Hold);
     }
-    if includes(known, partitions) {
+    if includes(current, partitions) {
         return Ok(Verdict::Unchanged(sender));
     }
     let mut next =
-        Transaction { state: State::Ongoing, protocol, updated_ms: now_ms, ..known.clone() };
-    if known.state != State::Ongoing {
+        Transaction { state: State::Ongoing, protocol, updated_ms: now_ms, ..current.clone() };
+    if current.state != State::Ongoing {
         next.started_ms = now_ms;
         next.partitions.clear();
     }
@@ -173,71 +178,72 @@ fn add(
 }
 
 fn verify(
-    known: &Transaction,
+    current: &Transaction,
     sender: Producer,
     partitions: &Partitions,
 ) -> Result<Verdict, ErrorCode> {
-    check_sender(known, sender)?;
-    if known.state.is_prepared() {
+    check_sender(current, sender)?;
+    if current.state.is_prepared() {
         return Ok(Verdict::Hold);
     }
-    includes(known, partitions)
+    includes(current, partitions)
         .then_some(Verdict::Unchanged(sender))
         .ok_or(ErrorCode::TransactionAbortable)
 }
 
-fn end_first(
-    known: &Transaction,
+fn end_txn_v1(
+    current: &Transaction,
     sender: Producer,
     commit: bool,
     now_ms: i64,
 ) -> Result<Verdict, ErrorCode> {
-    check_sender(known, sender)?;
-    match known.state {
-        State::Ongoing => Ok(Verdict::Next(prepared(known, commit, Protocol::First, now_ms))),
-        _ => repeated_end(known, commit),
+    check_sender(current, sender)?;
+    match current.state {
+        State::Ongoing => Ok(Verdict::Next(prepared(current, commit, Protocol::First, now_ms))),
+        _ => retried_end_txn(current, commit),
     }
 }
 
-fn end_second(
-    known: &Transaction,
+fn end_txn_v2(
+    current: &Transaction,
     sender: Producer,
     commit: bool,
-    world: &dyn World,
+    cluster: &dyn ClusterView,
     now_ms: i64,
 ) -> Result<Verdict, ErrorCode> {
-    let is_repeat = sender.epoch.0 <= LAST_EPOCH && sender.bumped() == known.producer
-        || repeats_overflow(known, sender);
+    let is_repeat = sender.epoch.0 <= LAST_EPOCH && sender.bumped() == current.producer
+        || is_retry_after_epoch_overflow(current, sender);
     // A successor may have ended a transaction with the first protocol. That keeps the epoch, so the state looks as if
     // the sender had ended it.
-    let is_foreign = known.protocol == Protocol::First;
+    let is_foreign = current.protocol == Protocol::First;
     // A producer that was fenced in its last epoch has no next one.
     if is_repeat
         && !is_foreign
-        && known.state.commits().is_some()
-        && known.next_producer().epoch.0 <= LAST_EPOCH
+        && current.state.commits().is_some()
+        && current.next_producer().epoch.0 <= LAST_EPOCH
     {
-        return repeated_end(known, commit);
+        return retried_end_txn(current, commit);
     }
-    check_sender(known, sender)?;
-    if known.state.is_prepared() {
+    check_sender(current, sender)?;
+    if current.state.is_prepared() {
         // The sender got the response to its last EndTxn, and now aborts before those markers are written.
         return Ok(Verdict::Hold);
     }
-    if commit && known.state != State::Ongoing {
+    if commit && current.state != State::Ongoing {
         return Err(ErrorCode::InvalidTxnState);
     }
-    let next_id = (sender.epoch.0 == LAST_EPOCH).then(|| draw(world)).transpose()?;
-    let prepared = prepared(known, commit, Protocol::Second, now_ms);
+    let next_id =
+        (sender.epoch.0 == LAST_EPOCH).then(|| allocate_producer_id(cluster)).transpose()?;
+    let prepared = prepared(current, commit, Protocol::Second, now_ms);
     Ok(Verdict::Next(Transaction { producer: sender.bumped(), next_id, ..prepared }))
 }
 
-fn repeated_end(known: &Transaction, commit: bool) -> Result<Verdict, ErrorCode> {
-    if known.state.commits() != Some(commit) {
+fn retried_end_txn(current: &Transaction, commit: bool) -> Result<Verdict, ErrorCode> {
+    if current.state.commits() != Some(commit) {
         Err(ErrorCode::InvalidTxnState)
-    } else if known.state.is_prepared() {
+    } else if current.state.is_prepared() {
         Ok(Verdict::Hold)
     } else {
-        Ok(Verdict::Unchanged(known.producer))
+        Ok(Verdict::Unchanged(current.producer))
     }
 }

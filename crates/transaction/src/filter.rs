@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 const PATTERN_BYTES_MAX: usize = 1 << 20;
 
 /// Transient states that Apache Kafka has only in memory. A filter may name them, but they match nothing.
-const PASSING_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
+const TRANSIENT_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
 /// The conditions that an id must meet to be listed.
 #[derive(Clone, Debug)]
@@ -49,11 +49,11 @@ impl Filter {
     /// The state filters in a request that name no known state.
     pub fn unknown_states(request: &ListTransactionsRequest) -> Vec<Str> {
         let is_unknown =
-            |name: &str| State::from_name(name).is_none() && !PASSING_STATES.contains(&name);
+            |name: &str| State::from_name(name).is_none() && !TRANSIENT_STATES.contains(&name);
         request.state_filters.iter().filter(|name| is_unknown(name)).cloned().collect()
     }
 
-    pub(crate) fn passes(&self, id: &str, transaction: &Transaction, now_ms: i64) -> bool {
+    pub(crate) fn matches(&self, id: &str, transaction: &Transaction, now_ms: i64) -> bool {
         self.states.as_ref().is_none_or(|states| states.contains(&transaction.state))
             && (self.producers.is_empty() || self.producers.contains(&transaction.producer.id.0))
             && (self.duration_ms < 0

@@ -2,7 +2,7 @@
 //!
 //! [`Transactions`] holds the ids of one partition of `__transaction_state`, and is a
 //! [`Machine`](headwater_coordinator::Machine). Each decision is one of Kafka's own records. There is no I/O and no clock:
-//! settings and producer ids come from a [`World`], and markers leave as [`Event::WriteMarkers`].
+//! settings and producer ids come from a [`ClusterView`], and markers leave as [`Event::WriteMarkers`].
 //!
 //! ```text
 //! Empty ──> Ongoing ──> PrepareCommit ──> CompleteCommit ──> Ongoing, or Empty for a new producer
@@ -28,18 +28,22 @@
 
 mod api;
 mod decide;
+mod environment;
 mod filter;
 mod record;
 mod transaction;
 mod transactions;
-mod world;
 
 pub use api::{Answer, Change, Request, Response};
+pub use environment::{ClusterView, Decision, Event, Markers, Notification, Settings};
 pub use filter::Filter;
 pub use record::Record;
 pub use transaction::{Partitions, Producer, Protocol, State, Transaction};
 pub use transactions::Transactions;
-pub use world::{Decision, Event, Markers, News, Settings, World};
+
+// Former names, which released programs use.
+pub use self::ClusterView as World;
+pub use self::Notification as News;
 
 /// Serves the transactional ids of one partition of `__transaction_state`.
 pub type Shard = headwater_coordinator::Shard<Transactions>;

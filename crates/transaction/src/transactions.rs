@@ -2,8 +2,8 @@
 
 use crate::decide::{Verdict, decide, fenced};
 use crate::{
-    Answer, Change, Decision, Event, Markers, News, Producer, Record, Request, Response, State,
-    Transaction, World,
+    Answer, Change, ClusterView, Decision, Event, Markers, Notification, Producer, Record, Request,
+    Response, State, Transaction,
 };
 use bytes::Bytes;
 use headwater_coordinator::{LogRecord, Machine, Replies, Timers};
@@ -23,14 +23,14 @@ const HELD_MAX: usize = 64;
 const STUCK_AFTER_MS: i64 = 1_000;
 
 /// The number of ids that one step of the expiry scan checks.
-const SEARCHED_AT_ONCE: usize = 1_000;
+const EXPIRY_SCAN_IDS_MAX: usize = 1_000;
 
 /// The size limit of the ids that one scan step deletes. One more id adds at most 32 KiB, and the log accepts 1 MiB by
 /// Kafka's default.
 const EXPIRED_BYTES_MAX: usize = 512 << 10;
 
 /// The pause between two steps of the expiry scan, in ms.
-const SEARCH_PAUSE_MS: u64 = 10;
+const EXPIRY_SCAN_PAUSE_MS: u64 = 10;
 
 type Turn<'a> = headwater_coordinator::Turn<'a, Transactions>;
 
@@ -41,16 +41,16 @@ pub struct Transactions {
     /// The ids whose transaction is not complete.
     open: BTreeSet<Str>,
     /// Changes that wait for the markers of their id, oldest first.
-    held: BTreeMap<Str, Vec<Held>>,
+    held: BTreeMap<Str, Vec<HeldChange>>,
     timers: Timers<Timer>,
     /// When each open transaction times out, on the monotonic clock. A failed append does not reset the deadline.
     deadlines_ms: BTreeMap<Str, u64>,
     /// The expiry scan resumes after this id.
-    searched: Option<Str>,
+    expiry_cursor: Option<Str>,
 }
 
 #[derive(Debug)]
-struct Held {
+struct HeldChange {
     ticket: Ticket,
     change: Change,
     until_ms: u64,
@@ -88,63 +88,63 @@ impl Transactions {
     }
 
     /// Decides a change, and either responds or holds it until the markers are written.
-    fn change(&mut self, turn: &mut Turn<'_>, id: &Str, held: Held) {
-        let known = self.by_id.get(id);
-        let outcome = match decide(known, &held.change, turn.world, turn.now.wall_ms) {
+    fn handle_change(&mut self, turn: &mut Turn<'_>, id: &Str, held: HeldChange) {
+        let current = self.by_id.get(id);
+        let outcome = match decide(current, &held.change, turn.world, turn.now.wall_ms) {
             Ok(Verdict::Unchanged(producer)) => Ok(producer),
             Ok(Verdict::Next(next)) => {
                 let producer = next.next_producer();
-                self.enter(turn, id, next);
+                self.transition_to(turn, id, next);
                 Ok(producer)
             }
             Ok(Verdict::Hold) => return self.hold(turn, id, held),
             Ok(Verdict::Fence) => {
                 turn.effect(Event::Fenced { id: id.clone() });
                 self.fence(turn, id);
-                return self.change(turn, id, held);
+                return self.handle_change(turn, id, held);
             }
             Err(error) => Err(error),
         };
         turn.reply(held.ticket, Response { id: id.clone(), outcome: outcome.map(Answer::Changed) });
     }
 
-    fn hold(&mut self, turn: &mut Turn<'_>, id: &Str, held: Held) {
+    fn hold(&mut self, turn: &mut Turn<'_>, id: &Str, held: HeldChange) {
         let waiting = self.held.get(id).map_or(0, Vec::len);
-        let age_ms = |known: &Transaction| turn.now.wall_ms.saturating_sub(known.updated_ms);
-        let is_stuck = self.by_id.get(id).is_some_and(|known| age_ms(known) >= STUCK_AFTER_MS);
+        let age_ms = |current: &Transaction| turn.now.wall_ms.saturating_sub(current.updated_ms);
+        let is_stuck = self.by_id.get(id).is_some_and(|current| age_ms(current) >= STUCK_AFTER_MS);
         if is_stuck || waiting == HELD_MAX || held.until_ms <= turn.now.monotonic_ms {
             return turn.reply(held.ticket, refusal(id, ErrorCode::ConcurrentTransactions));
         }
-        self.timers.remind(Timer::Held(id.clone()), held.until_ms);
+        self.timers.schedule(Timer::Held(id.clone()), held.until_ms);
         self.held.entry(id.clone()).or_default().push(held);
     }
 
     /// Decides the held changes of an id again.
-    fn release(&mut self, turn: &mut Turn<'_>, id: &Str) {
+    fn retry_held(&mut self, turn: &mut Turn<'_>, id: &Str) {
         self.timers.cancel(&Timer::Held(id.clone()));
         let mut held = self.held.remove(id).unwrap_or_default();
         // Handle EndTxn first. A retried one belongs to the last transaction, even if it arrived after the request that
         // begins the next.
         held.sort_by_key(|one| !matches!(one.change, Change::End { .. }));
         for held in held {
-            self.change(turn, id, held);
+            self.handle_change(turn, id, held);
         }
     }
 
     fn fence(&mut self, turn: &mut Turn<'_>, id: &Str) {
         let protocol = turn.world.settings().protocol;
         if let Some(next) =
-            self.by_id.get(id).map(|known| fenced(known, protocol, turn.now.wall_ms))
+            self.by_id.get(id).map(|current| fenced(current, protocol, turn.now.wall_ms))
         {
-            self.enter(turn, id, next);
+            self.transition_to(turn, id, next);
         }
     }
 
     /// Records the next state of an id, and begins the work that follows from it.
-    fn enter(&mut self, turn: &mut Turn<'_>, id: &Str, next: Transaction) {
+    fn transition_to(&mut self, turn: &mut Turn<'_>, id: &Str, next: Transaction) {
         let state = next.state;
         match state {
-            State::Ongoing => self.watch(id, &next, turn.now, turn.world, 0),
+            State::Ongoing => self.schedule_timer(id, &next, turn.now, turn.world, 0),
             _ => self.timers.cancel(&Timer::Open(id.clone())),
         }
         if !state.is_open() {
@@ -152,17 +152,17 @@ impl Transactions {
         }
         turn.emit(self, Record { id: id.clone(), transaction: Some(next) });
         if state.is_prepared() {
-            self.go_on(turn, id);
+            self.advance(turn, id);
         }
     }
 
     /// Sets the timer of an open transaction, at least `pause_ms` from now. A timer that is set stays.
-    fn watch(
+    fn schedule_timer(
         &mut self,
         id: &Str,
         transaction: &Transaction,
         now: Now,
-        world: &dyn World,
+        cluster: &dyn ClusterView,
         pause_ms: u64,
     ) {
         let earliest_ms = now.monotonic_ms.saturating_add(pause_ms);
@@ -176,35 +176,35 @@ impl Transactions {
                     now.deadline_after(timeout_ms - passed_ms + 1)
                 });
                 let due_ms = earliest_ms.max(*deadline_ms);
-                let interval_ms = world.settings().timeout_check_interval_ms.max(1);
+                let interval_ms = cluster.settings().timeout_check_interval_ms.max(1);
                 due_ms.checked_next_multiple_of(interval_ms).unwrap_or(due_ms)
             }
             _ => earliest_ms,
         };
         let timer = Timer::Open(id.clone());
         if transaction.state.is_open() && !self.timers.is_set(&timer) {
-            self.timers.remind(timer, at_ms);
+            self.timers.schedule(timer, at_ms);
         }
     }
 
     /// Takes the coordinator's own next step for an open transaction: completes it, requests its markers, or aborts it
     /// after a timeout.
-    fn go_on(&mut self, turn: &mut Turn<'_>, id: &Str) {
-        let Some(known) = self.by_id.get(id) else { return };
-        match decision_of(id, known) {
-            Some(_) if known.has_markers || known.partitions.is_empty() => {
-                let completed = known.completed(turn.now.wall_ms);
-                self.enter(turn, id, completed);
-                self.release(turn, id);
+    fn advance(&mut self, turn: &mut Turn<'_>, id: &Str) {
+        let Some(current) = self.by_id.get(id) else { return };
+        match decision_of(id, current) {
+            Some(_) if current.has_markers || current.partitions.is_empty() => {
+                let completed = current.completed(turn.now.wall_ms);
+                self.transition_to(turn, id, completed);
+                self.retry_held(turn, id);
             }
             Some(decision) => {
                 turn.effect(Event::WriteMarkers(Markers {
                     decision,
-                    partitions: known.partitions.clone(),
+                    partitions: current.partitions.clone(),
                 }));
             }
-            None if known.state == State::Ongoing => {
-                turn.effect(Event::TimedOut { id: id.clone(), timeout_ms: known.timeout_ms });
+            None if current.state == State::Ongoing => {
+                turn.effect(Event::TimedOut { id: id.clone(), timeout_ms: current.timeout_ms });
                 self.fence(turn, id);
             }
             None => {}
@@ -214,25 +214,25 @@ impl Transactions {
     /// Deletes ids that were idle for too long, one batch at a time.
     fn expire(&mut self, turn: &mut Turn<'_>) {
         let settings = turn.world.settings();
-        let behind = self.searched.take().map_or(Bound::Unbounded, Bound::Excluded);
+        let behind = self.expiry_cursor.take().map_or(Bound::Unbounded, Bound::Excluded);
         let (mut expired, mut bytes) = (Vec::new(), 0);
         let rest = self.by_id.range::<Str, _>((behind, Bound::Unbounded));
-        for (count, (id, known)) in (1..).zip(rest) {
-            let idle_ms = turn.now.wall_ms.saturating_sub(known.updated_ms);
-            if !known.state.is_open() && idle_ms >= settings.expiration_ms {
+        for (count, (id, current)) in (1..).zip(rest) {
+            let idle_ms = turn.now.wall_ms.saturating_sub(current.updated_ms);
+            if !current.state.is_open() && idle_ms >= settings.expiration_ms {
                 bytes += id.len();
                 expired.push(id.clone());
             }
-            if count == SEARCHED_AT_ONCE || bytes >= EXPIRED_BYTES_MAX {
-                self.searched = Some(id.clone());
+            if count == EXPIRY_SCAN_IDS_MAX || bytes >= EXPIRED_BYTES_MAX {
+                self.expiry_cursor = Some(id.clone());
                 break;
             }
         }
-        let pause_ms = match self.searched {
-            Some(_) => SEARCH_PAUSE_MS,
+        let pause_ms = match self.expiry_cursor {
+            Some(_) => EXPIRY_SCAN_PAUSE_MS,
             None => settings.expiration_check_interval_ms.max(1),
         };
-        self.timers.remind(Timer::Expiry, turn.now.monotonic_ms.saturating_add(pause_ms));
+        self.timers.schedule(Timer::Expiry, turn.now.monotonic_ms.saturating_add(pause_ms));
         for id in expired {
             turn.emit(self, Record { id, transaction: None });
         }
@@ -240,13 +240,13 @@ impl Transactions {
 }
 
 /// The decision of a transaction whose markers are being written.
-fn decision_of(id: &Str, known: &Transaction) -> Option<Decision> {
+fn decision_of(id: &Str, current: &Transaction) -> Option<Decision> {
     Some(Decision {
         id: id.clone(),
-        producer: known.producer,
-        commit: known.state.commits().filter(|_| known.state.is_prepared())?,
-        protocol: known.protocol,
-        decided_ms: known.updated_ms,
+        producer: current.producer,
+        commit: current.state.commits().filter(|_| current.state.is_prepared())?,
+        protocol: current.protocol,
+        decided_ms: current.updated_ms,
     })
 }
 
@@ -258,8 +258,8 @@ impl Machine for Transactions {
     type Record = Record;
     type Request = Request;
     type Response = Response;
-    type World = dyn World;
-    type News = News;
+    type World = dyn ClusterView;
+    type News = Notification;
     type Event = Event;
 
     fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<Record>, DecodeError> {
@@ -283,13 +283,13 @@ impl Machine for Transactions {
         Record { id, transaction: before }
     }
 
-    fn loaded(&mut self, now: Now, world: &dyn World) {
-        let open: Vec<_> = self.open().map(|(id, known)| (id.clone(), known.clone())).collect();
-        for (id, known) in open {
-            self.watch(&id, &known, now, world, 0);
+    fn loaded(&mut self, now: Now, cluster: &dyn ClusterView) {
+        let open: Vec<_> = self.open().map(|(id, current)| (id.clone(), current.clone())).collect();
+        for (id, current) in open {
+            self.schedule_timer(&id, &current, now, cluster, 0);
         }
-        let interval_ms = world.settings().expiration_check_interval_ms;
-        self.timers.remind(Timer::Expiry, now.monotonic_ms.saturating_add(interval_ms));
+        let interval_ms = cluster.settings().expiration_check_interval_ms;
+        self.timers.schedule(Timer::Expiry, now.monotonic_ms.saturating_add(interval_ms));
     }
 
     fn handle(&mut self, turn: &mut Turn<'_>, ticket: Ticket, request: Request) {
@@ -299,22 +299,23 @@ impl Machine for Transactions {
             }
             Request::Change(id, change) => {
                 // A copy, because a slice would keep its request in memory.
-                let known = self.by_id.get_key_value(&id).map(|(known, _)| known.clone());
-                let id = known.unwrap_or_else(|| Str::from(&*id));
+                let current = self.by_id.get_key_value(&id).map(|(current, _)| current.clone());
+                let id = current.unwrap_or_else(|| Str::from(&*id));
                 let until_ms =
                     turn.now.monotonic_ms.saturating_add(turn.world.settings().hold_max_ms);
-                self.change(turn, &id, Held { ticket, change, until_ms });
+                self.handle_change(turn, &id, HeldChange { ticket, change, until_ms });
             }
             Request::Describe(id) => {
-                let known = self.by_id.get(&id).ok_or(ErrorCode::TransactionalIdNotFound);
-                let outcome = known.map(|known| Answer::Described(Box::new(known.clone())));
+                let current = self.by_id.get(&id).ok_or(ErrorCode::TransactionalIdNotFound);
+                let outcome = current.map(|current| Answer::Described(Box::new(current.clone())));
                 turn.reply(ticket, Response { id, outcome });
             }
             Request::List(filter) => {
                 let now_ms = turn.now.wall_ms;
                 let passed =
-                    self.by_id.iter().filter(|(id, known)| filter.passes(id, known, now_ms));
-                let listed = passed.map(|(id, known)| (id.clone(), known.producer.id, known.state));
+                    self.by_id.iter().filter(|(id, current)| filter.matches(id, current, now_ms));
+                let listed =
+                    passed.map(|(id, current)| (id.clone(), current.producer.id, current.state));
                 turn.reply(
                     ticket,
                     Response { id: Str::new(), outcome: Ok(Answer::Listed(listed.collect())) },
@@ -323,31 +324,33 @@ impl Machine for Transactions {
         }
     }
 
-    fn learn(&mut self, turn: &mut Turn<'_>, news: News) {
-        let (News::MarkersWritten(decision) | News::MarkersStale(decision)) = &news;
+    fn learn(&mut self, turn: &mut Turn<'_>, notification: Notification) {
+        let (Notification::MarkersWritten(decision) | Notification::MarkersStale(decision)) =
+            &notification;
         let id = &decision.id;
-        let known = self.by_id.get_mut(id);
-        let Some(known) = known.filter(|known| decision_of(id, known).as_ref() == Some(decision))
+        let current = self.by_id.get_mut(id);
+        let Some(current) =
+            current.filter(|current| decision_of(id, current).as_ref() == Some(decision))
         else {
             return;
         };
-        if matches!(news, News::MarkersWritten(_)) {
-            known.has_markers = true;
-            return self.go_on(turn, id);
+        if matches!(notification, Notification::MarkersWritten(_)) {
+            current.has_markers = true;
+            return self.advance(turn, id);
         }
         // The next producer gets a new producer id. Otherwise it could commit a transaction whose records are lost.
-        let producer = Producer::new(known.producer.id.0, i16::MAX);
+        let producer = Producer::new(current.producer.id.0, i16::MAX);
         let retired =
-            Transaction { producer, previous_epoch: None, ..known.completed(turn.now.wall_ms) };
-        self.enter(turn, id, retired);
-        self.release(turn, id);
+            Transaction { producer, previous_epoch: None, ..current.completed(turn.now.wall_ms) };
+        self.transition_to(turn, id, retired);
+        self.retry_held(turn, id);
     }
 
     fn tick(&mut self, turn: &mut Turn<'_>) {
         // Run one timer per step, because a rejected append drops all effects of its step.
         match self.timers.pop_due(turn.now.monotonic_ms) {
-            Some(Timer::Open(id)) => self.go_on(turn, &id),
-            Some(Timer::Held(id)) => self.release(turn, &id),
+            Some(Timer::Open(id)) => self.advance(turn, &id),
+            Some(Timer::Held(id)) => self.retry_held(turn, &id),
             Some(Timer::Expiry) => self.expire(turn),
             None => {}
         }
@@ -357,11 +360,16 @@ impl Machine for Transactions {
         self.timers.next_ms()
     }
 
-    fn reverted(&mut self, now: Now, world: &dyn World, reverted: &[Record]) -> Replies<Response> {
+    fn reverted(
+        &mut self,
+        now: Now,
+        cluster: &dyn ClusterView,
+        reverted: &[Record],
+    ) -> Replies<Response> {
         for Record { id, .. } in reverted {
             self.timers.cancel(&Timer::Open(id.clone()));
-            match self.by_id.get(id).filter(|known| known.state.is_open()).cloned() {
-                Some(known) => self.watch(id, &known, now, world, RETRY_MS),
+            match self.by_id.get(id).filter(|current| current.state.is_open()).cloned() {
+                Some(current) => self.schedule_timer(id, &current, now, cluster, RETRY_MS),
                 None => drop(self.deadlines_ms.remove(id)),
             }
         }
@@ -369,7 +377,7 @@ impl Machine for Transactions {
     }
 
     fn abandon(self) -> Replies<Response> {
-        let refuse = |(id, held): (Str, Vec<Held>)| {
+        let refuse = |(id, held): (Str, Vec<HeldChange>)| {
             held.into_iter().map(move |held| (held.ticket, refusal(&id, ErrorCode::NotCoordinator)))
         };
         self.held.into_iter().flat_map(refuse).collect()

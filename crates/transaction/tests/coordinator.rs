@@ -5,8 +5,8 @@
 use headwater_coordinator::{LogRecord, Output};
 use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord, ReceivedBatch};
 use headwater_transaction::{
-    Answer, Change, Event, Loader, Markers, News, Partitions, Producer, Protocol, Record, Request,
-    Response, Settings, Shard, State, Transaction, Transactions, World,
+    Answer, Change, ClusterView, Event, Loader, Markers, Notification, Partitions, Producer,
+    Protocol, Record, Request, Response, Settings, Shard, State, Transaction, Transactions,
 };
 use headwater_types::{EndOffset, ErrorCode, Now, Offset, ProducerId, Ticket, WorkerId};
 use proptest::prelude::*;
@@ -24,7 +24,7 @@ struct Broker {
     last_id: Cell<i64>,
 }
 
-impl World for Broker {
+impl ClusterView for Broker {
     fn settings(&self) -> Settings {
         self.settings
     }
@@ -36,7 +36,7 @@ impl World for Broker {
 }
 
 /// A coordinator with its log.
-struct Rig {
+struct Harness {
     shard: Shard,
     world: Broker,
     now: Now,
@@ -50,7 +50,7 @@ struct Rig {
 
 type Outcome = Result<Producer, ErrorCode>;
 
-impl Rig {
+impl Harness {
     fn new(protocol: Protocol) -> Self {
         let world = Broker {
             settings: Settings { protocol, ..Settings::default() },
@@ -74,15 +74,16 @@ impl Rig {
 
     /// A coordinator whose producer has this epoch and no transaction.
     fn with_producer(protocol: Protocol, epoch: i16) -> (Self, Producer) {
-        let mut rig = Self::new(protocol);
-        let producer = Producer::new(rig.ask(init(None)).unwrap().id.0, epoch);
-        let mut transaction = rig.state();
+        let mut harness = Self::new(protocol);
+        let producer = Producer::new(harness.request(init(None)).unwrap().id.0, epoch);
+        let mut transaction = harness.state();
         transaction.producer = producer;
-        rig.log
+        harness
+            .log
             .push(vec![Record { id: ID.into(), transaction: Some(transaction) }.encode().unwrap()]);
-        rig.commit();
-        rig.reload();
-        (rig, producer)
+        harness.commit();
+        harness.reload();
+        (harness, producer)
     }
 
     fn state(&self) -> Transaction {
@@ -137,16 +138,16 @@ impl Rig {
     }
 
     /// Sends a change and returns its outcome. If the request is held, time advances until it times out.
-    fn ask(&mut self, change: Change) -> Outcome {
+    fn request(&mut self, change: Change) -> Outcome {
         let ticket = self.send(change);
         self.commit();
         self.answer(ticket).unwrap_or_else(|| {
-            self.pass(100);
+            self.advance_time(100);
             self.answer(ticket).unwrap()
         })
     }
 
-    fn pass(&mut self, ms: u64) {
+    fn advance_time(&mut self, ms: u64) {
         self.now =
             Now { wall_ms: self.now.wall_ms + ms as i64, monotonic_ms: self.now.monotonic_ms + ms };
         while self.shard.next_deadline_ms().is_some_and(|at_ms| at_ms <= self.now.monotonic_ms) {
@@ -159,8 +160,11 @@ impl Rig {
     fn write_markers(&mut self) -> Vec<Markers> {
         let markers = std::mem::take(&mut self.markers);
         for one in &markers {
-            let output =
-                self.shard.learn(self.now, &self.world, News::MarkersWritten(one.decision.clone()));
+            let output = self.shard.notify(
+                self.now,
+                &self.world,
+                Notification::MarkersWritten(one.decision.clone()),
+            );
             self.carry_out(output);
         }
         markers
@@ -200,7 +204,7 @@ impl Rig {
         let shard = loader.finish(self.now, &self.world, EndOffset(self.committed as i64));
         let replies = std::mem::replace(&mut self.shard, shard).unload();
         self.take(replies);
-        self.pass(0);
+        self.advance_time(0);
     }
 }
 
@@ -226,183 +230,194 @@ fn at(producer: Producer, epoch: i16) -> Producer {
 
 #[test]
 fn markers_are_sent_only_after_the_decision_is_committed() {
-    let (mut rig, producer) = Rig::with_producer(First, 0);
-    rig.ask(add(producer, 0, First)).unwrap();
-    let ticket = rig.send(end(producer, true, First));
-    assert_eq!((rig.answer(ticket), rig.markers.len()), (None, 0));
-    rig.commit();
-    assert_eq!(rig.answer(ticket), Some(Ok(producer)), "the answer does not wait for the markers");
-    assert_eq!(rig.markers[0].partitions, partitions(0));
-    rig.reload();
-    assert!(rig.finish()[0].decision.commit, "a new coordinator sends them again");
-    assert_eq!(rig.state().state, State::CompleteCommit);
+    let (mut harness, producer) = Harness::with_producer(First, 0);
+    harness.request(add(producer, 0, First)).unwrap();
+    let ticket = harness.send(end(producer, true, First));
+    assert_eq!((harness.answer(ticket), harness.markers.len()), (None, 0));
+    harness.commit();
+    assert_eq!(
+        harness.answer(ticket),
+        Some(Ok(producer)),
+        "the answer does not wait for the markers"
+    );
+    assert_eq!(harness.markers[0].partitions, partitions(0));
+    harness.reload();
+    assert!(harness.finish()[0].decision.commit, "a new coordinator sends them again");
+    assert_eq!(harness.state().state, State::CompleteCommit);
 }
 
 #[test]
 fn the_next_transaction_begins_once_the_last_marker_is_written() {
-    let (mut rig, producer) = Rig::with_producer(Second, 0);
-    rig.ask(add(producer, 0, Second)).unwrap();
-    let next = rig.ask(end(producer, true, Second)).unwrap();
-    assert_eq!(rig.ask(add(next, 1, Second)), Err(ConcurrentTransactions), "after 100 ms");
-    let ticket = rig.send(add(next, 1, Second));
-    rig.finish();
-    assert_eq!(rig.answer(ticket), Some(Ok(at(producer, 1))));
-    assert_eq!(rig.state().partitions, partitions(1));
+    let (mut harness, producer) = Harness::with_producer(Second, 0);
+    harness.request(add(producer, 0, Second)).unwrap();
+    let next = harness.request(end(producer, true, Second)).unwrap();
+    assert_eq!(harness.request(add(next, 1, Second)), Err(ConcurrentTransactions), "after 100 ms");
+    let ticket = harness.send(add(next, 1, Second));
+    harness.finish();
+    assert_eq!(harness.answer(ticket), Some(Ok(at(producer, 1))));
+    assert_eq!(harness.state().partitions, partitions(1));
 }
 
 #[test]
 fn no_request_waits_for_markers_that_are_stuck() {
-    let (mut rig, producer) = Rig::with_producer(Second, 0);
-    rig.ask(add(producer, 0, Second)).unwrap();
-    let next = rig.ask(end(producer, true, Second)).unwrap();
-    rig.pass(1_000);
-    let ticket = rig.send(add(next, 1, Second));
-    assert_eq!(rig.answer(ticket), Some(Err(ConcurrentTransactions)));
+    let (mut harness, producer) = Harness::with_producer(Second, 0);
+    harness.request(add(producer, 0, Second)).unwrap();
+    let next = harness.request(end(producer, true, Second)).unwrap();
+    harness.advance_time(1_000);
+    let ticket = harness.send(add(next, 1, Second));
+    assert_eq!(harness.answer(ticket), Some(Err(ConcurrentTransactions)));
 }
 
 #[test]
 fn a_held_end_txn_retry_does_not_end_the_next_transaction() {
-    let (mut rig, producer) = Rig::with_producer(First, 0);
-    rig.ask(add(producer, 0, First)).unwrap();
-    rig.ask(end(producer, true, First)).unwrap();
-    rig.send(add(producer, 1, First));
-    rig.send(end(producer, true, First));
-    rig.finish();
-    assert_eq!(rig.state().state, State::Ongoing);
+    let (mut harness, producer) = Harness::with_producer(First, 0);
+    harness.request(add(producer, 0, First)).unwrap();
+    harness.request(end(producer, true, First)).unwrap();
+    harness.send(add(producer, 1, First));
+    harness.send(end(producer, true, First));
+    harness.finish();
+    assert_eq!(harness.state().state, State::Ongoing);
 }
 
 #[test]
 fn end_txn_in_the_first_protocol_responds_as_kafka_does() {
-    let (mut rig, producer) = Rig::with_producer(First, 3);
+    let (mut harness, producer) = Harness::with_producer(First, 3);
     for commit in [true, false] {
         assert_eq!(
-            rig.ask(end(producer, commit, First)),
+            harness.request(end(producer, commit, First)),
             Err(InvalidTxnState),
             "nothing has begun"
         );
     }
-    rig.ask(add(producer, 0, First)).unwrap();
-    assert_eq!(rig.ask(end(at(producer, 2), true, First)), Err(ProducerFenced));
+    harness.request(add(producer, 0, First)).unwrap();
+    assert_eq!(harness.request(end(at(producer, 2), true, First)), Err(ProducerFenced));
     let foreign = Producer::new(99, 3);
-    assert_eq!(rig.ask(end(foreign, true, First)), Err(ErrorCode::InvalidProducerIdMapping));
-    assert_eq!(rig.ask(end(producer, true, First)), Ok(producer));
-    assert_eq!(rig.ask(end(producer, true, First)), Err(ConcurrentTransactions));
-    assert_eq!(rig.ask(end(producer, false, First)), Err(InvalidTxnState));
-    rig.finish();
-    assert_eq!(rig.ask(end(producer, true, First)), Ok(producer));
-    assert_eq!(rig.ask(end(producer, false, First)), Err(InvalidTxnState));
+    assert_eq!(
+        harness.request(end(foreign, true, First)),
+        Err(ErrorCode::InvalidProducerIdMapping)
+    );
+    assert_eq!(harness.request(end(producer, true, First)), Ok(producer));
+    assert_eq!(harness.request(end(producer, true, First)), Err(ConcurrentTransactions));
+    assert_eq!(harness.request(end(producer, false, First)), Err(InvalidTxnState));
+    harness.finish();
+    assert_eq!(harness.request(end(producer, true, First)), Ok(producer));
+    assert_eq!(harness.request(end(producer, false, First)), Err(InvalidTxnState));
 }
 
 /// librdkafka sends this abort when its records time out. It looks like an abort of the committed transaction, so it must
 /// not succeed. Apache Kafka 4.3.1 answers the same.
 #[test]
 fn aborting_a_transaction_that_could_not_begin_fails_and_a_new_producer_can_start() {
-    let (mut rig, producer) = Rig::with_producer(First, 3);
-    rig.ask(add(producer, 0, First)).unwrap();
-    rig.ask(end(producer, true, First)).unwrap();
-    assert_eq!(rig.ask(add(producer, 1, First)), Err(ConcurrentTransactions));
-    assert_eq!(rig.ask(end(producer, false, First)), Err(InvalidTxnState));
-    assert!(rig.finish()[0].decision.commit);
-    assert_eq!(rig.ask(init(None)), Ok(at(producer, 4)));
+    let (mut harness, producer) = Harness::with_producer(First, 3);
+    harness.request(add(producer, 0, First)).unwrap();
+    harness.request(end(producer, true, First)).unwrap();
+    assert_eq!(harness.request(add(producer, 1, First)), Err(ConcurrentTransactions));
+    assert_eq!(harness.request(end(producer, false, First)), Err(InvalidTxnState));
+    assert!(harness.finish()[0].decision.commit);
+    assert_eq!(harness.request(init(None)), Ok(at(producer, 4)));
 }
 
 #[test]
 fn end_txn_in_the_second_protocol_responds_as_kafka_does() {
-    let (mut rig, producer) = Rig::with_producer(Second, 3);
-    assert_eq!(rig.ask(end(at(producer, 2), false, Second)), Err(ProducerFenced));
-    assert_eq!(rig.ask(end(producer, true, Second)), Err(InvalidTxnState));
-    assert_eq!(rig.ask(end(producer, false, Second)), Ok(at(producer, 4)), "an abort of nothing");
-    assert_eq!((rig.state().state, rig.markers.len()), (State::CompleteAbort, 0));
-    assert_eq!(rig.ask(end(producer, false, Second)), Ok(at(producer, 4)));
-    assert_eq!(rig.ask(end(producer, true, Second)), Err(InvalidTxnState));
-    rig.ask(add(at(producer, 4), 0, Second)).unwrap();
+    let (mut harness, producer) = Harness::with_producer(Second, 3);
+    assert_eq!(harness.request(end(at(producer, 2), false, Second)), Err(ProducerFenced));
+    assert_eq!(harness.request(end(producer, true, Second)), Err(InvalidTxnState));
     assert_eq!(
-        rig.ask(end(producer, false, Second)),
+        harness.request(end(producer, false, Second)),
+        Ok(at(producer, 4)),
+        "an abort of nothing"
+    );
+    assert_eq!((harness.state().state, harness.markers.len()), (State::CompleteAbort, 0));
+    assert_eq!(harness.request(end(producer, false, Second)), Ok(at(producer, 4)));
+    assert_eq!(harness.request(end(producer, true, Second)), Err(InvalidTxnState));
+    harness.request(add(at(producer, 4), 0, Second)).unwrap();
+    assert_eq!(
+        harness.request(end(producer, false, Second)),
         Err(ProducerFenced),
         "a late end ends nothing"
     );
-    assert_eq!(rig.ask(end(at(producer, 4), true, Second)), Ok(at(producer, 5)));
-    assert_eq!(rig.finish()[0].decision.producer, at(producer, 5));
-    rig.reload();
-    assert_eq!(rig.ask(end(at(producer, 4), true, Second)), Ok(at(producer, 5)));
-    assert_eq!(rig.ask(end(at(producer, 4), false, Second)), Err(InvalidTxnState));
-    assert_eq!(rig.ask(end(at(producer, 5), true, Second)), Err(InvalidTxnState));
+    assert_eq!(harness.request(end(at(producer, 4), true, Second)), Ok(at(producer, 5)));
+    assert_eq!(harness.finish()[0].decision.producer, at(producer, 5));
+    harness.reload();
+    assert_eq!(harness.request(end(at(producer, 4), true, Second)), Ok(at(producer, 5)));
+    assert_eq!(harness.request(end(at(producer, 4), false, Second)), Err(InvalidTxnState));
+    assert_eq!(harness.request(end(at(producer, 5), true, Second)), Err(InvalidTxnState));
 }
 
 #[test]
 fn a_producer_whose_epochs_are_used_up_gets_a_new_id() {
-    let (mut rig, last) = Rig::with_producer(Second, i16::MAX - 1);
-    rig.ask(add(last, 0, Second)).unwrap();
-    let next = rig.ask(end(last, true, Second)).unwrap();
+    let (mut harness, last) = Harness::with_producer(Second, i16::MAX - 1);
+    harness.request(add(last, 0, Second)).unwrap();
+    let next = harness.request(end(last, true, Second)).unwrap();
     assert!(next.id != last.id && next.epoch.0 == 0);
-    rig.reload();
-    assert_eq!(rig.ask(add(next, 0, Second)), Err(ConcurrentTransactions));
-    assert_eq!(rig.finish()[0].decision.producer, at(last, i16::MAX));
-    rig.reload();
-    assert_eq!(rig.ask(end(last, true, Second)), Ok(next), "KAFKA-20310");
-    assert_eq!(rig.ask(add(next, 0, Second)), Ok(next));
+    harness.reload();
+    assert_eq!(harness.request(add(next, 0, Second)), Err(ConcurrentTransactions));
+    assert_eq!(harness.finish()[0].decision.producer, at(last, i16::MAX));
+    harness.reload();
+    assert_eq!(harness.request(end(last, true, Second)), Ok(next), "KAFKA-20310");
+    assert_eq!(harness.request(add(next, 0, Second)), Ok(next));
 
-    let (mut rig, last) = Rig::with_producer(First, i16::MAX - 1);
-    let next = rig.ask(init(Some(last))).unwrap();
+    let (mut harness, last) = Harness::with_producer(First, i16::MAX - 1);
+    let next = harness.request(init(Some(last))).unwrap();
     assert!(next.id != last.id && next.epoch.0 == 0);
-    assert_eq!(rig.ask(init(Some(last))), Ok(next));
+    assert_eq!(harness.request(init(Some(last))), Ok(next));
 }
 
 #[test]
 fn a_fenced_producer_cannot_mistake_the_commit_of_its_successor_for_its_own() {
-    let (mut rig, last) = Rig::with_producer(Second, i16::MAX - 1);
-    rig.ask(add(last, 0, Second)).unwrap();
-    let ticket = rig.send(init(None));
-    rig.finish();
-    let successor = rig.answer(ticket).unwrap().unwrap();
-    rig.ask(add(successor, 0, First)).unwrap();
-    rig.ask(end(successor, true, First)).unwrap();
-    rig.finish();
-    rig.reload();
-    assert_eq!(rig.ask(end(last, true, Second)), Err(ProducerFenced));
+    let (mut harness, last) = Harness::with_producer(Second, i16::MAX - 1);
+    harness.request(add(last, 0, Second)).unwrap();
+    let ticket = harness.send(init(None));
+    harness.finish();
+    let successor = harness.answer(ticket).unwrap().unwrap();
+    harness.request(add(successor, 0, First)).unwrap();
+    harness.request(end(successor, true, First)).unwrap();
+    harness.finish();
+    harness.reload();
+    assert_eq!(harness.request(end(last, true, Second)), Err(ProducerFenced));
 }
 
 #[test]
 fn a_fenced_producer_does_not_get_the_epoch_of_its_successor() {
-    let (mut rig, fenced) = Rig::with_producer(Second, 3);
-    let successor = rig.ask(init(None)).unwrap();
-    rig.ask(add(successor, 0, First)).unwrap();
-    rig.ask(end(successor, false, First)).unwrap();
-    rig.finish();
-    assert_eq!(rig.ask(end(fenced, false, Second)), Err(ProducerFenced));
+    let (mut harness, fenced) = Harness::with_producer(Second, 3);
+    let successor = harness.request(init(None)).unwrap();
+    harness.request(add(successor, 0, First)).unwrap();
+    harness.request(end(successor, false, First)).unwrap();
+    harness.finish();
+    assert_eq!(harness.request(end(fenced, false, Second)), Err(ProducerFenced));
 }
 
 #[test]
 fn a_new_producer_fences_the_one_before() {
     for protocol in [First, Second] {
-        let (mut rig, old) = Rig::with_producer(protocol, 0);
-        rig.ask(add(old, 0, protocol)).unwrap();
-        let ticket = rig.send(init(None));
-        let decision = rig.finish().remove(0).decision;
+        let (mut harness, old) = Harness::with_producer(protocol, 0);
+        harness.request(add(old, 0, protocol)).unwrap();
+        let ticket = harness.send(init(None));
+        let decision = harness.finish().remove(0).decision;
         assert_eq!((decision.commit, decision.producer), (false, at(old, 1)));
-        assert_eq!(rig.answer(ticket), Some(Ok(at(old, 2))));
-        rig.ask(add(at(old, 2), 0, protocol)).unwrap();
+        assert_eq!(harness.answer(ticket), Some(Ok(at(old, 2))));
+        harness.request(add(at(old, 2), 0, protocol)).unwrap();
         for change in [
             add(old, 0, protocol),
             end(old, true, protocol),
             end(old, false, protocol),
             init(Some(old)),
         ] {
-            assert_eq!(rig.ask(change), Err(ProducerFenced));
+            assert_eq!(harness.request(change), Err(ProducerFenced));
         }
-        assert_eq!(rig.state().state, State::Ongoing, "the live producer goes on");
+        assert_eq!(harness.state().state, State::Ongoing, "the live producer goes on");
     }
 }
 
 #[test]
 fn a_producer_may_repeat_its_request_for_a_new_epoch() {
-    let (mut rig, producer) = Rig::with_producer(First, 4);
-    assert_eq!(rig.ask(init(Some(producer))), Ok(at(producer, 5)));
-    assert_eq!(rig.ask(init(Some(producer))), Ok(at(producer, 5)));
-    assert_eq!(rig.ask(init(Some(at(producer, 3)))), Err(ProducerFenced));
+    let (mut harness, producer) = Harness::with_producer(First, 4);
+    assert_eq!(harness.request(init(Some(producer))), Ok(at(producer, 5)));
+    assert_eq!(harness.request(init(Some(producer))), Ok(at(producer, 5)));
+    assert_eq!(harness.request(init(Some(at(producer, 3)))), Err(ProducerFenced));
     for timeout_ms in [0, 900_001] {
         assert_eq!(
-            rig.ask(Change::Init { timeout_ms, expected: None }),
+            harness.request(Change::Init { timeout_ms, expected: None }),
             Err(ErrorCode::InvalidTransactionTimeout)
         );
     }
@@ -410,78 +425,78 @@ fn a_producer_may_repeat_its_request_for_a_new_epoch() {
 
 #[test]
 fn only_partitions_of_the_open_transaction_are_verified() {
-    let (mut rig, producer) = Rig::with_producer(First, 0);
+    let (mut harness, producer) = Harness::with_producer(First, 0);
     let verify = |index| Change::Verify { producer, partitions: partitions(index) };
-    rig.ask(add(producer, 0, First)).unwrap();
+    harness.request(add(producer, 0, First)).unwrap();
     assert_eq!(
-        (rig.ask(verify(0)), rig.ask(verify(1))),
+        (harness.request(verify(0)), harness.request(verify(1))),
         (Ok(producer), Err(ErrorCode::TransactionAbortable))
     );
-    rig.ask(end(producer, true, First)).unwrap();
-    rig.finish();
-    assert_eq!(rig.ask(verify(0)), Err(ErrorCode::TransactionAbortable));
+    harness.request(end(producer, true, First)).unwrap();
+    harness.finish();
+    assert_eq!(harness.request(verify(0)), Err(ErrorCode::TransactionAbortable));
 }
 
 #[test]
 fn a_timeout_bumps_the_epoch_once_despite_clock_jumps_and_failed_appends() {
     for jump_ms in [3_600_000, -3_600_000] {
-        let (mut rig, producer) = Rig::with_producer(Second, 0);
-        rig.ask(add(producer, 0, Second)).unwrap();
-        rig.now.wall_ms += jump_ms;
-        rig.ask(add(producer, 1, Second)).unwrap();
-        rig.is_full = true;
-        rig.ask(add(producer, 2, Second)).unwrap_err();
-        rig.is_full = false;
-        rig.pass(30_000);
-        assert_eq!(rig.state().state, State::Ongoing);
-        rig.is_full = true;
-        rig.pass(10_000);
-        assert_eq!(rig.state().producer, producer);
-        rig.is_full = false;
-        rig.pass(10_000);
-        assert_eq!(rig.finish()[0].decision.producer, at(producer, 1), "KAFKA-19367");
+        let (mut harness, producer) = Harness::with_producer(Second, 0);
+        harness.request(add(producer, 0, Second)).unwrap();
+        harness.now.wall_ms += jump_ms;
+        harness.request(add(producer, 1, Second)).unwrap();
+        harness.is_full = true;
+        harness.request(add(producer, 2, Second)).unwrap_err();
+        harness.is_full = false;
+        harness.advance_time(30_000);
+        assert_eq!(harness.state().state, State::Ongoing);
+        harness.is_full = true;
+        harness.advance_time(10_000);
+        assert_eq!(harness.state().producer, producer);
+        harness.is_full = false;
+        harness.advance_time(10_000);
+        assert_eq!(harness.finish()[0].decision.producer, at(producer, 1), "KAFKA-19367");
     }
 }
 
 #[test]
 fn a_rejected_complete_record_is_retried_without_resending_markers() {
-    let (mut rig, producer) = Rig::with_producer(First, 0);
-    rig.ask(add(producer, 0, First)).unwrap();
-    rig.ask(end(producer, true, First)).unwrap();
-    rig.is_full = true;
-    rig.finish();
-    rig.pass(1_000);
-    assert_eq!(rig.state().state, State::PrepareCommit);
-    rig.is_full = false;
-    rig.pass(1_000);
-    assert_eq!((rig.finish().len(), rig.state().state), (0, State::CompleteCommit));
+    let (mut harness, producer) = Harness::with_producer(First, 0);
+    harness.request(add(producer, 0, First)).unwrap();
+    harness.request(end(producer, true, First)).unwrap();
+    harness.is_full = true;
+    harness.finish();
+    harness.advance_time(1_000);
+    assert_eq!(harness.state().state, State::PrepareCommit);
+    harness.is_full = false;
+    harness.advance_time(1_000);
+    assert_eq!((harness.finish().len(), harness.state().state), (0, State::CompleteCommit));
 }
 
 #[test]
 fn an_idle_id_expires() {
-    let (mut rig, _) = Rig::with_producer(First, 0);
-    let describe = |rig: &mut Rig| {
+    let (mut harness, _) = Harness::with_producer(First, 0);
+    let describe = |harness: &mut Harness| {
         let ticket = Ticket { worker: WorkerId(0), place: 0, generation: 0 };
-        rig.commit();
+        harness.commit();
         let mut output =
-            rig.shard.handle(rig.now, &rig.world, ticket, Request::Describe(ID.into()));
+            harness.shard.handle(harness.now, &harness.world, ticket, Request::Describe(ID.into()));
         output.replies.remove(0).1.outcome.map(|answer| matches!(answer, Answer::Described(_)))
     };
-    rig.pass(6 * 86_400_000);
-    assert_eq!(describe(&mut rig), Ok(true));
-    rig.pass(86_400_000);
-    assert_eq!(describe(&mut rig), Err(ErrorCode::TransactionalIdNotFound));
+    harness.advance_time(6 * 86_400_000);
+    assert_eq!(describe(&mut harness), Ok(true));
+    harness.advance_time(86_400_000);
+    assert_eq!(describe(&mut harness), Err(ErrorCode::TransactionalIdNotFound));
 }
 
 #[test]
 fn a_transaction_has_a_bounded_number_of_partitions() {
-    let (mut rig, producer) = Rig::with_producer(First, 0);
+    let (mut harness, producer) = Harness::with_producer(First, 0);
     let partitions = [("t".into(), (0..200_000).collect())].into();
     assert_eq!(
-        rig.ask(Change::Add { producer, partitions, protocol: First }),
+        harness.request(Change::Add { producer, partitions, protocol: First }),
         Err(ErrorCode::UnknownServerError)
     );
-    assert_eq!(rig.state().state, State::Empty);
+    assert_eq!(harness.state().state, State::Empty);
 }
 
 /// One of two producers that share the id.
@@ -523,20 +538,20 @@ impl Model {
         }
     }
 
-    fn hear(&mut self, client: &mut Client, rig: &mut Rig, is_lost: bool) {
+    fn handle_outcome(&mut self, client: &mut Client, harness: &mut Harness, is_lost: bool) {
         let Some((change, ticket)) = client.asked.clone() else { return };
-        let Some(outcome) = rig.answer(ticket) else { return };
+        let Some(outcome) = harness.answer(ticket) else { return };
         let retriable =
             [ConcurrentTransactions, ErrorCode::NotCoordinator, ErrorCode::CoordinatorNotAvailable];
         if is_lost || outcome.is_err_and(|error| retriable.contains(&error)) {
-            client.asked = Some((change.clone(), rig.send(change)));
+            client.asked = Some((change.clone(), harness.send(change)));
             return;
         }
         (client.asked, client.producer) = (None, outcome.ok());
         match change {
             Change::Add { producer, partitions, .. } if outcome.is_ok() => {
                 // A log rejects the batch if the transaction has ended since the response.
-                let known = rig.state();
+                let known = harness.state();
                 let is_open = known.state == State::Ongoing && known.producer == producer;
                 for index in partitions.values().flatten().filter(|_| is_open) {
                     let before = self.open.insert(*index, client.transaction);
@@ -563,7 +578,7 @@ proptest! {
         steps in prop::collection::vec((0..20u8, 0..8usize, any::<bool>(), 0..3i32), 0..300),
     ) {
         // Each client has its own protocol, and so has the cluster.
-        let (mut rig, _) = Rig::with_producer(protocols[2], epoch);
+        let (mut harness, _) = Harness::with_producer(protocols[2], epoch);
         let (mut model, mut clients) = (Model::default(), [Client::default(), Client::default()]);
         for (kind, which, flag, index) in steps {
             let (client, protocol) = (&mut clients[which / 7], protocols[which / 7]);
@@ -574,28 +589,28 @@ proptest! {
                         Some(producer) if kind < 3 => add(producer, index, protocol),
                         Some(producer) => end(producer, flag, protocol),
                     };
-                    client.asked = Some((change.clone(), rig.send(change)));
+                    client.asked = Some((change.clone(), harness.send(change)));
                 }
-                0..=9 => model.hear(client, &mut rig, flag && index == 0),
-                10..=13 => rig.commit(),
-                14..=15 => model.mark(rig.write_markers()),
-                16 => rig.pass(if index == 0 && flag { 45_000 } else { 150 }),
-                17 => rig.is_full = flag && index == 0,
+                0..=9 => model.handle_outcome(client, &mut harness, flag && index == 0),
+                10..=13 => harness.commit(),
+                14..=15 => model.mark(harness.write_markers()),
+                16 => harness.advance_time(if index == 0 && flag { 45_000 } else { 150 }),
+                17 => harness.is_full = flag && index == 0,
                 // The old coordinator's markers may have been written without it learning of that.
                 18 if flag && index == 0 => {
-                    model.mark(rig.markers.clone());
-                    rig.reload();
+                    model.mark(harness.markers.clone());
+                    harness.reload();
                 }
-                19 if flag && index == 0 => rig.reload(),
+                19 if flag && index == 0 => harness.reload(),
                 _ => {}
             }
         }
-        rig.is_full = false;
+        harness.is_full = false;
         for _ in 0..3 {
-            rig.pass(45_000);
-            model.mark(rig.finish());
+            harness.advance_time(45_000);
+            model.mark(harness.finish());
         }
-        prop_assert!(!rig.state().state.is_open());
+        prop_assert!(!harness.state().state.is_open());
         prop_assert_eq!(model.open, BTreeMap::new());
     }
 }

@@ -12,9 +12,9 @@ const TLS: &str = "metrics.ssl.enable";
 const TOKEN: &str = "metrics.changes.token";
 const PRINCIPALS: &str = "metrics.changes.principals";
 
-const ONLY_FROM_HERE: &str = "only clients on the broker's machine may change something \
+const LOCAL_ONLY: &str = "only clients on the broker's machine may change something \
                               (metrics.remote.changes=true allows it to all)\n";
-const NEEDS_PROOF: &str = "a change needs the token of metrics.changes.token, or the certificate of one of \
+const NEEDS_CREDENTIALS: &str = "a change needs the token of metrics.changes.token, or the certificate of one of \
                            metrics.changes.principals\n";
 
 pub(crate) fn uses_tls(server: &ServerConfig) -> bool {
@@ -97,7 +97,7 @@ impl Caller {
     ) -> Option<(StatusCode, &'static str)> {
         // A dual-stack socket reports an IPv4 client with an IPv4-mapped IPv6 address.
         if !server.metrics_remote_changes && !self.address.to_canonical().is_loopback() {
-            return Some((StatusCode::FORBIDDEN, ONLY_FROM_HERE));
+            return Some((StatusCode::FORBIDDEN, LOCAL_ONLY));
         }
         let (token, principals) =
             (server.setting(TOKEN).map(Secret::from), server.setting(PRINCIPALS));
@@ -110,7 +110,8 @@ impl Caller {
         let is_listed = principals
             .zip(self.principal.as_ref())
             .is_some_and(|(list, own)| entries(&list).any(|one| one == own.as_str()));
-        (!is_open && !has_token && !is_listed).then_some((StatusCode::UNAUTHORIZED, NEEDS_PROOF))
+        (!is_open && !has_token && !is_listed)
+            .then_some((StatusCode::UNAUTHORIZED, NEEDS_CREDENTIALS))
     }
 }
 

@@ -19,14 +19,14 @@ use tokio::sync::Semaphore;
 const BODY_BYTES_MAX: usize = 4096;
 /// A compaction request may name its target node in this header, as `CLUSTER_ID/NODE_ID`. Any other node then rejects
 /// it.
-const MEANT_NODE: &str = "headwater-node";
+const TARGET_NODE_HEADER: &str = "headwater-node";
 const NOT_JOINED: &str = "the node has not joined its cluster yet\n";
 
-type Answer = (StatusCode, String);
+type TextResponse = (StatusCode, String);
 
 /// Each kind of request that iterates over the partitions has one permit, so a hung disk blocks at most one thread.
 #[derive(Clone)]
-struct Port {
+struct AdminState {
     shared: Arc<Shared>,
     log_level: LogLevel,
     /// The permit for requests that take partition locks.
@@ -43,36 +43,38 @@ pub(super) fn router(shared: Arc<Shared>, log_level: LogLevel) -> Router {
         .route("/healthz", get("ok\n"))
         .route("/readyz", get(ready))
         .route("/log-level", get(level).put(change_level))
-        .route("/compact", post(order_compaction))
+        .route("/compact", post(request_compaction))
         .method_not_allowed_fallback((StatusCode::METHOD_NOT_ALLOWED, methods))
         .fallback((StatusCode::NOT_FOUND, paths))
-        .with_state(Port { shared, log_level, locking: turn(), readiness: turn() })
+        .with_state(AdminState { shared, log_level, locking: turn(), readiness: turn() })
 }
 
-async fn all_metrics(State(Port { shared, locking, .. }): State<Port>) -> impl IntoResponse {
-    let page = aside(&locking, move || text(StatusCode::OK, metrics::render(&shared))).await;
+async fn all_metrics(
+    State(AdminState { shared, locking, .. }): State<AdminState>,
+) -> impl IntoResponse {
+    let page = run_blocking(&locking, move || text(StatusCode::OK, metrics::render(&shared))).await;
     ([(header::CONTENT_TYPE, METRICS_CONTENT_TYPE)], page)
 }
 
-async fn ready(State(Port { shared, readiness, .. }): State<Port>) -> Answer {
+async fn ready(State(AdminState { shared, readiness, .. }): State<AdminState>) -> TextResponse {
     if !shared.has_started.load(Ordering::Acquire) {
         return text(StatusCode::SERVICE_UNAVAILABLE, NOT_JOINED);
     }
-    let judge = move || match readiness::obstacle(&shared) {
-        Some(obstacle) => text(StatusCode::SERVICE_UNAVAILABLE, obstacle + "\n"),
+    let judge = move || match readiness::not_ready_reason(&shared) {
+        Some(reason) => text(StatusCode::SERVICE_UNAVAILABLE, reason + "\n"),
         None => text(StatusCode::OK, "ready\n"),
     };
-    aside(&readiness, judge).await
+    run_blocking(&readiness, judge).await
 }
 
-async fn level(State(port): State<Port>) -> Answer {
+async fn level(State(port): State<AdminState>) -> TextResponse {
     match port.log_level.get {
         Some(get) => text(StatusCode::OK, format!("{}\n", get())),
         None => text(StatusCode::NOT_IMPLEMENTED, "this program does not tell its level\n"),
     }
 }
 
-async fn change_level(State(port): State<Port>, body: Body) -> Answer {
+async fn change_level(State(port): State<AdminState>, body: Body) -> TextResponse {
     let Some(set) = port.log_level.set else {
         return text(
             StatusCode::NOT_IMPLEMENTED,
@@ -91,29 +93,33 @@ async fn change_level(State(port): State<Port>, body: Body) -> Answer {
     }
 }
 
-async fn order_compaction(
-    State(Port { shared, locking, .. }): State<Port>,
+async fn request_compaction(
+    State(AdminState { shared, locking, .. }): State<AdminState>,
     headers: HeaderMap,
     body: Body,
-) -> Answer {
+) -> TextResponse {
     if !shared.has_started.load(Ordering::Acquire) {
         return text(StatusCode::SERVICE_UNAVAILABLE, NOT_JOINED);
     }
-    let (meant, topic) = (headers.get(MEANT_NODE).cloned(), body_of(body).await);
-    aside(&locking, move || compact(&shared, meant, topic)).await
+    let (target_node, topic) = (headers.get(TARGET_NODE_HEADER).cloned(), body_of(body).await);
+    run_blocking(&locking, move || compact(&shared, target_node, topic)).await
 }
 
 /// Triggers compaction of the topic named in the body.
-fn compact(shared: &Arc<Shared>, meant: Option<HeaderValue>, topic: Option<String>) -> Answer {
+fn compact(
+    shared: &Arc<Shared>,
+    target_node: Option<HeaderValue>,
+    topic: Option<String>,
+) -> TextResponse {
     let Some(topic) = topic else {
         return text(StatusCode::BAD_REQUEST, "the body must be a topic's name\n");
     };
     let cluster = shared.node.view().image.cluster_id().cloned().unwrap_or_default();
     let me = shared.node.me();
-    if meant.is_some_and(|meant| meant != format!("{cluster}/{me}")) {
-        let told =
+    if target_node.is_some_and(|target_node| target_node != format!("{cluster}/{me}")) {
+        let message =
             format!("its metrics.listener leads to node {me} of cluster {cluster} from here\n");
-        return text(StatusCode::MISDIRECTED_REQUEST, told);
+        return text(StatusCode::MISDIRECTED_REQUEST, message);
     }
     let mut out = Outbox::new();
     let asked = shared.node.compact_now(topic.trim(), shared.clock.now(), &mut out);
@@ -121,8 +127,8 @@ fn compact(shared: &Arc<Shared>, meant: Option<HeaderValue>, topic: Option<Strin
     match asked {
         Ok(partitions) => {
             let subject = if partitions == 1 { "partition is" } else { "partitions are" };
-            let told = format!("{partitions} {subject} compacted as soon as a cleaner is free");
-            text(StatusCode::OK, format!("{told}\n"))
+            let message = format!("{partitions} {subject} compacted as soon as a cleaner is free");
+            text(StatusCode::OK, format!("{message}\n"))
         }
         Err(error @ CompactError::UnknownTopic) => {
             text(StatusCode::NOT_FOUND, format!("{error}\n"))
@@ -134,7 +140,10 @@ fn compact(shared: &Arc<Shared>, meant: Option<HeaderValue>, topic: Option<Strin
 }
 
 /// Builds a response on another thread, because this one sends the broker's heartbeats.
-async fn aside(turn: &Arc<Semaphore>, make: impl FnOnce() -> Answer + Send + 'static) -> Answer {
+async fn run_blocking(
+    turn: &Arc<Semaphore>,
+    make: impl FnOnce() -> TextResponse + Send + 'static,
+) -> TextResponse {
     let permit = Arc::clone(turn).acquire_owned().await;
     let made = tokio::task::spawn_blocking(move || {
         let _permit = permit;
@@ -149,6 +158,6 @@ async fn body_of(body: Body) -> Option<String> {
     String::from_utf8(bytes.ok()?.ok()?.into()).ok()
 }
 
-fn text(status: StatusCode, body: impl Into<String>) -> Answer {
+fn text(status: StatusCode, body: impl Into<String>) -> TextResponse {
     (status, body.into())
 }

@@ -10,8 +10,12 @@ type Counter = fn(&SaslListener) -> &AtomicU64;
 const COUNTERS: [(&str, Counter); 5] = [
     ("kafka_server_socketservermetrics_successful_authentication_total", |of| &of.logins),
     ("kafka_server_socketservermetrics_failed_authentication_total", |of| &of.failed_logins),
-    ("kafka_server_socketservermetrics_successful_reauthentication_total", |of| &of.renewals),
-    ("kafka_server_socketservermetrics_failed_reauthentication_total", |of| &of.failed_renewals),
+    ("kafka_server_socketservermetrics_successful_reauthentication_total", |of| {
+        &of.reauthentications
+    }),
+    ("kafka_server_socketservermetrics_failed_reauthentication_total", |of| {
+        &of.failed_reauthentications
+    }),
     ("kafka_server_socketservermetrics_expired_connections_killed_count", |of| &of.expired),
 ];
 

@@ -49,10 +49,10 @@ pub(super) fn render(page: &mut Page, shared: &Shared) {
     ] {
         page.add(name, &[], value.load(Relaxed));
     }
-    copying(page, shared);
+    replication(page, shared);
 }
 
-fn copying(page: &mut Page, shared: &Shared) {
+fn replication(page: &mut Page, shared: &Shared) {
     let (mut bytes_in, mut bytes_out, mut lag_max) = (0, 0, None);
     for partition in shared.node.view().partitions.values() {
         let counters = partition.replication_counters();

@@ -4,15 +4,15 @@ use super::Page;
 use crate::shared::Shared;
 
 pub(super) fn render(page: &mut Page, shared: &Shared) {
-    let figures = shared.node.share_state_figures();
+    let stats = shared.node.share_state_metrics();
     for (name, value) in [
-        ("headwater_share_state_writes_total", figures.writes.count),
-        ("headwater_share_state_write_ms_total", figures.writes.sum_ms),
-        ("headwater_share_state_write_failures_total", figures.failed_writes),
+        ("headwater_share_state_writes_total", stats.writes.count),
+        ("headwater_share_state_write_ms_total", stats.writes.sum_ms),
+        ("headwater_share_state_write_failures_total", stats.failed_writes),
     ] {
         page.add(name, &[], value);
     }
-    for one in &figures.lags {
+    for one in &stats.lags {
         let partition = one.partition.to_string();
         let labels = [("group", &*one.group), ("topic", &*one.topic), ("partition", &*partition)];
         page.add("headwater_sharegroup_start_offset", &labels, one.start);

@@ -3,13 +3,13 @@
 use super::{LISTED_PARTITIONS_MAX, Page};
 use crate::shared::Shared;
 use headwater_node::Node;
-use headwater_node::internal::{ShareFigures, ShareNotice};
+use headwater_node::internal::{ShareMetrics, ShareNotice};
 
 pub(super) fn render(page: &mut Page, shared: &Shared) {
-    let figures = shared.node.share_figures(shared.clock.now());
-    let ShareFigures {
+    let stats = shared.node.share_metrics(shared.clock.now());
+    let ShareMetrics {
         sessions, session_partitions, evictions, loads, load_ms_max, counts, ..
-    } = figures;
+    } = stats;
     page.add("kafka_server_sharesessioncache_sharesessionscount", &[], sessions);
     page.add("kafka_server_sharesessioncache_sharepartitionscount", &[], session_partitions);
     page.add("kafka_server_sharesessioncache_sharesessionevictions_total", &[], evictions);
@@ -25,12 +25,12 @@ pub(super) fn render(page: &mut Page, shared: &Shared) {
     ] {
         family.add(&[("acktype", kind)], count);
     }
-    topics(page, &figures);
-    partitions(page, &figures);
+    topics(page, &stats);
+    partitions(page, &stats);
 }
 
-fn topics(page: &mut Page, figures: &ShareFigures) {
-    for ((group, topic), counts) in figures.by_topic.iter().take(LISTED_PARTITIONS_MAX) {
+fn topics(page: &mut Page, stats: &ShareMetrics) {
+    for ((group, topic), counts) in stats.by_topic.iter().take(LISTED_PARTITIONS_MAX) {
         let (group, topic) = (("group", &**group), ("topic", &**topic));
         let name = "kafka_server_sharepartitionmetrics_acquisitionlocktimeout_total";
         page.add(name, &[group, topic], counts.expired);
@@ -52,8 +52,8 @@ fn topics(page: &mut Page, figures: &ShareFigures) {
     }
 }
 
-fn partitions(page: &mut Page, figures: &ShareFigures) {
-    for (key, topic, progress) in figures.partitions.iter().take(LISTED_PARTITIONS_MAX) {
+fn partitions(page: &mut Page, stats: &ShareMetrics) {
+    for (key, topic, progress) in stats.partitions.iter().take(LISTED_PARTITIONS_MAX) {
         let partition = key.partition.partition.to_string();
         let labels = [("group", &*key.group), ("topic", &**topic), ("partition", &*partition)];
         let is_blocked = !progress.dead_letter_problem.is_empty();

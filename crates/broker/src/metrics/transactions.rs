@@ -4,23 +4,23 @@ use super::Page;
 use crate::shared::Shared;
 
 pub(super) fn render(page: &mut Page, shared: &Shared) {
-    let figures = shared.node.transaction_figures(shared.clock.now());
-    let verifications = figures.verifications;
+    let stats = shared.node.transaction_metrics(shared.clock.now());
+    let verifications = stats.verifications;
     for (name, value) in [
-        ("headwater_transactional_ids", figures.ids as f64),
-        ("headwater_transactions_open", figures.open as f64),
-        ("headwater_transactions_oldest_age_ms", figures.oldest_age_ms as f64),
+        ("headwater_transactional_ids", stats.ids as f64),
+        ("headwater_transactions_open", stats.open as f64),
+        ("headwater_transactions_oldest_age_ms", stats.oldest_age_ms as f64),
         (
             "kafka_coordinator_transaction_transactionmarkerchannelmanager_logappendretryqueuesize",
-            figures.awaiting_log as f64,
+            stats.awaiting_log as f64,
         ),
         (
             "kafka_coordinator_transaction_transactionmarkerchannelmanager_unknowndestinationqueuesize",
-            figures.leaderless_markers as f64,
+            stats.leaderless_markers as f64,
         ),
         (
             "kafka_server_replicamanager_partitionswithlatetransactionscount",
-            figures.late_partitions as f64,
+            stats.late_partitions as f64,
         ),
         (
             "kafka_server_addpartitionstotxnmanager_verificationtimems_mean",
@@ -33,12 +33,12 @@ pub(super) fn render(page: &mut Page, shared: &Shared) {
         ("kafka_server_addpartitionstotxnmanager_verificationtimems_count", verifications.count),
         (
             "kafka_server_addpartitionstotxnmanager_verificationfailurerate_count",
-            figures.failed_verifications,
+            stats.failed_verifications,
         ),
     ] {
         page.family(name).kind("counter").add(&[], value);
     }
-    let (commits, aborts) = (figures.commits, figures.aborts);
+    let (commits, aborts) = (stats.commits, stats.aborts);
     for (name, committed, aborted) in [
         ("headwater_transactions_completed_total", commits.count, aborts.count),
         ("headwater_transactions_completion_ms_total", commits.sum_ms, aborts.sum_ms),

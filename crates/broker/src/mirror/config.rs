@@ -11,7 +11,7 @@ use std::time::Duration;
 
 const BOOTSTRAP: &str = "bootstrap.servers";
 const THROTTLE: &str = "mirror.replication.throttled.rate";
-const FACTOR: &str = "mirror.replication.factor";
+const REPLICATION_FACTOR: &str = "mirror.replication.factor";
 const INTERVAL: &str = "mirror.sync.interval.ms";
 const ACLS: &str = "mirror.sync.acls";
 const QUOTAS: &str = "mirror.sync.quotas";
@@ -23,7 +23,7 @@ const OWN_SETTINGS: [&str; 10] = [
     "groups.include",
     "groups.exclude",
     THROTTLE,
-    FACTOR,
+    REPLICATION_FACTOR,
     INTERVAL,
     ACLS,
     QUOTAS,
@@ -73,7 +73,7 @@ impl Config {
         let throttle = read(settings, THROTTLE, "a positive number of bytes a second", |text| {
             text.parse::<u64>().ok().filter(|rate| *rate > 0)
         })?;
-        let factor = read(settings, FACTOR, "-1 or a positive number", |text| {
+        let factor = read(settings, REPLICATION_FACTOR, "-1 or a positive number", |text| {
             text.parse::<i16>().ok().filter(|factor| *factor == -1 || *factor > 0)
         })?;
         let interval = read(settings, INTERVAL, &format!("at least {INTERVAL_MS_MIN}"), |text| {
@@ -205,7 +205,7 @@ pub(super) fn connect_locally(shared: &Shared) -> Result<AdminClient, String> {
     let (host, port) = address.ok_or("this broker has no address for other brokers")?;
     let config = ClientConfig::new(vec![headwater_client::Address { host, port }]);
     let config = config.client_id(CLIENT_ID).call_timeout(CALL_TIMEOUT);
-    Ok(AdminClient::with_security(config, shared.trust.brokers.clone()))
+    Ok(AdminClient::with_security(config, shared.peer_security.brokers.clone()))
 }
 
 #[cfg(test)]
@@ -244,7 +244,7 @@ mod tests {
         for (name, text) in [
             (BOOTSTRAP, ""),
             (THROTTLE, "0"),
-            (FACTOR, "0"),
+            (REPLICATION_FACTOR, "0"),
             (INTERVAL, "49"),
             (ACLS, "yes"),
             (MirrorSettings::REVERSE, "TRUE"),

@@ -9,11 +9,11 @@ use std::collections::BTreeMap;
 
 /// The statistics of one mirror's fetch task.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Figures {
+pub(super) struct FetchStats {
     pub bytes: u64,
     /// The time of the last successful fetch of the partition that has waited longest. `None` while there is nothing to
     /// fetch.
-    pub heard_ms: Option<u64>,
+    pub oldest_fetch_ms: Option<u64>,
 }
 
 /// How many offsets the source is ahead of our high watermark.
@@ -22,14 +22,14 @@ pub(super) fn lag(progress: &MirrorProgress) -> Option<i64> {
 }
 
 pub(crate) fn render(page: &mut Page, shared: &Shared) {
-    let (view, board, me) = (shared.node.view(), shared.node.mirror_board(), shared.node.me());
+    let (view, board, me) = (shared.node.view(), shared.node.mirror_state(), shared.node.me());
     for mirror in view.image.mirrors() {
         let name = mirror.name.as_str();
-        let figures = shared.mirrors.figures.lock().get(name).copied().unwrap_or_default();
+        let stats = shared.mirrors.stats.lock().get(name).copied().unwrap_or_default();
         let now_ms = shared.clock.monotonic_ms();
-        let silence_ms = figures.heard_ms.map_or(0, |at_ms| now_ms.saturating_sub(at_ms));
+        let silence_ms = stats.oldest_fetch_ms.map_or(0, |at_ms| now_ms.saturating_sub(at_ms));
         let labels = [("mirror", name)];
-        page.add("headwater_mirror_bytes_total", &labels, figures.bytes);
+        page.add("headwater_mirror_bytes_total", &labels, stats.bytes);
         page.add("headwater_mirror_source_silence_seconds", &labels, silence_ms / 1_000);
         // A paused topic does not count towards the silence metric, and its lag is frozen or unknown.
         let paused =
@@ -48,7 +48,7 @@ pub(crate) fn render(page: &mut Page, shared: &Shared) {
             page.add("headwater_mirror_failed_partitions", &labels, failed);
         }
         let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-        for note in board.notes(name) {
+        for note in board.diagnostics(name) {
             *counts.entry(note.kind).or_default() += 1;
         }
         for (kind, count) in counts {

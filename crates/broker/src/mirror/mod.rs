@@ -42,13 +42,13 @@ pub(crate) struct Mirrors {
     changed: Notify,
     thread: Mutex<Thread>,
     /// Fetch statistics, by mirror name.
-    figures: Mutex<BTreeMap<String, metrics::Figures>>,
+    stats: Mutex<BTreeMap<String, metrics::FetchStats>>,
 }
 
 #[derive(Default)]
 enum Thread {
     #[default]
-    Unneeded,
+    NotStarted,
     /// It ends when the sender is dropped.
     Running(oneshot::Sender<()>, JoinHandle<io::Result<()>>),
     Stopped,
@@ -67,7 +67,7 @@ impl Mirrors {
 /// Arranges for the thread to start when the first mirror or probe appears.
 pub(crate) fn start(shared: &Arc<Shared>) {
     let weak = Arc::downgrade(shared);
-    shared.node.mirror_board().on_change(Box::new(move || {
+    shared.node.mirror_state().on_change(Box::new(move || {
         if let Some(shared) = weak.upgrade() {
             wake(&shared);
         }
@@ -80,7 +80,7 @@ pub(crate) fn start(shared: &Arc<Shared>) {
 fn wake(shared: &Arc<Shared>) {
     shared.mirrors.changed.notify_one();
     let mut thread = shared.mirrors.thread.lock();
-    if !matches!(*thread, Thread::Unneeded) {
+    if !matches!(*thread, Thread::NotStarted) {
         return;
     }
     let (stop, stopped) = oneshot::channel();
@@ -90,7 +90,7 @@ fn wake(shared: &Arc<Shared>) {
         Ok(started) => *thread = Thread::Running(stop, started),
         Err(error) => {
             tracing::error!(%error, "the thread for mirrors cannot be started");
-            shared.cannot_go_on("the thread for mirrors cannot be started");
+            shared.set_fatal_error("the thread for mirrors cannot be started");
         }
     }
 }
@@ -98,11 +98,12 @@ fn wake(shared: &Arc<Shared>) {
 /// The body of the thread.
 fn run(shared: &Arc<Shared>, stopped: oneshot::Receiver<()>) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().enable_time().build();
-    let runtime = runtime.inspect_err(|_| shared.cannot_go_on("mirrors cannot get a runtime"))?;
+    let runtime =
+        runtime.inspect_err(|_| shared.set_fatal_error("mirrors cannot get a runtime"))?;
     LocalSet::new().block_on(&runtime, async {
         let supervisor = spawn_local(supervise(Arc::clone(shared)));
         tokio::select! {
-            _ = supervisor => shared.cannot_go_on("the supervisor of mirrors has panicked"),
+            _ = supervisor => shared.set_fatal_error("the supervisor of mirrors has panicked"),
             _ = stopped => {}
         }
     });
@@ -135,7 +136,7 @@ impl Drop for Task {
 }
 
 async fn supervise(shared: Arc<Shared>) {
-    let board = shared.node.mirror_board();
+    let board = shared.node.mirror_state();
     let (images, _) = watch::channel(());
     let (mut fetchers, mut syncers) = (BTreeMap::new(), BTreeMap::new());
     loop {
@@ -144,7 +145,7 @@ async fn supervise(shared: Arc<Shared>) {
             spawn_local(async move {
                 let outcome = sync::probe(&shared, &probe).await;
                 let mut out = Outbox::new();
-                shared.node.mirror_board().probed(probe.ticket, outcome, &mut out);
+                shared.node.mirror_state().complete_probe(probe.ticket, outcome, &mut out);
                 shared.deliver(&mut out);
             });
         }
@@ -156,12 +157,12 @@ async fn supervise(shared: Arc<Shared>) {
         let syncs = active.min() == Some(me) && fetches;
         for name in end_tasks(&mut fetchers, &image, fetches) {
             board.set_source_problem(&name, None);
-            if let Some(figures) = shared.mirrors.figures.lock().get_mut(&name) {
-                figures.heard_ms = None;
+            if let Some(stats) = shared.mirrors.stats.lock().get_mut(&name) {
+                stats.oldest_fetch_ms = None;
             }
         }
         for name in end_tasks(&mut syncers, &image, syncs) {
-            board.clear_notes(&name);
+            board.clear_diagnostics(&name);
         }
         for mirror in image.mirrors() {
             let (name, task) = (&mirror.name, |handle| Task { mirror: mirror.clone(), handle });
@@ -175,7 +176,7 @@ async fn supervise(shared: Arc<Shared>) {
             }
         }
         board.retain_progress(|key| leads_copy(&image, me, key));
-        shared.mirrors.figures.lock().retain(|name, _| image.mirror(name).is_some());
+        shared.mirrors.stats.lock().retain(|name, _| image.mirror(name).is_some());
         drop(image);
         if tokio::time::timeout(RESTART_AFTER, shared.mirrors.changed.notified()).await.is_ok() {
             images.send_replace(());
@@ -208,13 +209,13 @@ fn leads_copy(image: &Image, me: BrokerId, key: TopicPartition) -> bool {
 async fn submit(shared: &Arc<Shared>, command: OpenCommand) -> OpenOutcome {
     let silence = || CommandError::new(ErrorCode::RequestTimedOut, "The controller is silent.");
     let controller = shared.controller.get().ok_or_else(silence)?;
-    let (told, answer) = oneshot::channel();
+    let (sender, receiver) = oneshot::channel();
     let own = Arc::clone(shared);
     let reply = move |outcome: OpenOutcome| {
-        own.applier.then(move || drop(told.send(outcome)));
+        own.applier.then(move || drop(sender.send(outcome)));
     };
     controller.submit_open_to_leader(command, Box::new(reply));
-    match tokio::time::timeout(SUBMIT_TIMEOUT, answer).await {
+    match tokio::time::timeout(SUBMIT_TIMEOUT, receiver).await {
         Ok(Ok(outcome)) => outcome,
         Ok(Err(_)) | Err(_) => Err(silence()),
     }

@@ -58,14 +58,14 @@ pub(crate) fn start(
         Arc::new(move || Box::pin(std::future::ready(settings.clone())))
     });
     if let Some(settings) = own.or(embedded) {
-        shared.node.known_schemas().use_registry();
+        shared.node.schema_cache().use_registry();
         tasks.spawn_local(look_up(Arc::clone(shared), settings));
     }
     Ok(())
 }
 
 async fn look_up(shared: Arc<Shared>, settings: EmbeddedRegistry) {
-    let known = shared.node.known_schemas();
+    let known = shared.node.schema_cache();
     let mut running: JoinSet<(Lookup, Result<bool, String>)> = JoinSet::new();
     // After a failure the client is rebuilt, so that it reads renewed TLS stores.
     let (mut kept, mut is_failing) = (None, false);
@@ -79,15 +79,15 @@ async fn look_up(shared: Arc<Shared>, settings: EmbeddedRegistry) {
             };
             kept = registry.clone().ok();
             running.spawn(async move {
-                let answer = async { registry?.is_registered(&lookup.question).await }.await;
-                (lookup, answer)
+                let response = async { registry?.is_registered(&lookup.query).await }.await;
+                (lookup, response)
             });
         }
-        let (lookup, answer) = tokio::select! {
+        let (lookup, response) = tokio::select! {
             Some(Ok(ended)) = running.join_next() => ended,
             () = shared.schema_lookups.are_due.notified() => continue,
         };
-        match (&answer, is_failing) {
+        match (&response, is_failing) {
             (Err(error), false) => tracing::warn!(
                 error,
                 "the schema registry does not answer; validated topics accept only schema ids that this broker knows"
@@ -95,13 +95,13 @@ async fn look_up(shared: Arc<Shared>, settings: EmbeddedRegistry) {
             (Ok(_), true) => tracing::info!("the schema registry answers again"),
             _ => {}
         }
-        is_failing = answer.is_err();
+        is_failing = response.is_err();
         if is_failing {
             kept = None;
             shared.schema_lookups.failures.fetch_add(1, Relaxed);
         }
         let mut out = Outbox::new();
-        known.answered(lookup, answer.ok(), shared.clock.now(), &mut out);
+        known.complete_lookup(lookup, response.ok(), shared.clock.now(), &mut out);
         shared.deliver(&mut out);
     }
 }

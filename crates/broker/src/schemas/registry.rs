@@ -3,7 +3,7 @@
 use super::Settings;
 use headwater_client::http::{Authorization, Call, ServiceClient};
 use headwater_metadata::config::SubjectNameStrategy;
-use headwater_node::internal::{Question, SchemaId, Subjects};
+use headwater_node::internal::{SchemaId, SchemaQuery, Subjects};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use std::time::Duration;
@@ -14,7 +14,7 @@ pub(super) const URL: &str = "schema.registry.url";
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The largest response: a schema, or the list of subjects that hold one.
-const ANSWER_BYTES_MAX: usize = 8 << 20;
+const RESPONSE_BYTES_MAX: usize = 8 << 20;
 
 /// A follower registry may not have a new registration yet. So a negative result counts only if it repeats after this
 /// pause.
@@ -36,15 +36,15 @@ impl Registry {
         Ok(Self(client.map_err(|error| error.to_string())?.with_login(login)))
     }
 
-    pub async fn is_registered(&self, question: &Question) -> Result<bool, String> {
-        if self.ask(question).await? {
+    pub async fn is_registered(&self, question: &SchemaQuery) -> Result<bool, String> {
+        if self.query(question).await? {
             return Ok(true);
         }
         tokio::time::sleep(CONFIRMATION_PAUSE).await;
-        self.ask(question).await
+        self.query(question).await
     }
 
-    async fn ask(&self, Question { schema, subjects }: &Question) -> Result<bool, String> {
+    async fn query(&self, SchemaQuery { schema, subjects }: &SchemaQuery) -> Result<bool, String> {
         if let SchemaId::Id(id) = schema {
             return self.has_id(i64::from(*id), None, subjects).await;
         }
@@ -93,7 +93,7 @@ impl Registry {
     /// comes from some other server.
     async fn get(&self, path: &str) -> Result<Value, String> {
         let mut call = Call::get(path);
-        (call.timeout, call.bytes_max) = (TIMEOUT, ANSWER_BYTES_MAX);
+        (call.timeout, call.bytes_max) = (TIMEOUT, RESPONSE_BYTES_MAX);
         let answer = self.0.fail_over(call, |url, outcome| {
             let response = outcome.map_err(|error| format!("{url}: {error}"))?;
             let body: Option<Value> = serde_json::from_slice(&response.body).ok();

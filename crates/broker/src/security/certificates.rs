@@ -29,12 +29,12 @@ pub(crate) struct Stores {
     pub name: String,
     pub current: CurrentTls,
     /// Whether nodes connect to each other with these stores.
-    joins_nodes: bool,
-    reading: Mutex<Reading>,
+    is_inter_node: bool,
+    last_load: Mutex<LoadAttempt>,
 }
 
 /// The inputs and the outcome of the last attempt to load the stores.
-struct Reading {
+struct LoadAttempt {
     settings: Vec<(String, Option<Secret>)>,
     files: Vec<(String, Option<Secret>)>,
     refused_at: Option<Instant>,
@@ -68,8 +68,8 @@ impl Certificates {
             listeners.push(Stores {
                 name: name.to_owned(),
                 current: CurrentTls::new(tls),
-                joins_nodes: of_controllers || name == server.inter_broker_listener,
-                reading: Mutex::new(reading),
+                is_inter_node: of_controllers || name == server.inter_broker_listener,
+                last_load: Mutex::new(reading),
             });
         }
         Ok(Certificates { listeners, refreshing: Mutex::new(()) })
@@ -107,7 +107,7 @@ impl Certificates {
                     own.host
                 ));
             }
-            if stores.joins_nodes && server.names_other_controllers() {
+            if stores.is_inter_node && server.names_other_controllers() {
                 warnings.extend(
                     tls.check_peer(&tls, UnixTime::now()).err().map(|error| error.to_string()),
                 );
@@ -126,16 +126,16 @@ impl Stores {
 
     /// Whether the broker has rejected newer stores.
     pub fn is_outdated(&self) -> bool {
-        self.reading.lock().refused_at.is_some()
+        self.last_load.lock().refused_at.is_some()
     }
 
     /// Loads the stores again if their settings or files have changed. Bad ones leave the old ones in use.
     pub(super) fn refresh(&self, layers: Layers<'_>) {
-        let mut last = self.reading.lock();
+        let mut last = self.last_load.lock();
         let has_new_settings = self.differ(&last, layers);
-        let is_news = has_new_settings
+        let has_changed = has_new_settings
             || last.files.iter().any(|(path, seen)| read(path).ok().map(Secret::from) != *seen);
-        if !is_news && last.refused_at.is_none_or(|at| at.elapsed() < RETRY_AFTER) {
+        if !has_changed && last.refused_at.is_none_or(|at| at.elapsed() < RETRY_AFTER) {
             return;
         }
         let (next, reading) = load(&self.name, layers);
@@ -156,7 +156,7 @@ impl Stores {
             }
             Err(error) => {
                 last.refused_at = Some(Instant::now());
-                if is_news {
+                if has_changed {
                     tracing::error!(listener, %error, "the new TLS stores are unusable, so the old ones stay in use");
                 }
             }
@@ -166,7 +166,7 @@ impl Stores {
     /// Checks settings before they enter the metadata. `is_named` checks unchanged settings too, because an operator
     /// sets them again to reload the files.
     pub(super) fn check(&self, proposed: Layers<'_>, is_named: bool) -> Result<(), TlsError> {
-        if is_named || self.differ(&self.reading.lock(), proposed) {
+        if is_named || self.differ(&self.last_load.lock(), proposed) {
             self.check_next(&load(&self.name, proposed).0?, true)?;
         }
         Ok(())
@@ -178,7 +178,7 @@ impl Stores {
         let (old, now) = (self.current.get(), UnixTime::now());
         old.check_successor(next, now)?;
         // Skip the peer checks if the current stores already fail between nodes, so that they can be replaced.
-        if self.joins_nodes && old.check_peer(&old, now).is_ok() {
+        if self.is_inter_node && old.check_peer(&old, now).is_ok() {
             next.check_peer(next, now)?;
             if is_gradual {
                 old.check_peer(next, now)?;
@@ -188,7 +188,7 @@ impl Stores {
         Ok(())
     }
 
-    fn differ(&self, last: &Reading, layers: Layers<'_>) -> bool {
+    fn differ(&self, last: &LoadAttempt, layers: Layers<'_>) -> bool {
         let lookup = lookup(&self.name, layers);
         last.settings.iter().any(|(name, seen)| lookup(name).map(Secret::from) != *seen)
     }
@@ -202,10 +202,10 @@ fn lookup(listener: &str, layers: Layers<'_>) -> impl Fn(&str) -> Option<String>
     }
 }
 
-fn load(listener: &str, layers: Layers<'_>) -> (Result<ListenerTls, TlsError>, Reading) {
+fn load(listener: &str, layers: Layers<'_>) -> (Result<ListenerTls, TlsError>, LoadAttempt) {
     let lookup = lookup(listener, layers);
     let reading =
-        RefCell::new(Reading { settings: Vec::new(), files: Vec::new(), refused_at: None });
+        RefCell::new(LoadAttempt { settings: Vec::new(), files: Vec::new(), refused_at: None });
     let tls = ListenerTls::load(Sources {
         lookup: &|name| {
             let text = lookup(name);

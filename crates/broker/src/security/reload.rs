@@ -30,7 +30,7 @@ pub(crate) fn refresh(shared: &Shared) {
 }
 
 /// Whether a command must go through [`submit`].
-pub(crate) fn is_concerned(shared: &Shared, command: &OpenCommand) -> bool {
+pub(crate) fn applies_to(shared: &Shared, command: &OpenCommand) -> bool {
     !shared.certificates.listeners.is_empty() && own_changes(shared, command).is_some()
 }
 
@@ -41,7 +41,7 @@ pub(crate) fn submit(
     command: OpenCommand,
     reply: impl FnOnce(OpenOutcome) + Send + 'static,
 ) {
-    aside(shared, move |shared| {
+    run_blocking(shared, move |shared| {
         if let Err(reason) = check(&shared, &command) {
             return reply(Err(CommandError::new(ErrorCode::InvalidRequest, reason)));
         }
@@ -52,13 +52,13 @@ pub(crate) fn submit(
                 refresh(&shared);
                 reply(outcome);
             };
-            Arc::clone(&shared).applier.then(move || aside(&shared, finish));
+            Arc::clone(&shared).applier.then(move || run_blocking(&shared, finish));
         };
         controller.submit_open_to_leader(command, Box::new(decided));
     });
 }
 
-fn aside(shared: &Arc<Shared>, work: impl FnOnce(Arc<Shared>) + Send + 'static) {
+fn run_blocking(shared: &Arc<Shared>, work: impl FnOnce(Arc<Shared>) + Send + 'static) {
     let for_work = Arc::clone(shared);
     shared.jobs.run_task(Box::new(move |_| work(for_work)), |_| ());
 }

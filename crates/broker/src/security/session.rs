@@ -4,8 +4,8 @@
 //! An idle connection keeps only the state of rustls.
 
 use crate::receive::read_socket;
-use crate::shared::{Complaint, Shared};
-use crate::socket::{WRITE_PIECES_MAX, shorter_than_promised};
+use crate::shared::{RefusalReason, Shared};
+use crate::socket::{WRITE_PIECES_MAX, short_range_error};
 use bytes::{Buf, Bytes, BytesMut};
 use headwater_node::ReplyPart;
 use headwater_security::tls::ListenerTls;
@@ -43,7 +43,7 @@ pub(crate) async fn handshake(
     peer: IpAddr,
     time_max: Duration,
 ) -> Option<TlsStream<TcpStream>> {
-    let refuse = |kind, reason| shared.tell_refused(peer, &Complaint { kind, reason });
+    let refuse = |kind, reason| shared.report_refused(peer, &RefusalReason { kind, reason });
     let attempt = async {
         // A probe of the port sends nothing, and is no failure.
         stream.peek(&mut [0]).await.ok().filter(|count| *count > 0)?;
@@ -97,16 +97,16 @@ impl Session {
         Session { tls, undecrypted: Bytes::new() }
     }
 
-    /// Appends at most `room` decrypted bytes to `buffer`. Returns `WouldBlock` only if both the socket and the session
+    /// Appends at most `capacity` decrypted bytes to `buffer`. Returns `WouldBlock` only if both the socket and the session
     /// are empty, and `Interrupted` if the socket's bytes did not complete a TLS record.
     pub fn read(
         &mut self,
         stream: &TcpStream,
         buffer: &mut BytesMut,
-        room: usize,
+        capacity: usize,
     ) -> io::Result<usize> {
         let mut left = std::mem::take(&mut self.undecrypted);
-        if let Some(count) = self.decrypt(&mut left, buffer, room)? {
+        if let Some(count) = self.decrypt(&mut left, buffer, capacity)? {
             if !left.is_empty() {
                 self.undecrypted = left;
             }
@@ -114,11 +114,11 @@ impl Session {
         }
         FROM_SOCKET.with_borrow_mut(|bytes| {
             bytes.clear();
-            if read_socket(stream, bytes, (room + OVERHEAD_BYTES).min(BATCH_BYTES))? == 0 {
+            if read_socket(stream, bytes, (capacity + OVERHEAD_BYTES).min(BATCH_BYTES))? == 0 {
                 return Ok(0);
             }
             let mut left: &[u8] = bytes;
-            let count = self.decrypt(&mut left, buffer, room)?;
+            let count = self.decrypt(&mut left, buffer, capacity)?;
             self.undecrypted = Bytes::copy_from_slice(left);
             count.ok_or(ErrorKind::Interrupted.into())
         })
@@ -129,15 +129,15 @@ impl Session {
         &mut self,
         input: &mut impl Buf,
         buffer: &mut BytesMut,
-        room: usize,
+        capacity: usize,
     ) -> io::Result<Option<usize>> {
         let mut count = 0;
-        while count < room {
+        while count < capacity {
             let mut reader = self.tls.reader();
             match reader.fill_buf() {
                 Ok([]) => break,
                 Ok(plain) => {
-                    let taken = plain.get(..room - count).unwrap_or(plain);
+                    let taken = plain.get(..capacity - count).unwrap_or(plain);
                     buffer.extend_from_slice(taken);
                     let taken = taken.len();
                     reader.consume(taken);
@@ -161,24 +161,24 @@ impl Session {
         FROM_FILES.with_borrow_mut(|space| {
             let mut space = space.as_mut_slice();
             let mut pieces = [IoSlice::new(&[]); WRITE_PIECES_MAX];
-            let (mut count, mut room) = (0, BATCH_BYTES);
+            let (mut count, mut capacity) = (0, BATCH_BYTES);
             for (piece, part) in pieces.iter_mut().zip(parts) {
                 *piece = IoSlice::new(match part {
-                    ReplyPart::Memory(bytes) => bytes.get(..room).unwrap_or(bytes),
+                    ReplyPart::Memory(bytes) => bytes.get(..capacity).unwrap_or(bytes),
                     ReplyPart::File(slice) => {
                         let bytes = space
-                            .split_off_mut(..room.min(slice.length as usize))
+                            .split_off_mut(..capacity.min(slice.length as usize))
                             .unwrap_or_default();
                         if slice.file.read_at(bytes, slice.position).map_err(io::Error::other)?
                             < bytes.len()
                         {
-                            return Err(shorter_than_promised());
+                            return Err(short_range_error());
                         }
                         bytes
                     }
                 });
-                (count, room) = (count + 1, room - piece.len());
-                if room == 0 {
+                (count, capacity) = (count + 1, capacity - piece.len());
+                if capacity == 0 {
                     break;
                 }
             }

@@ -7,7 +7,7 @@ use headwater_types::{BrokerId, PartitionIndex};
 use std::time::{Duration, Instant};
 
 /// How often a wait polls the brokers' metadata.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+const POLL_EVERY: Duration = Duration::from_millis(5);
 
 /// A test fails after waiting this long for its cluster.
 const WAIT_MAX: Duration = Duration::from_secs(300);
@@ -208,7 +208,7 @@ impl TestCluster {
                 return;
             }
             assert!(began.elapsed() < WAIT_MAX, "the brokers do not {goal}; does a majority run?");
-            std::thread::park_timeout(LOOK_EVERY);
+            std::thread::park_timeout(POLL_EVERY);
         }
     }
 }

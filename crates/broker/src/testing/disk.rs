@@ -4,8 +4,7 @@
 //! and no test ends in a power failure.
 
 use headwater_log::{
-    Disk, DiskError, DiskFile, DiskTask, FolderEntry, LockError, LockGuard, OpenMode, QueueFull,
-    Space,
+    DirEntry, Disk, DiskError, DiskFile, DiskTask, LockError, LockGuard, OpenMode, QueueFull, Space,
 };
 use parking_lot::{Condvar, Mutex};
 use std::io;
@@ -36,17 +35,17 @@ pub(super) struct DiskFaults {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct State {
-    told: DiskState,
+    injected: DiskState,
     /// Whether every sync blocks.
     hangs: bool,
     /// The process counts as killed: nothing that it still does reaches the disk.
-    is_cut_off: bool,
+    is_killed: bool,
 }
 
 impl DiskFaults {
-    pub fn set(&self, told: DiskState) {
+    pub fn set(&self, injected: DiskState) {
         let mut state = self.state.lock();
-        (state.told, state.hangs) = (told, false);
+        (state.injected, state.hangs) = (injected, false);
         self.changed.notify_all();
     }
 
@@ -54,8 +53,8 @@ impl DiskFaults {
         self.state.lock().hangs = true;
     }
 
-    pub fn cut_off(&self, is_cut_off: bool) {
-        self.state.lock().is_cut_off = is_cut_off;
+    pub fn set_killed(&self, is_killed: bool) {
+        self.state.lock().is_killed = is_killed;
         self.changed.notify_all();
     }
 
@@ -67,8 +66,8 @@ impl DiskFaults {
         grows: impl FnOnce() -> bool,
     ) -> Result<(), DiskError> {
         let state = *self.state.lock();
-        let cause = match state.told {
-            _ if state.is_cut_off => io::Error::other("the test has killed the broker"),
+        let cause = match state.injected {
+            _ if state.is_killed => io::Error::other("the test has killed the broker"),
             DiskState::Broken => io::Error::other("the test has broken the disk"),
             DiskState::Full if grows() => io::ErrorKind::StorageFull.into(),
             DiskState::Full | DiskState::Working => return Ok(()),
@@ -124,13 +123,13 @@ impl Disk for FaultyDisk {
         self.inner.forget_shared(path);
     }
 
-    fn list(&self, folder: &Path) -> Result<Vec<FolderEntry>, DiskError> {
-        self.inner.list(folder)
+    fn list(&self, dir: &Path) -> Result<Vec<DirEntry>, DiskError> {
+        self.inner.list(dir)
     }
 
-    fn create_folder(&self, folder: &Path) -> Result<(), DiskError> {
-        self.faults.allow("create", folder, || self.inner.list(folder).is_err())?;
-        self.inner.create_folder(folder)
+    fn create_folder(&self, dir: &Path) -> Result<(), DiskError> {
+        self.faults.allow("create", dir, || self.inner.list(dir).is_err())?;
+        self.inner.create_folder(dir)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<(), DiskError> {
@@ -140,14 +139,16 @@ impl Disk for FaultyDisk {
 
     fn run(&self, task: &DiskTask) -> Result<(), DiskError> {
         self.faults.allow_task(task)?;
-        self.inner.run(&without_folders(task.clone()))
+        self.inner.run(&without_dir_syncs(task.clone()))
     }
 
     fn submit(&self, token: u64, task: DiskTask) -> Result<(), QueueFull> {
         let task = match self.faults.allow_task(&task) {
-            Ok(()) => without_folders(task),
+            Ok(()) => without_dir_syncs(task),
             // Only the inner disk reports completions, so give it a task that fails with the same error.
-            Err(error) => DiskTask::Sync { files: vec![Arc::new(Failing(error))], folders: vec![] },
+            Err(error) => {
+                DiskTask::Sync { files: vec![Arc::new(FailingFile(error))], folders: vec![] }
+            }
         };
         self.inner.submit(token, task)
     }
@@ -166,7 +167,7 @@ impl Disk for FaultyDisk {
 }
 
 /// Removes the directory syncs from a task, because the inner disk would really perform them.
-fn without_folders(task: DiskTask) -> DiskTask {
+fn without_dir_syncs(task: DiskTask) -> DiskTask {
     match task {
         DiskTask::Sync { files, .. } => DiskTask::Sync { files, folders: vec![] },
         DiskTask::SyncFolder(_) | DiskTask::SyncFileSystem(_) => {
@@ -206,7 +207,7 @@ impl DiskFile for FaultyFile {
 
     fn sync(&self) -> Result<(), DiskError> {
         let DiskFaults { state, changed } = &*self.faults;
-        changed.wait_while(&mut state.lock(), |state| state.hangs && !state.is_cut_off);
+        changed.wait_while(&mut state.lock(), |state| state.hangs && !state.is_killed);
         self.allow("sync", 0)
     }
 
@@ -231,9 +232,9 @@ impl DiskFile for FaultyFile {
 
 /// A stub file whose operations all fail with the given error.
 #[derive(Debug)]
-struct Failing(DiskError);
+struct FailingFile(DiskError);
 
-impl DiskFile for Failing {
+impl DiskFile for FailingFile {
     fn read_at(&self, _into: &mut [u8], _position: u64) -> Result<usize, DiskError> {
         Err(self.0.clone())
     }

@@ -1,7 +1,7 @@
 //! Verifies the files that a stopped broker has left.
 
 use super::must;
-use headwater_log::check::check_whole_folder;
+use headwater_log::check::check_whole_log_dir;
 use headwater_log::{DiskOptions, RealDisk};
 use std::path::Path;
 
@@ -11,10 +11,11 @@ use std::path::Path;
 /// # Panics
 /// The check found a problem, or a file cannot be read.
 #[track_caller]
-pub fn demand_sound_files(folder: &Path) {
+#[doc(alias = "demand_sound_files")]
+pub fn verify_log_dir(log_dir: &Path) {
     let options = DiskOptions { threads: 1, queued_max: 1, ..DiskOptions::default() };
     let disk = must("check its files", RealDisk::start(options));
-    let mut findings = must("check its files", check_whole_folder(&disk, folder));
+    let mut findings = must("check its files", check_whole_log_dir(&disk, log_dir));
     // A test may run an unclean election. The broker keeps the truncated records on purpose.
     findings.retain(|finding| !finding.file.to_string_lossy().ends_with("-cut"));
     let text: Vec<String> = findings.iter().map(ToString::to_string).collect();

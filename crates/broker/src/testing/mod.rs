@@ -32,13 +32,13 @@ mod wait;
 
 pub use cluster::TestCluster;
 pub use disk::DiskState;
-pub use files::demand_sound_files;
+pub use files::verify_log_dir;
 pub use headwater_types::ErrorCode;
 pub use refusal::Api;
 pub(crate) use refusal::refuse;
 pub use security::TestSecurity;
 
-use crate::interference::Interference;
+use crate::faults::InjectedFaults;
 use crate::mailbox::Message;
 use crate::options::BrokerOptions;
 use crate::{Broker, ServerConfig};
@@ -51,6 +51,9 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 use wait::wait_for;
+
+// Former names, which released programs use.
+pub use self::verify_log_dir as demand_sound_files;
 
 static OPEN_STORE: OnceLock<OpenStore> = OnceLock::new();
 
@@ -67,11 +70,11 @@ pub struct TestBroker {
     settings: Vec<(String, String)>,
     bootstrap: String,
     listeners: String,
-    pub(crate) interference: Arc<Interference>,
+    pub(crate) faults: Arc<InjectedFaults>,
     disk: Arc<DiskFaults>,
     /// `None` while it is down.
     running: Option<Broker>,
-    folder: tempfile::TempDir,
+    log_dir: tempfile::TempDir,
     _port: Port,
 }
 
@@ -109,7 +112,7 @@ impl TestBroker {
         settings: impl IntoIterator<Item = (&'s str, &'s str)>,
         controller: Option<String>,
     ) -> Self {
-        let folder = must("make a temporary folder", tempfile::tempdir());
+        let log_dir = must("make a temporary folder", tempfile::tempdir());
         let port = must("get a port", Port::take());
         let settings = settings.into_iter();
         let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
@@ -119,10 +122,10 @@ impl TestBroker {
             settings: settings.collect(),
             listeners: listeners.collect::<Vec<_>>().join(","),
             bootstrap,
-            interference: Arc::default(),
+            faults: Arc::default(),
             disk: Arc::default(),
             running: None,
-            folder,
+            log_dir,
             _port: port,
         }
     }
@@ -138,13 +141,14 @@ impl TestBroker {
     }
 
     /// Where the broker keeps its data.
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    #[doc(alias = "folder")]
+    pub fn log_dir(&self) -> &Path {
+        self.log_dir.path()
     }
 
     /// The current time on the broker's clock.
     pub fn now(&self) -> SystemTime {
-        SystemTime::now() + self.interference.ahead()
+        SystemTime::now() + self.faults.ahead()
     }
 
     /// Advances the broker's clocks. When this returns, all work that became due is done: retention has deleted old
@@ -153,7 +157,7 @@ impl TestBroker {
     ///
     /// Advancing the clocks does not close idle connections.
     pub fn advance(&self, by: Duration) {
-        self.interference.advance(by);
+        self.faults.advance(by);
         if let Some(running) = &self.running {
             wait_for(running.catch_up());
         }
@@ -173,31 +177,31 @@ impl TestBroker {
     /// Rejects the next `requests` requests of an API with `code`, after any rejections that are already queued. A
     /// rejected request has no effect.
     pub fn refuse(&self, api: Api, code: ErrorCode, requests: usize) {
-        self.interference.refuse(api, code, requests);
+        self.faults.refuse(api, code, requests);
     }
 
     /// Drops all connections. Clients may reconnect.
     pub fn cut_connections(&self) {
-        self.interference.cut();
-        self.look_again();
+        self.faults.disconnect_all();
+        self.wake_workers();
     }
 
     /// Delays the handling of requests by `delay`. Requests that arrive together share one delay. [`Duration::ZERO`]
     /// turns this off.
     pub fn delay_requests(&self, delay: Duration) {
-        self.interference.set_delay(delay);
+        self.faults.set_delay(delay);
     }
 
     /// Makes the broker hang: connections stay open, but it neither reads nor writes them. In a cluster it sends no
     /// heartbeats and replicates no records, but its controller keeps voting.
     pub fn pause(&self) {
-        self.interference.pause(true);
+        self.faults.pause(true);
     }
 
     /// Resumes the broker after [`TestBroker::pause`].
     pub fn resume(&self) {
-        self.interference.pause(false);
-        self.look_again();
+        self.faults.pause(false);
+        self.wake_workers();
     }
 
     /// Stops the broker cleanly, if it runs, and checks the files that it has left. Its port refuses
@@ -209,20 +213,20 @@ impl TestBroker {
     pub fn stop(&mut self) {
         if let Some(running) = self.running.take() {
             must("stop cleanly", wait_for(running.shutdown()));
-            demand_sound_files(self.folder());
+            verify_log_dir(self.log_dir());
         }
     }
 
     /// Stops the broker as `kill -9` would: it sends no more responses and writes nothing more.
     pub fn kill(&mut self) {
         let Some(running) = self.running.take() else { return };
-        self.interference.kill(true);
+        self.faults.kill(true);
         self.cut_connections();
-        self.disk.cut_off(true);
+        self.disk.set_killed(true);
         // The shutdown cannot write to disk, so its error is expected.
         let _ = wait_for(running.shutdown());
-        self.disk.cut_off(false);
-        self.interference.kill(false);
+        self.disk.set_killed(false);
+        self.faults.kill(false);
     }
 
     /// Kills the broker and empties its log directory, as if its disk had been replaced.
@@ -232,8 +236,8 @@ impl TestBroker {
     #[track_caller]
     pub fn lose_disk(&mut self) {
         self.kill();
-        must("remove its folder", std::fs::remove_dir_all(self.folder()));
-        must("make a new folder", std::fs::create_dir(self.folder()));
+        must("remove its folder", std::fs::remove_dir_all(self.log_dir()));
+        must("make a new folder", std::fs::create_dir(self.log_dir()));
     }
 
     /// Changes a setting for the broker's next start, as an operator edits its file.
@@ -257,7 +261,7 @@ impl TestBroker {
 
     fn options(&self) -> Result<BrokerOptions, crate::ServerConfigError> {
         let mut server = ServerConfig::embedded()
-            .set("log.dirs", &self.folder.path().display().to_string())
+            .set("log.dirs", &self.log_dir.path().display().to_string())
             .set("listeners", &self.listeners);
         for (name, value) in &self.settings {
             server = server.set(name, value);
@@ -265,7 +269,7 @@ impl TestBroker {
         let faults = Arc::clone(&self.disk);
         let wrap = move |inner| Arc::new(FaultyDisk { inner, faults: Arc::clone(&faults) }) as _;
         Ok(BrokerOptions {
-            interference: Arc::clone(&self.interference),
+            faults: Arc::clone(&self.faults),
             open_cloud_store: OPEN_STORE.get().copied(),
             wrap_disk: Some(Arc::new(wrap)),
             ..BrokerOptions::from(server.build()?)
@@ -274,7 +278,7 @@ impl TestBroker {
 
     /// The broker's metadata, unless it is down or paused.
     pub(crate) fn image(&self) -> Option<Arc<Image>> {
-        self.running.as_ref().filter(|_| !self.interference.is_paused())?.image()
+        self.running.as_ref().filter(|_| !self.faults.is_paused())?.image()
     }
 
     #[cfg(test)]
@@ -282,9 +286,9 @@ impl TestBroker {
         self.running.as_ref().and_then(Broker::shared).expect("the broker runs")
     }
 
-    fn look_again(&self) {
+    fn wake_workers(&self) {
         if let Some(running) = &self.running {
-            running.tell_workers(|| Message::LookAgain);
+            running.notify_workers(|| Message::Recheck);
         }
     }
 }

@@ -73,58 +73,61 @@ impl Api {
 }
 
 /// An injected error response.
-pub(crate) struct Refused {
+pub(crate) struct InjectedResponse {
     pub reply: Reply,
     /// Whether the response carries the test's error code. If not, the client retries and gets the code then.
-    pub counts: bool,
+    pub has_code: bool,
 }
 
 /// Builds the error response for a request. Returns `None` if the request expects no response or cannot be decoded.
-pub(crate) fn refuse(api: Api, frame: Bytes, code: ErrorCode) -> Option<Refused> {
+pub(crate) fn refuse(api: Api, frame: Bytes, code: ErrorCode) -> Option<InjectedResponse> {
     match api {
         // A produce with acks=0 gets no error response either.
-        Api::Produce => answer(frame, |request: ProduceRequest| {
+        Api::Produce => build_response(frame, |request: ProduceRequest| {
             (request.acks != 0).then(|| (request.refused(code, None), true))
         }),
-        Api::Fetch => answer(frame, |request| Some(fetch(&request, code))),
+        Api::Fetch => build_response(frame, |request| Some(fetch(&request, code))),
         // Versions before 6 name topics in a list of their own.
-        Api::DeleteTopics => answer(frame, |mut request: DeleteTopicsRequest| {
+        Api::DeleteTopics => build_response(frame, |mut request: DeleteTopicsRequest| {
             let by_name = |name| DeleteTopicState { name: Some(name), ..Default::default() };
             request.topics.extend(request.topic_names.drain(..).map(by_name));
             Some((request.refused(code, None), true))
         }),
-        Api::ListOffsets => told::<ListOffsetsRequest>(frame, code),
-        Api::OffsetCommit => told::<OffsetCommitRequest>(frame, code),
-        Api::OffsetFetch => told::<OffsetFetchRequest>(frame, code),
-        Api::FindCoordinator => told::<FindCoordinatorRequest>(frame, code),
-        Api::JoinGroup => told::<JoinGroupRequest>(frame, code),
-        Api::Heartbeat => told::<HeartbeatRequest>(frame, code),
-        Api::LeaveGroup => told::<LeaveGroupRequest>(frame, code),
-        Api::SyncGroup => told::<SyncGroupRequest>(frame, code),
-        Api::CreateTopics => told::<CreateTopicsRequest>(frame, code),
-        Api::EndTxn => told::<EndTxnRequest>(frame, code),
-        Api::AddOffsetsToTxn => told::<AddOffsetsToTxnRequest>(frame, code),
-        Api::InitProducerId => told::<InitProducerIdRequest>(frame, code),
-        Api::ConsumerGroupHeartbeat => told::<ConsumerGroupHeartbeatRequest>(frame, code),
+        Api::ListOffsets => error_response::<ListOffsetsRequest>(frame, code),
+        Api::OffsetCommit => error_response::<OffsetCommitRequest>(frame, code),
+        Api::OffsetFetch => error_response::<OffsetFetchRequest>(frame, code),
+        Api::FindCoordinator => error_response::<FindCoordinatorRequest>(frame, code),
+        Api::JoinGroup => error_response::<JoinGroupRequest>(frame, code),
+        Api::Heartbeat => error_response::<HeartbeatRequest>(frame, code),
+        Api::LeaveGroup => error_response::<LeaveGroupRequest>(frame, code),
+        Api::SyncGroup => error_response::<SyncGroupRequest>(frame, code),
+        Api::CreateTopics => error_response::<CreateTopicsRequest>(frame, code),
+        Api::EndTxn => error_response::<EndTxnRequest>(frame, code),
+        Api::AddOffsetsToTxn => error_response::<AddOffsetsToTxnRequest>(frame, code),
+        Api::InitProducerId => error_response::<InitProducerIdRequest>(frame, code),
+        Api::ConsumerGroupHeartbeat => error_response::<ConsumerGroupHeartbeatRequest>(frame, code),
     }
 }
 
 /// Builds a response with the given error code.
-fn told<R: Refuse>(frame: Bytes, code: ErrorCode) -> Option<Refused> {
-    answer(frame, |request: R| Some((request.refused(code, None), true)))
+fn error_response<R: Refuse>(frame: Bytes, code: ErrorCode) -> Option<InjectedResponse> {
+    build_response(frame, |request: R| Some((request.refused(code, None), true)))
 }
 
-fn answer<R: Refuse>(
+fn build_response<R: Refuse>(
     frame: Bytes,
     respond: impl FnOnce(R) -> Option<(R::Response, bool)>,
-) -> Option<Refused> {
+) -> Option<InjectedResponse> {
     let mut reader = Reader::new(frame);
     let header = RequestHeader::decode(&mut reader).ok()?;
     let request = R::decode(&mut reader, header.api_version).ok()?;
     let (response, counts) = respond(request)?;
     let mut writer = Writer::new();
     encode_response::<R>(&mut writer, &response, header.api_version, header.correlation_id).ok()?;
-    Some(Refused { reply: Reply::in_memory(writer.finish_frame().ok()?), counts })
+    Some(InjectedResponse {
+        reply: Reply::in_memory(writer.finish_frame().ok()?),
+        has_code: counts,
+    })
 }
 
 /// An incremental fetch names only changed partitions, which may be none. So respond with FETCH_SESSION_ID_NOT_FOUND

@@ -16,16 +16,16 @@ use headwater_protocol::messages::tier::{
 };
 use headwater_protocol::wire::Str;
 use headwater_tier::internal::{
-    Error, ErrorKind, Manifest, Place, Segment, Store, load, owner, stored_manifests,
+    Error, ErrorKind, Manifest, RemoteLocation, Segment, Store, load, owner, stored_manifests,
     stored_topics, take_over_store, take_over_topic, verify_segment,
 };
 use headwater_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-type Answered = Result<TierResponse, CommandError>;
+type ActionResult = Result<TierResponse, CommandError>;
 
-pub(super) fn answer(shared: &Arc<Shared>, tier: &Tier, request: &TierRequest) -> TierResponse {
+pub(super) fn handle(shared: &Arc<Shared>, tier: &Tier, request: &TierRequest) -> TierResponse {
     let answered = match (request.action, request.topics.as_slice()) {
         (action::STATUS, _) => Ok(status(shared, tier, request)),
         (action::LIST, _) => list(shared, tier, request),
@@ -100,7 +100,7 @@ fn local_status(found: &TierStatus, now_ms: i64) -> TierPartitionStatus {
 
 fn remote_status(manifest: &Manifest) -> TierPartitionStatus {
     TierPartitionStatus {
-        index: manifest.place.partition.0,
+        index: manifest.location.partition.0,
         start_offset: manifest.start.0,
         remote_end_offset: manifest.end().0,
         remote_segments: count(manifest.segments.len()),
@@ -111,14 +111,14 @@ fn remote_status(manifest: &Manifest) -> TierPartitionStatus {
     }
 }
 
-fn list(shared: &Shared, tier: &Tier, request: &TierRequest) -> Answered {
+fn list(shared: &Shared, tier: &Tier, request: &TierRequest) -> ActionResult {
     let store = &**tier.store().map_err(failure)?;
     let store_cluster_id = readable_owner(store).map_err(failure)?.into();
     let stored = stored_topics(store).map_err(failure)?;
     let image = Arc::clone(&shared.node.view().image);
     let mut topics = Vec::new();
     for (name, tier_id) in stored.into_iter().filter(|(_, id)| !is_being_deleted(&image, *id)) {
-        if let Some(topic) = user_of(&image, tier_id).filter(|topic| *topic.name == *name) {
+        if let Some(topic) = topic_using(&image, tier_id).filter(|topic| *topic.name == *name) {
             topics.push(topic_in_use(topic, tier_id));
             continue;
         }
@@ -153,7 +153,7 @@ fn readable_owner(store: &dyn Store) -> Result<String, Error> {
     }
 }
 
-fn verify(shared: &Shared, tier: &Tier, name: &str, request: &TierRequest) -> Answered {
+fn verify(shared: &Shared, tier: &Tier, name: &str, request: &TierRequest) -> ActionResult {
     let (view, index) = (shared.node.view(), request.partition);
     let topic = view.image.topic_named(name);
     let topic = topic.filter(|topic| topic.partition(PartitionIndex(index)).is_some());
@@ -165,16 +165,17 @@ fn verify(shared: &Shared, tier: &Tier, name: &str, request: &TierRequest) -> An
         })?;
     let store = &**tier.store().map_err(failure)?;
     let partition = PartitionIndex(index);
-    let place = Place { topic: Arc::clone(&topic.name), tier_id: entry.tier_id, partition };
+    let location =
+        RemoteLocation { topic: Arc::clone(&topic.name), tier_id: entry.tier_id, partition };
     // The stored manifest is read later, so it cannot be older than this one.
     let known = view.partition(topic.id, index).and_then(|one| one.tier_status()?.manifest);
     let (mut response, mut problems) = (success(tier), Vec::new());
-    match finding(load(store, &place))? {
+    match finding(load(store, &location))? {
         Ok(manifest) => {
             let from = Offset(request.offset).max(manifest.start);
             let is_older = known.is_some_and(|known| known.revision > manifest.revision);
             if is_older || manifest.cluster_id != tier.cluster_id() {
-                problems.push(format!("{} is not the leader's last one", place.manifest_key()));
+                problems.push(format!("{} is not the leader's last one", location.manifest_key()));
             }
             if let Some(segment) = manifest.segments.iter().find(|one| one.end.covers(from)) {
                 if segment.base > from {
@@ -182,7 +183,7 @@ fn verify(shared: &Shared, tier: &Tier, name: &str, request: &TierRequest) -> An
                     problems.push(format!("the offsets {first} to {last} are in no segment"));
                 }
                 let deadline_ms = shared.clock.now().deadline_after(i64::from(request.timeout_ms));
-                match finding(check_segment(tier, store, &place, segment, deadline_ms))? {
+                match finding(check_segment(tier, store, &location, segment, deadline_ms))? {
                     Ok(bytes) => response.verified_bytes = signed(bytes),
                     Err(error) => problems.push(error.message),
                 }
@@ -206,7 +207,7 @@ fn verify(shared: &Shared, tier: &Tier, name: &str, request: &TierRequest) -> An
 fn check_segment(
     tier: &Tier,
     store: &dyn Store,
-    place: &Place,
+    location: &RemoteLocation,
     segment: &Segment,
     deadline_ms: u64,
 ) -> Result<u64, Error> {
@@ -215,9 +216,9 @@ fn check_segment(
         (_, true) => Err(Error::new(ErrorKind::Unavailable, "The request has timed out.")),
         _ => Ok(()),
     };
-    match verify_segment(store, place, segment, &mut go_on) {
+    match verify_segment(store, location, segment, &mut go_on) {
         Err(error) if error.kind == ErrorKind::NotFound => {
-            if load(store, place)?.segments.contains(segment) { Err(error) } else { Ok(0) }
+            if load(store, location)?.segments.contains(segment) { Err(error) } else { Ok(0) }
         }
         checked => checked,
     }
@@ -233,7 +234,7 @@ fn finding<T>(outcome: Result<T, Error>) -> Result<Result<T, Error>, CommandErro
     }
 }
 
-fn restore(shared: &Arc<Shared>, tier: &Tier, name: &str, request: &TierRequest) -> Answered {
+fn restore(shared: &Arc<Shared>, tier: &Tier, name: &str, request: &TierRequest) -> ActionResult {
     check_topic_name(name)?;
     let store = &**tier.store().map_err(failure)?;
     // A request that has timed out may still run.
@@ -241,7 +242,7 @@ fn restore(shared: &Arc<Shared>, tier: &Tier, name: &str, request: &TierRequest)
         return Err(CommandError::new(ErrorCode::ThrottlingQuotaExceeded, "A restore still runs."));
     };
     let (image, tier_id) = (Arc::clone(&shared.node.view().image), request.tier_id);
-    match user_of(&image, tier_id) {
+    match topic_using(&image, tier_id) {
         Some(topic) if *topic.name == *name => return Ok(success(tier)),
         Some(topic) => return Err(invalid(format!("Topic '{}' has that tier id.", topic.name))),
         None if is_being_deleted(&image, tier_id) => {
@@ -274,7 +275,8 @@ fn restore(shared: &Arc<Shared>, tier: &Tier, name: &str, request: &TierRequest)
     let newest = manifests.iter().max_by_key(|one| one.leader_epoch).ok_or_else(absent)?;
     let of_records = manifests.iter().flat_map(|one| &one.epochs).map(|one| one.epoch);
     let epoch = of_records.fold(newest.leader_epoch, Ord::max);
-    let uploaded = manifests.iter().filter(|one| one.end().0 > 0).map(|one| one.place.partition.0);
+    let uploaded =
+        manifests.iter().filter(|one| one.end().0 > 0).map(|one| one.location.partition.0);
     let rules = TableRules::of((**shared.node.server()).clone());
     let change = TierChange::Restore {
         name: name.to_owned(),
@@ -335,11 +337,11 @@ fn restored_configs(
 /// A partition that was added last may not have a manifest yet.
 fn partition_count(manifests: &[Manifest]) -> i32 {
     let counts =
-        manifests.iter().map(|it| it.partitions.max(it.place.partition.0.saturating_add(1)));
+        manifests.iter().map(|it| it.partitions.max(it.location.partition.0.saturating_add(1)));
     counts.max().unwrap_or(0)
 }
 
-fn user_of(image: &Image, tier_id: Uuid) -> Option<&Arc<TopicImage>> {
+fn topic_using(image: &Image, tier_id: Uuid) -> Option<&Arc<TopicImage>> {
     image.topic(image.tier_topics().find(|entry| entry.tier_id == tier_id)?.topic_id)
 }
 

@@ -44,16 +44,16 @@ pub(super) enum Use {
 
 pub(super) struct Cache<K, J, V> {
     pub limits: Limits,
-    ready: BTreeMap<K, Ready<V>>,
+    ready: BTreeMap<K, CacheEntry<V>>,
     /// The keys of `ready` in the order of eviction.
     order: BTreeMap<Rank, K>,
     /// The queued and the running downloads.
-    pending: BTreeMap<K, Pending>,
+    pending: BTreeMap<K, PendingDownload>,
     queue: VecDeque<Download<K, J>>,
     /// Recent failures, each with its time.
     failures: BTreeMap<K, (Error, u64)>,
     /// The requests that found the queue full.
-    turned_away: Tickets,
+    overflow: Tickets,
     bytes: usize,
     running: usize,
     uses: u64,
@@ -66,7 +66,7 @@ type Rank = (bool, u64);
 /// accumulate tickets.
 type Tickets = BTreeMap<(WorkerId, u32), Ticket>;
 
-struct Ready<V> {
+struct CacheEntry<V> {
     value: V,
     bytes: usize,
     rank: Rank,
@@ -75,7 +75,7 @@ struct Ready<V> {
 }
 
 #[derive(Default)]
-struct Pending {
+struct PendingDownload {
     /// Zero until the download runs.
     bytes: usize,
     is_demanded: bool,
@@ -93,7 +93,7 @@ impl<K: Clone + Ord, J, V: Clone> Cache<K, J, V> {
             pending: BTreeMap::new(),
             queue: VecDeque::new(),
             failures: BTreeMap::new(),
-            turned_away: Tickets::new(),
+            overflow: Tickets::new(),
             bytes: 0,
             running: 0,
             uses: 0,
@@ -129,7 +129,7 @@ impl<K: Clone + Ord, J, V: Clone> Cache<K, J, V> {
         // Indexes get extra room, so they can enter a queue that is full of chunks.
         let queued_max = self.limits.queued.saturating_mul(1 + usize::from(download.is_index));
         if is_new && self.queue.len() >= queued_max {
-            return self.turned_away.extend(waiting);
+            return self.overflow.extend(waiting);
         }
         let pending = self.pending.entry(download.key.clone()).or_default();
         pending.is_demanded = true;
@@ -144,7 +144,7 @@ impl<K: Clone + Ord, J, V: Clone> Cache<K, J, V> {
     pub fn start_next(&mut self, now_ms: u64) -> Option<Download<K, J>> {
         let next = self.queue.front().filter(|_| self.running < self.limits.downloads)?;
         let (bytes, is_forced) = (next.bytes, next.is_index);
-        if !self.make_room(bytes, is_forced, |one| one.kept_until_ms <= now_ms) {
+        if !self.evict_for(bytes, is_forced, |one| one.kept_until_ms <= now_ms) {
             return None;
         }
         let download = self.queue.pop_front()?;
@@ -178,7 +178,7 @@ impl<K: Clone + Ord, J, V: Clone> Cache<K, J, V> {
         if objects.is_empty() || !self.queue.is_empty() || self.running >= downloads_max {
             return Vec::new();
         }
-        let is_useless = |one: &Ready<V>| !one.rank.0 || one.used_ms + FIRST_READ_MS <= now_ms;
+        let is_useless = |one: &CacheEntry<V>| !one.rank.0 || one.used_ms + FIRST_READ_MS <= now_ms;
         if is_far {
             let useless = self.ready.values().filter(|one| is_useless(one));
             let needed = self.bytes - useless.map(|one| one.bytes).sum::<usize>();
@@ -188,7 +188,7 @@ impl<K: Clone + Ord, J, V: Clone> Cache<K, J, V> {
         }
         let mut started = Vec::new();
         for one in objects {
-            if !self.make_room(one.bytes, false, is_useless) {
+            if !self.evict_for(one.bytes, false, is_useless) {
                 break;
             }
             self.reserve(&one);
@@ -218,14 +218,14 @@ impl<K: Clone + Ord, J, V: Clone> Cache<K, J, V> {
                 let kept_until_ms = if pending.is_demanded { now_ms + FIRST_READ_MS } else { 0 };
                 self.order.insert(rank, key.clone());
                 self.ready
-                    .insert(key, Ready { value, bytes, rank, used_ms: now_ms, kept_until_ms });
+                    .insert(key, CacheEntry { value, bytes, rank, used_ms: now_ms, kept_until_ms });
             }
             Err(error) => {
                 self.failures.retain(|_, (_, at_ms)| now_ms < *at_ms + FAILURE_MS);
                 self.failures.insert(key, (error, now_ms));
             }
         }
-        let turned_away = std::mem::take(&mut self.turned_away);
+        let turned_away = std::mem::take(&mut self.overflow);
         pending.tickets.into_values().chain(turned_away.into_values()).collect()
     }
 
@@ -240,11 +240,11 @@ impl<K: Clone + Ord, J, V: Clone> Cache<K, J, V> {
     }
 
     /// Evicts objects so that the bytes fit. An object that is larger than the cache fits if it is the only one.
-    fn make_room(
+    fn evict_for(
         &mut self,
         bytes: usize,
         is_forced: bool,
-        may_go: impl Fn(&Ready<V>) -> bool,
+        may_go: impl Fn(&CacheEntry<V>) -> bool,
     ) -> bool {
         let mut lacking = self.bytes.saturating_add(bytes).saturating_sub(self.limits.bytes);
         let (mut victims, mut held) = (Vec::new(), self.bytes);
@@ -274,10 +274,10 @@ mod tests {
     use super::*;
     use headwater_tier::internal::ErrorKind;
 
-    type Letters = Cache<char, (), ()>;
+    type TestCache = Cache<char, (), ()>;
 
     /// A cache with room for two chunks.
-    fn cache() -> Letters {
+    fn cache() -> TestCache {
         Cache::new(Limits { bytes: 20, downloads: 2, queued: 2 })
     }
 
@@ -285,16 +285,16 @@ mod tests {
         Download { key, job: (), bytes: 10, is_index: false }
     }
 
-    fn ticket(place: u32, generation: u32) -> Ticket {
-        Ticket { worker: WorkerId(0), place, generation }
+    fn ticket(slot: u32, generation: u32) -> Ticket {
+        Ticket { worker: WorkerId(0), place: slot, generation }
     }
 
-    fn started(cache: &mut Letters, now_ms: u64) -> String {
+    fn started(cache: &mut TestCache, now_ms: u64) -> String {
         std::iter::from_fn(|| cache.start_next(now_ms)).map(|download| download.key).collect()
     }
 
     /// Demands and downloads chunks at the time 0.
-    fn load(cache: &mut Letters, keys: &str) {
+    fn load(cache: &mut TestCache, keys: &str) {
         for key in keys.chars() {
             cache.demand(chunk(key), None);
             assert_eq!(started(cache, 0), key.to_string());
@@ -302,12 +302,12 @@ mod tests {
         }
     }
 
-    fn ahead(cache: &mut Letters, keys: &str, is_far: bool) -> String {
+    fn ahead(cache: &mut TestCache, keys: &str, is_far: bool) -> String {
         let started = cache.start_ahead(keys.chars().map(chunk).collect(), is_far, 0);
         started.iter().map(|download| download.key).collect()
     }
 
-    fn held(cache: &Letters) -> String {
+    fn held(cache: &TestCache) -> String {
         cache.ready.keys().collect()
     }
 
@@ -340,8 +340,8 @@ mod tests {
     fn a_full_queue_rejects_chunks_but_accepts_an_index() {
         let mut cache = cache();
         load(&mut cache, "ab");
-        for (place, key) in (0..).zip(['c', 'd', 'e']) {
-            cache.demand(chunk(key), Some(ticket(place, 0)));
+        for (slot, key) in (0..).zip(['c', 'd', 'e']) {
+            cache.demand(chunk(key), Some(ticket(slot, 0)));
         }
         cache.demand(Download { key: 'i', job: (), bytes: 1, is_index: true }, None);
         assert_eq!(started(&mut cache, 0), "i");
@@ -372,7 +372,7 @@ mod tests {
 
     #[test]
     fn adjacent_chunks_share_a_request_and_its_thread() {
-        let mut cache = Letters::new(Limits { bytes: 100, downloads: 1, queued: 2 });
+        let mut cache = TestCache::new(Limits { bytes: 100, downloads: 1, queued: 2 });
         load(&mut cache, "ad");
         assert_eq!(ahead(&mut cache, "abcde", false), "bc");
         cache.demand(chunk('b'), Some(ticket(0, 0)));
@@ -385,7 +385,7 @@ mod tests {
 
     #[test]
     fn far_read_ahead_leaves_half_of_the_cache_and_the_threads_free() {
-        let mut cache = Letters::new(Limits { bytes: 80, downloads: 4, queued: 2 });
+        let mut cache = TestCache::new(Limits { bytes: 80, downloads: 4, queued: 2 });
         load(&mut cache, "ab");
         assert_eq!(ahead(&mut cache, "cde", true), "");
         cache.touch(&'a', Use::ReadToEnd, 0);

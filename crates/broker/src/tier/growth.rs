@@ -85,13 +85,13 @@ impl Tier {
             view.partitions.iter().filter(|(key, _)| view.image.tier_topic(key.topic).is_some());
         let sizes: Sizes = tiered
             .filter_map(|(&key, partition)| {
-                Some(((partition.folder().id(), key), partition.tier_status()?.local_bytes))
+                Some(((partition.log_dir().id(), key), partition.tier_status()?.local_bytes))
             })
             .collect();
-        let folders = shared.node.folders().iter().filter(|folder| !folder.has_failed());
-        let spaces: Vec<_> = folders
-            .filter_map(|folder| {
-                Some((folder.id(), folder.log_folder().space().ok()?.usable_bytes))
+        let log_dirs = shared.node.log_dirs().iter().filter(|log_dir| !log_dir.has_failed());
+        let spaces: Vec<_> = log_dirs
+            .filter_map(|log_dir| {
+                Some((log_dir.id(), log_dir.storage().space().ok()?.usable_bytes))
             })
             .collect();
         let mut state = self.disks.state.lock();

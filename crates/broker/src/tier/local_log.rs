@@ -3,8 +3,8 @@
 use super::{Tier, stopping};
 use headwater_metadata::image::TopicImage;
 use headwater_node::Partition;
-use headwater_node::internal::TierLead;
-use headwater_tier::internal::{Error, ErrorKind, Local, LocalLog, Manifest, Source};
+use headwater_node::internal::TierLeadership;
+use headwater_tier::internal::{Error, ErrorKind, LocalLog, LocalState, Manifest, UploadSource};
 use headwater_types::{EndOffset, Offset, TopicPartition};
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
@@ -13,7 +13,7 @@ use std::sync::mpsc::{Sender, channel};
 pub(super) struct NodeLog<'a> {
     pub tier: &'a Tier,
     pub key: TopicPartition,
-    pub lead: &'a TierLead,
+    pub lead: &'a TierLeadership,
     pub may_upload: bool,
 }
 
@@ -34,9 +34,9 @@ impl NodeLog<'_> {
 }
 
 impl LocalLog for NodeLog<'_> {
-    fn state(&self) -> Result<Local, Error> {
+    fn state(&self) -> Result<LocalState, Error> {
         self.with_partition(|partition, topic| {
-            let mut local = partition.tier_state(self.lead)?;
+            let mut local = partition.tier_local_state(self.lead)?;
             local.is_copy_disabled |= !self.may_upload;
             local.partitions = i32::try_from(topic.partition_count()).unwrap_or(i32::MAX);
             let configs = topic.configs.iter();
@@ -46,7 +46,7 @@ impl LocalLog for NodeLog<'_> {
         })
     }
 
-    fn open(&self, from: Offset, end: EndOffset) -> Result<Source, Error> {
+    fn open(&self, from: Offset, end: EndOffset) -> Result<UploadSource, Error> {
         self.with_partition(|partition, _| partition.tier_open(self.lead, from, end))
     }
 
@@ -93,18 +93,18 @@ impl Relay {
         &self,
         call: impl FnOnce(&dyn LocalLog) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
-        let (told, answer) = channel();
-        drop(self.0.send(Box::new(move |log: &dyn LocalLog| drop(told.send(call(log))))));
-        answer.recv().unwrap_or_else(|_| Err(stopping()))
+        let (sender, receiver) = channel();
+        drop(self.0.send(Box::new(move |log: &dyn LocalLog| drop(sender.send(call(log))))));
+        receiver.recv().unwrap_or_else(|_| Err(stopping()))
     }
 }
 
 impl LocalLog for Relay {
-    fn state(&self) -> Result<Local, Error> {
+    fn state(&self) -> Result<LocalState, Error> {
         self.call(|log| log.state())
     }
 
-    fn open(&self, from: Offset, end: EndOffset) -> Result<Source, Error> {
+    fn open(&self, from: Offset, end: EndOffset) -> Result<UploadSource, Error> {
         self.call(move |log| log.open(from, end))
     }
 

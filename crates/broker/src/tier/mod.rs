@@ -36,7 +36,7 @@ use headwater_node::internal::{RemoteLookup, RemoteRead, RemoteTier, Wake};
 use headwater_node::{Outbox, Ticket};
 use headwater_protocol::extension::tier::action;
 use headwater_protocol::messages::tier::{TierRequest, TierResponse};
-use headwater_tier::internal::{Error, ErrorKind, Manifest, Place};
+use headwater_tier::internal::{Error, ErrorKind, Manifest, RemoteLocation};
 use headwater_types::{EndOffset, ErrorCode, LeaderEpoch, Offset, TopicPartition};
 use parking_lot::{Condvar, Mutex, RwLock};
 use pool::Pool;
@@ -69,8 +69,8 @@ pub(crate) struct Tier {
     cluster_id: OnceLock<String>,
     is_stopped: AtomicBool,
     /// Whether the next tick should run at once.
-    has_news: Mutex<bool>,
-    news: Condvar,
+    is_tick_requested: Mutex<bool>,
+    tick_requested: Condvar,
     ticking: Once,
     ticks: Pool,
     statuses: Pool,
@@ -101,8 +101,8 @@ impl Tier {
             settings: Mutex::new(settings),
             cluster_id: OnceLock::new(),
             is_stopped: AtomicBool::new(false),
-            has_news: Mutex::new(false),
-            news: Condvar::new(),
+            is_tick_requested: Mutex::new(false),
+            tick_requested: Condvar::new(),
             ticking: Once::new(),
             ticks: Pool::default(),
             statuses: Pool::default(),
@@ -143,10 +143,10 @@ impl Tier {
 
     /// Like `change`, but holds no reference to the node while it waits. Logs a failure.
     fn record(&self, change: TierChange) -> bool {
-        let Some(answer) = self.with_node(|shared| submit(shared, change)) else { return false };
-        let outcome = wait_for_controller(&answer);
+        let Some(receiver) = self.with_node(|shared| submit(shared, change)) else { return false };
+        let outcome = wait_for_controller(&receiver);
         if let Err(error) = &outcome
-            && self.is_news("failed changes of the metadata for tiered storage")
+            && self.should_log("failed changes of the metadata for tiered storage")
         {
             tracing::warn!(%error, "the controller has not recorded a change of tiered storage");
         }
@@ -176,8 +176,9 @@ impl Tier {
     }
 
     /// Whether such an event is to be logged now. Otherwise it is counted.
-    fn is_news(&self, events: &str) -> bool {
-        self.with_node(|shared| shared.repeats.is_news(events, self.now_ms())).unwrap_or(false)
+    fn should_log(&self, events: &str) -> bool {
+        self.with_node(|shared| shared.warning_limiter.should_log(events, self.now_ms()))
+            .unwrap_or(false)
     }
 
     /// Queues work for a pool that may have this many threads.
@@ -185,13 +186,13 @@ impl Tier {
         let Some(tier) = self.me.upgrade() else { return };
         pool.run(threads_max, move || {
             if !tier.is_stopped() && catch_unwind(AssertUnwindSafe(|| work(&tier))).is_err() {
-                tier.with_node(|shared| shared.cannot_go_on("tiered storage has panicked"));
+                tier.with_node(|shared| shared.set_fatal_error("tiered storage has panicked"));
             }
         });
     }
 
     /// Waits out the throttle time of all earlier bytes, and then charges these. An error from `check` ends the wait.
-    fn pace(
+    fn wait_for_quota(
         &self,
         throttle: &Mutex<Throttle>,
         rate: fn(&BrokerConfig) -> u64,
@@ -223,11 +224,11 @@ impl Tier {
     }
 
     fn tick_soon(&self) {
-        *self.has_news.lock() = true;
-        self.news.notify_one();
+        *self.is_tick_requested.lock() = true;
+        self.tick_requested.notify_one();
     }
 
-    fn keep_time(&self) {
+    fn tick_loop(&self) {
         let mut followed = None;
         while let Some(pause_ms) = self.with_node(|shared| {
             let view = shared.node.view();
@@ -236,7 +237,7 @@ impl Tier {
             // Until the broker has registered, stale metadata may assign it work that is no longer its own.
             let is_registered = shared.node.own_registration(image).is_some();
             if followed.replace(image.position()) != Some(image.position()) {
-                self.follow_leaderships(is_registered.then_some(&**image), me);
+                self.update_leaderships(is_registered.then_some(&**image), me);
             }
             let active = image.brokers().map(|broker| broker.id).filter(|id| image.is_active(*id));
             if is_registered && active.min() == Some(me) {
@@ -249,12 +250,12 @@ impl Tier {
             self.tick_disks();
             view.settings.remote_task_interval_ms.min(view.settings.remote_retry_backoff_ms)
         }) {
-            let mut has_news = self.has_news.lock();
-            if !*has_news {
+            let mut is_tick_requested = self.is_tick_requested.lock();
+            if !*is_tick_requested {
                 let pause = Duration::from_millis(pause_ms.clamp(TICK_MS_MIN, TICK_MS_MAX));
-                self.news.wait_for(&mut has_news, pause);
+                self.tick_requested.wait_for(&mut is_tick_requested, pause);
             }
-            *has_news = false;
+            *is_tick_requested = false;
         }
     }
 }
@@ -269,7 +270,7 @@ impl RemoteTier for Tier {
         at_least_one: bool,
         ticket: Option<Ticket>,
     ) -> RemoteLookup<RemoteRead> {
-        let reading = reader::Reading { tier: self, manifest, ticket };
+        let reading = reader::ReadContext { tier: self, manifest, ticket };
         reader::lookup(reading.batches(from, upper, bytes_max, at_least_one))
     }
 
@@ -280,25 +281,25 @@ impl RemoteTier for Tier {
         upper: EndOffset,
         ticket: Option<Ticket>,
     ) -> RemoteLookup<Option<(Offset, i64, LeaderEpoch)>> {
-        let reading = reader::Reading { tier: self, manifest, ticket };
+        let reading = reader::ReadContext { tier: self, manifest, ticket };
         reader::lookup(reading.find_time(timestamp_ms, upper))
     }
 
     fn replica_start(
         &self,
-        place: &Place,
+        location: &RemoteLocation,
         leaders_start: Offset,
     ) -> RemoteLookup<(Offset, Option<Bytes>)> {
-        self.look_up_replica_start(place, leaders_start)
+        self.look_up_replica_start(location, leaders_start)
     }
 
-    fn attend(&self, partition: TopicPartition) {
-        self.schedule(|schedule, out| schedule.attend(partition, out));
+    fn wake_uploader(&self, partition: TopicPartition) {
+        self.schedule(|schedule, out| schedule.wake(partition, out));
     }
 
     fn image_changed(&self) {
         if self.cluster_id.get().is_some() {
-            self.ticking.call_once(|| self.run(&self.ticks, 1, Self::keep_time));
+            self.ticking.call_once(|| self.run(&self.ticks, 1, Self::tick_loop));
             self.tick_soon();
         }
     }
@@ -320,7 +321,7 @@ impl RemoteTier for Tier {
         }
         self.run(pool, REQUESTS_RUNNING_MAX, move |tier| {
             if let Some(shared) = tier.with_node(Arc::clone) {
-                tier.reply(ticket, admin::answer(&shared, tier, &request));
+                tier.reply(ticket, admin::handle(&shared, tier, &request));
             }
         });
     }
@@ -346,25 +347,25 @@ fn backoff_ms(settings: &BrokerConfig, failures: u32) -> u64 {
 
 /// Submits a change to the controller. The outcome arrives once this node's view has the result.
 fn submit(shared: &Arc<Shared>, change: TierChange) -> Receiver<OpenOutcome> {
-    let (told, answer) = channel();
+    let (sender, receiver) = channel();
     let extension = Extension::Tier(change);
     if let Err(error) = check_nodes_support(&shared.node.view().image, extension.level()) {
-        drop(told.send(Err(error)));
+        drop(sender.send(Err(error)));
     } else if let Some(controller) = shared.controller.get() {
         let weak = Arc::downgrade(shared);
         let reply = move |outcome: OpenOutcome| {
             if let Some(shared) = weak.upgrade() {
-                shared.applier.then(move || drop(told.send(outcome)));
+                shared.applier.then(move || drop(sender.send(outcome)));
             }
         };
         controller.submit_open_to_leader(extension.into(), Box::new(reply));
     }
-    answer
+    receiver
 }
 
-fn wait_for_controller(answer: &Receiver<OpenOutcome>) -> Result<(), CommandError> {
+fn wait_for_controller(receiver: &Receiver<OpenOutcome>) -> Result<(), CommandError> {
     let silence = |_| CommandError::new(ErrorCode::RequestTimedOut, "The controller is silent.");
-    let reply = answer.recv_timeout(SUBMIT_TIMEOUT).map_err(silence)??;
+    let reply = receiver.recv_timeout(SUBMIT_TIMEOUT).map_err(silence)??;
     Reply::items(reply).and_then(|items| items.into_iter().next()).unwrap_or_else(|| {
         Err(CommandError::new(
             ErrorCode::UnknownServerError,

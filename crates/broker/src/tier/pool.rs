@@ -67,23 +67,23 @@ mod tests {
 
     #[test]
     fn work_is_queued_when_all_threads_are_busy() {
-        let (pool, (told, heard)) = (Pool::default(), channel());
+        let (pool, (sender, receiver)) = (Pool::default(), channel());
         let gates: Vec<_> = (0..3)
             .map(|number| {
-                let ((gate, opened), told) = (channel::<()>(), told.clone());
+                let ((gate, opened), sender) = (channel::<()>(), sender.clone());
                 pool.run(2, move || {
-                    told.send(number).unwrap();
+                    sender.send(number).unwrap();
                     let _ = opened.recv();
                 });
                 gate
             })
             .collect();
         assert_eq!(
-            heard.recv_timeout(WAIT_MAX).unwrap() + heard.recv_timeout(WAIT_MAX).unwrap(),
+            receiver.recv_timeout(WAIT_MAX).unwrap() + receiver.recv_timeout(WAIT_MAX).unwrap(),
             1
         );
         assert_eq!((pool.waiting(), pool.is_idle()), (1, false));
         drop(gates);
-        assert_eq!(heard.recv(), Ok(2));
+        assert_eq!(receiver.recv(), Ok(2));
     }
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use headwater_metadata::config::BrokerConfig;
 use headwater_node::internal::{RemoteLookup, RemoteRead};
 use headwater_tier::internal::{
-    CHUNKS_PER_REQUEST, Chunk, Error, ErrorKind, Index, Manifest, Place, Segment,
+    CHUNKS_PER_REQUEST, Chunk, Error, ErrorKind, Index, Manifest, RemoteLocation, Segment,
 };
 use headwater_types::{EndOffset, LeaderEpoch, Offset, Ticket, TopicPartition};
 use parking_lot::Mutex;
@@ -36,7 +36,7 @@ pub(super) struct Key {
     base: Offset,
     chunk: Option<usize>,
     term: u64,
-    place: Place,
+    location: RemoteLocation,
 }
 
 /// The segment and, for a chunk download, the segment's index.
@@ -55,7 +55,7 @@ pub(super) enum Missing {
 }
 
 /// The context of one remote read by the node.
-pub(super) struct Reading<'a> {
+pub(super) struct ReadContext<'a> {
     pub tier: &'a Tier,
     pub manifest: &'a Manifest,
     pub ticket: Option<Ticket>,
@@ -90,12 +90,12 @@ fn limits(settings: &BrokerConfig) -> Limits {
 
 impl Key {
     pub fn is_in(&self, manifest: &Manifest) -> bool {
-        manifest.place == self.place
+        manifest.location == self.location
             && manifest.segment_of(self.base).is_some_and(|segment| segment.term == self.term)
     }
 }
 
-impl Reading<'_> {
+impl ReadContext<'_> {
     pub fn batches(
         &self,
         from: Offset,
@@ -164,13 +164,18 @@ impl Reading<'_> {
     }
 
     fn gap(&self, at: Offset) -> Missing {
-        let key = self.manifest.place.manifest_key();
+        let key = self.manifest.location.manifest_key();
         let text = format!("Offset {at} is lost: no segment in {key} has it.");
         Missing::Failed(Error::new(ErrorKind::NotFound, text))
     }
 
     fn key(&self, segment: &Segment, chunk: Option<usize>) -> Key {
-        Key { base: segment.base, chunk, term: segment.term, place: self.manifest.place.clone() }
+        Key {
+            base: segment.base,
+            chunk,
+            term: segment.term,
+            location: self.manifest.location.clone(),
+        }
     }
 
     fn index_download(&self, segment: &Segment) -> Download<Key, Job> {
@@ -306,23 +311,31 @@ impl Tier {
             return Ok(());
         };
         let (store, bytes) = (&**self.store()?, objects.iter().map(|one| one.bytes).sum());
-        self.pace(&self.reader.throttle, |it| it.remote_fetch_bytes_per_second, bytes, || Ok(()))?;
+        self.wait_for_quota(
+            &self.reader.throttle,
+            |it| it.remote_fetch_bytes_per_second,
+            bytes,
+            || Ok(()),
+        )?;
         match index.as_ref().zip(key.chunk) {
             Some((index, first)) => {
                 let numbers = first..first + objects.len();
-                Chunk::load(store, &key.place, segment, index, numbers, &mut |chunk| {
+                Chunk::load(store, &key.location, segment, index, numbers, &mut |chunk| {
                     each(chunk.map(|chunk| Object::Chunk(Arc::new(chunk))));
                 });
             }
             None => {
-                each(Index::load(store, &key.place, segment).map(|it| Object::Index(Arc::new(it))));
+                each(
+                    Index::load(store, &key.location, segment)
+                        .map(|it| Object::Index(Arc::new(it))),
+                );
             }
         }
         Ok(())
     }
 
     fn finish_download(&self, download: &Download<Key, Job>, result: Result<Object, Error>) {
-        self.note_download(&download.key, result.as_ref().err());
+        self.record_download(&download.key, result.as_ref().err());
         let result = result.map(|object| {
             self.counters.downloaded_bytes.fetch_add(download.bytes as u64, Relaxed);
             let bytes = match &object {
@@ -338,18 +351,18 @@ impl Tier {
 
     /// Counts and logs a failure. A missing or damaged object is reported as its partition's problem until it is read
     /// successfully or deleted.
-    fn note_download(&self, object: &Key, error: Option<&Error>) {
-        let (topic, partition) = (&*object.place.topic, object.place.partition);
+    fn record_download(&self, object: &Key, error: Option<&Error>) {
+        let (topic, partition) = (&*object.location.topic, object.location.partition);
         let damage = error.filter(|it| matches!(it.kind, ErrorKind::NotFound | ErrorKind::Damaged));
         let id = self.with_node(|shared| shared.node.view().image.topic_id(topic)).flatten();
         let is_new_damage =
             id.filter(|_| error.is_none() || damage.is_some()).is_some_and(|topic| {
                 let key = TopicPartition { topic, partition };
-                self.schedule(|schedule, _| schedule.note_read(key, object, damage))
+                self.schedule(|schedule, _| schedule.record_read(key, object, damage))
             });
         let Some(error) = error else { return };
         self.count_error("read", error);
-        if is_new_damage || self.is_news("failed reads of the remote tier") {
+        if is_new_damage || self.should_log("failed reads of the remote tier") {
             let partition = partition.0;
             tracing::error!(topic, partition, %error, "the remote tier cannot be read");
         }

@@ -4,7 +4,7 @@ use super::Tier;
 use super::pool::Pool;
 use bytes::Bytes;
 use headwater_node::internal::RemoteLookup;
-use headwater_tier::internal::{Error, Place, replica_start};
+use headwater_tier::internal::{Error, RemoteLocation, replica_start};
 use headwater_types::Offset;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ type Start = (Offset, Option<Bytes>);
 
 #[derive(Default)]
 pub(super) struct ReplicaStarts {
-    lookups: Mutex<BTreeMap<Place, Lookup>>,
+    lookups: Mutex<BTreeMap<RemoteLocation, Lookup>>,
     pool: Pool,
 }
 
@@ -31,39 +31,39 @@ enum Lookup {
 impl Tier {
     pub(super) fn look_up_replica_start(
         &self,
-        place: &Place,
+        location: &RemoteLocation,
         leaders_start: Offset,
     ) -> RemoteLookup<Start> {
         let mut lookups = self.replica_starts.lookups.lock();
-        match lookups.insert(place.clone(), Lookup::Running) {
+        match lookups.insert(location.clone(), Lookup::Running) {
             Some(Lookup::Running) => return RemoteLookup::Pending,
             // The result is below the leader's start offset by now, so look it up again.
             Some(Lookup::Ended { result: Ok((start, _)), .. }) if start < leaders_start => {}
             Some(Lookup::Ended { result, .. }) => {
-                lookups.remove(place);
+                lookups.remove(location);
                 return result.map_or_else(RemoteLookup::Failed, RemoteLookup::Ready);
             }
             None => {}
         }
         drop(lookups);
-        let place = place.clone();
+        let location = location.clone();
         self.run(&self.replica_starts.pool, LOOKUPS_MAX, move |tier| {
-            let (topic, partition) = (&*place.topic, place.partition.0);
+            let (topic, partition) = (&*location.topic, location.partition.0);
             let mut skipped = |error: Error| {
                 tier.count_error("read", &error);
                 tracing::error!(topic, partition, %error, "a new replica skips a producer snapshot");
             };
             let result = tier
                 .store()
-                .and_then(|store| replica_start(&**store, &place, leaders_start, &mut skipped));
+                .and_then(|store| replica_start(&**store, &location, leaders_start, &mut skipped));
             if let Err(error) = &result {
                 tier.count_error("read", error);
-                if tier.is_news("failed starts of tiered replicas") {
+                if tier.should_log("failed starts of tiered replicas") {
                     tracing::error!(topic, partition, %error, "a new replica waits for the remote tier");
                 }
             }
             let ended = Lookup::Ended { result, at_ms: tier.now_ms() };
-            tier.replica_starts.lookups.lock().insert(place, ended);
+            tier.replica_starts.lookups.lock().insert(location, ended);
         });
         RemoteLookup::Pending
     }

@@ -6,13 +6,13 @@
 use super::backoff_ms;
 use super::reader::Key;
 use headwater_metadata::config::BrokerConfig;
-use headwater_node::internal::TierLead;
+use headwater_node::internal::TierLeadership;
 use headwater_tier::internal::{Error, ErrorKind, Manifest, Uploader};
 use headwater_types::TopicPartition;
 use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Lane {
+pub(super) enum StepKind {
     /// A step that uploads nothing.
     Quick,
     /// A step that may also upload.
@@ -20,13 +20,13 @@ pub(super) enum Lane {
 }
 
 /// Newly queued steps. The shell calls [`Schedule::begin`] once for each, when a thread of its lane is free.
-pub(super) type Queued = Vec<(TopicPartition, Lane)>;
+pub(super) type QueuedSteps = Vec<(TopicPartition, StepKind)>;
 
 /// One running step of a partition's uploader.
-pub(super) struct Turn {
+pub(super) struct RunningStep {
     pub key: TopicPartition,
-    pub lane: Lane,
-    pub lead: TierLead,
+    pub kind: StepKind,
+    pub lead: TierLeadership,
     /// `None` at the first step of a leader epoch.
     pub uploader: Option<Uploader>,
 }
@@ -43,7 +43,7 @@ pub(super) enum Outcome {
 
 /// A partition's tiering problem has begun or ended.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum News {
+pub(super) enum ProblemChange {
     Began(Error),
     Ended(ErrorKind),
 }
@@ -58,12 +58,12 @@ pub(super) struct Schedule {
 #[derive(Default)]
 struct Entry {
     /// `None` if the leadership has ended during a step.
-    lead: Option<TierLead>,
+    lead: Option<TierLeadership>,
     uploader: Option<Uploader>,
     is_running: bool,
-    quick: Wish,
-    upload: Wish,
-    due: Option<(u64, Lane)>,
+    quick: StepRequest,
+    upload: StepRequest,
+    due: Option<(u64, StepKind)>,
     failures: u32,
     problem: Option<Error>,
     /// The first missing or damaged object that a read has found.
@@ -71,64 +71,64 @@ struct Entry {
 }
 
 #[derive(Default)]
-struct Wish {
+struct StepRequest {
     is_wanted: bool,
     is_queued: bool,
 }
 
 impl Entry {
-    fn wish(&mut self, lane: Lane) -> &mut Wish {
-        match lane {
-            Lane::Quick => &mut self.quick,
-            Lane::Upload => &mut self.upload,
+    fn request_mut(&mut self, kind: StepKind) -> &mut StepRequest {
+        match kind {
+            StepKind::Quick => &mut self.quick,
+            StepKind::Upload => &mut self.upload,
         }
     }
 
-    fn queue(&mut self, key: TopicPartition, out: &mut Queued) {
-        for lane in [Lane::Quick, Lane::Upload] {
-            let (is_running, wish) = (self.is_running, self.wish(lane));
-            if wish.is_wanted && !wish.is_queued && !is_running {
-                wish.is_queued = true;
-                out.push((key, lane));
+    fn queue(&mut self, key: TopicPartition, out: &mut QueuedSteps) {
+        for kind in [StepKind::Quick, StepKind::Upload] {
+            let (is_running, request) = (self.is_running, self.request_mut(kind));
+            if request.is_wanted && !request.is_queued && !is_running {
+                request.is_queued = true;
+                out.push((key, kind));
             }
         }
     }
 
-    fn want(&mut self, key: TopicPartition, lane: Lane, out: &mut Queued) {
-        self.wish(lane).is_wanted = true;
+    fn request_step(&mut self, key: TopicPartition, kind: StepKind, out: &mut QueuedSteps) {
+        self.request_mut(kind).is_wanted = true;
         self.queue(key, out);
     }
 
     fn step_ended(
         &mut self,
-        lane: Lane,
+        kind: StepKind,
         outcome: Outcome,
         now_ms: u64,
         settings: &BrokerConfig,
-    ) -> Option<News> {
-        let after = |pause_ms: u64, lane| Some((now_ms.saturating_add(pause_ms), lane));
+    ) -> Option<ProblemChange> {
+        let after = |pause_ms: u64, kind| Some((now_ms.saturating_add(pause_ms), kind));
         match outcome {
             Outcome::NotReady => {
-                self.due = after(backoff_ms(settings, 1), Lane::Quick);
+                self.due = after(backoff_ms(settings, 1), StepKind::Quick);
                 None
             }
             Outcome::Done { has_more, has_uploaded } => {
-                self.due = after(settings.remote_task_interval_ms, Lane::Upload);
+                self.due = after(settings.remote_task_interval_ms, StepKind::Upload);
                 if has_more {
-                    self.wish(lane).is_wanted = true;
-                } else if lane == Lane::Quick {
+                    self.request_mut(kind).is_wanted = true;
+                } else if kind == StepKind::Quick {
                     self.upload.is_wanted = true;
                 }
                 // Keep the failure count, because the manifest claim may succeed before every failing upload.
-                if lane == Lane::Quick || (has_more && !has_uploaded) {
+                if kind == StepKind::Quick || (has_more && !has_uploaded) {
                     return None;
                 }
                 self.failures = 0;
-                self.problem.take().map(|error| News::Ended(error.kind))
+                self.problem.take().map(|error| ProblemChange::Ended(error.kind))
             }
             Outcome::Failed(error) => {
                 self.failures = self.failures.saturating_add(1);
-                self.due = after(backoff_ms(settings, self.failures), Lane::Quick);
+                self.due = after(backoff_ms(settings, self.failures), StepKind::Quick);
                 self.upload.is_wanted = false;
                 if error.kind == ErrorKind::Fenced {
                     self.uploader = None;
@@ -140,7 +140,9 @@ impl Entry {
                     return None;
                 }
                 let before = self.problem.replace(error.clone());
-                before.is_none_or(|known| known.kind != error.kind).then_some(News::Began(error))
+                before
+                    .is_none_or(|known| known.kind != error.kind)
+                    .then_some(ProblemChange::Began(error))
             }
         }
     }
@@ -148,7 +150,11 @@ impl Entry {
 
 impl Schedule {
     /// Sets the complete list of tiered partitions that this broker leads.
-    pub fn follow(&mut self, leads: BTreeMap<TopicPartition, TierLead>, out: &mut Queued) {
+    pub fn set_leaderships(
+        &mut self,
+        leads: BTreeMap<TopicPartition, TierLeadership>,
+        out: &mut QueuedSteps,
+    ) {
         self.entries.retain(|key, entry| {
             if !leads.contains_key(key) {
                 entry.lead = None;
@@ -160,21 +166,21 @@ impl Schedule {
             if entry.lead.as_ref() != Some(&lead) {
                 *entry =
                     Entry { lead: Some(lead), is_running: entry.is_running, ..Entry::default() };
-                entry.want(key, Lane::Quick, out);
+                entry.request_step(key, StepKind::Quick, out);
             }
         }
     }
 
-    pub fn attend(&mut self, key: TopicPartition, out: &mut Queued) {
+    pub fn wake(&mut self, key: TopicPartition, out: &mut QueuedSteps) {
         if let Some(entry) = self.entries.get_mut(&key) {
-            entry.want(key, Lane::Quick, out);
+            entry.request_step(key, StepKind::Quick, out);
         }
     }
 
-    pub fn tick(&mut self, now_ms: u64, out: &mut Queued) {
+    pub fn tick(&mut self, now_ms: u64, out: &mut QueuedSteps) {
         for (&key, entry) in &mut self.entries {
-            if let Some((_, lane)) = entry.due.take_if(|(at_ms, _)| *at_ms <= now_ms) {
-                entry.want(key, lane, out);
+            if let Some((_, kind)) = entry.due.take_if(|(at_ms, _)| *at_ms <= now_ms) {
+                entry.request_step(key, kind, out);
             }
         }
     }
@@ -185,48 +191,51 @@ impl Schedule {
     }
 
     /// Resumes once the store works. Each partition takes a step soon, regardless of its backoff.
-    pub fn resume(&mut self, out: &mut Queued) {
+    pub fn resume(&mut self, out: &mut QueuedSteps) {
         self.is_open = true;
         for (&key, entry) in &mut self.entries {
-            entry.want(key, Lane::Quick, out);
+            entry.request_step(key, StepKind::Quick, out);
         }
     }
 
-    /// Starts a queued step on a free thread. If this returns a `Turn`, [`Schedule::end`] must follow.
-    pub fn begin(&mut self, key: TopicPartition, lane: Lane) -> Option<Turn> {
+    /// Starts a queued step on a free thread. If this returns a `RunningStep`, [`Schedule::end`] must follow.
+    pub fn begin(&mut self, key: TopicPartition, kind: StepKind) -> Option<RunningStep> {
         let entry = self.entries.get_mut(&key)?;
-        entry.wish(lane).is_queued = false;
-        if !self.is_open || entry.is_running || !std::mem::take(&mut entry.wish(lane).is_wanted) {
+        entry.request_mut(kind).is_queued = false;
+        if !self.is_open
+            || entry.is_running
+            || !std::mem::take(&mut entry.request_mut(kind).is_wanted)
+        {
             return None;
         }
         let lead = entry.lead.clone()?;
         (entry.is_running, entry.due) = (true, None);
-        Some(Turn { key, lane, lead, uploader: entry.uploader.take() })
+        Some(RunningStep { key, kind, lead, uploader: entry.uploader.take() })
     }
 
     pub fn end(
         &mut self,
-        turn: Turn,
+        running: RunningStep,
         outcome: Outcome,
         now_ms: u64,
         settings: &BrokerConfig,
-        out: &mut Queued,
-    ) -> Option<News> {
-        let (entry, mut news) = (self.entries.get_mut(&turn.key)?, None);
+        out: &mut QueuedSteps,
+    ) -> Option<ProblemChange> {
+        let (entry, mut change) = (self.entries.get_mut(&running.key)?, None);
         entry.is_running = false;
         if entry.lead.is_none() {
-            self.entries.remove(&turn.key);
+            self.entries.remove(&running.key);
             return None;
         }
-        if entry.lead.as_ref() == Some(&turn.lead) {
-            entry.uploader = turn.uploader;
-            news = entry.step_ended(turn.lane, outcome, now_ms, settings);
+        if entry.lead.as_ref() == Some(&running.lead) {
+            entry.uploader = running.uploader;
+            change = entry.step_ended(running.kind, outcome, now_ms, settings);
         }
-        entry.queue(turn.key, out);
-        news
+        entry.queue(running.key, out);
+        change
     }
 
-    pub fn leads(&self, key: TopicPartition, lead: &TierLead) -> bool {
+    pub fn leads(&self, key: TopicPartition, lead: &TierLeadership) -> bool {
         self.entries.get(&key).is_some_and(|entry| entry.lead.as_ref() == Some(lead))
     }
 
@@ -237,7 +246,12 @@ impl Schedule {
 
     /// Records that an object is missing or damaged, or with `None` that it is intact. Returns whether this is the
     /// partition's first damage.
-    pub fn note_read(&mut self, key: TopicPartition, object: &Key, damage: Option<&Error>) -> bool {
+    pub fn record_read(
+        &mut self,
+        key: TopicPartition,
+        object: &Key,
+        damage: Option<&Error>,
+    ) -> bool {
         let Some(entry) = self.entries.get_mut(&key) else { return false };
         match damage {
             Some(error) if entry.damage.is_none() => {
@@ -251,7 +265,7 @@ impl Schedule {
     }
 
     /// Forgets the damage of an object that the partition no longer has.
-    pub fn note_manifest(&mut self, key: TopicPartition, manifest: &Manifest) {
+    pub fn record_manifest(&mut self, key: TopicPartition, manifest: &Manifest) {
         if let Some(entry) = self.entries.get_mut(&key) {
             entry.damage.take_if(|(object, _)| !object.is_in(manifest));
         }
@@ -260,10 +274,10 @@ impl Schedule {
 
 #[cfg(test)]
 mod tests {
-    use super::Lane::{Quick, Upload};
+    use super::StepKind::{Quick, Upload};
     use super::*;
     use headwater_metadata::config::{Layers, ServerConfig};
-    use headwater_tier::internal::Place;
+    use headwater_tier::internal::RemoteLocation;
     use headwater_types::{LeaderEpoch, PartitionIndex, Uuid};
 
     const KEY: TopicPartition =
@@ -271,29 +285,38 @@ mod tests {
     const IDLE: Outcome = Outcome::Done { has_more: false, has_uploaded: false };
 
     /// The lanes that a call has queued.
-    fn lanes(call: impl FnOnce(&mut Queued)) -> Vec<Lane> {
-        let mut out = Queued::new();
+    fn queued_kinds(call: impl FnOnce(&mut QueuedSteps)) -> Vec<StepKind> {
+        let mut out = QueuedSteps::new();
         call(&mut out);
-        out.into_iter().map(|(_, lane)| lane).collect()
+        out.into_iter().map(|(_, kind)| kind).collect()
     }
 
-    fn lead(schedule: &mut Schedule, epoch: i32) -> Vec<Lane> {
-        let place = Place { topic: "t".into(), tier_id: Uuid([2; 16]), partition: KEY.partition };
-        let lead = TierLead { place, leader_epoch: LeaderEpoch(epoch) };
-        lanes(|out| schedule.follow([(KEY, lead)].into(), out))
+    fn lead(schedule: &mut Schedule, epoch: i32) -> Vec<StepKind> {
+        let location =
+            RemoteLocation { topic: "t".into(), tier_id: Uuid([2; 16]), partition: KEY.partition };
+        let lead = TierLeadership { location, leader_epoch: LeaderEpoch(epoch) };
+        queued_kinds(|out| schedule.set_leaderships([(KEY, lead)].into(), out))
     }
 
     /// Ends a step at the time 0, under the default settings.
-    fn end(schedule: &mut Schedule, turn: Turn, outcome: Outcome) -> (Vec<Lane>, Option<News>) {
+    fn end(
+        schedule: &mut Schedule,
+        running: RunningStep,
+        outcome: Outcome,
+    ) -> (Vec<StepKind>, Option<ProblemChange>) {
         let server = ServerConfig::builder().build().unwrap();
-        let (settings, mut news) = (BrokerConfig::resolve(Layers::at_start(&server)), None);
-        let queued = lanes(|out| news = schedule.end(turn, outcome, 0, &settings, out));
-        (queued, news)
+        let (settings, mut change) = (BrokerConfig::resolve(Layers::at_start(&server)), None);
+        let queued = queued_kinds(|out| change = schedule.end(running, outcome, 0, &settings, out));
+        (queued, change)
     }
 
-    fn step(schedule: &mut Schedule, lane: Lane, outcome: Outcome) -> (Vec<Lane>, Option<News>) {
-        let turn = schedule.begin(KEY, lane).unwrap();
-        end(schedule, turn, outcome)
+    fn step(
+        schedule: &mut Schedule,
+        kind: StepKind,
+        outcome: Outcome,
+    ) -> (Vec<StepKind>, Option<ProblemChange>) {
+        let running = schedule.begin(KEY, kind).unwrap();
+        end(schedule, running, outcome)
     }
 
     /// The partition has claimed its manifest, and waits in the lane for uploads.
@@ -301,7 +324,7 @@ mod tests {
         let mut schedule = Schedule::default();
         assert_eq!(lead(&mut schedule, 0), [Quick]);
         assert!(schedule.begin(KEY, Quick).is_none(), "the store is not checked yet");
-        assert_eq!(lanes(|out| schedule.resume(out)), [Quick]);
+        assert_eq!(queued_kinds(|out| schedule.resume(out)), [Quick]);
         assert_eq!(step(&mut schedule, Quick, IDLE).0, [Upload]);
         schedule
     }
@@ -309,13 +332,13 @@ mod tests {
     #[test]
     fn a_quick_step_overtakes_a_queued_upload_but_not_a_running_one() {
         let mut schedule = claimed();
-        assert_eq!(lanes(|out| schedule.attend(KEY, out)), [Quick]);
+        assert_eq!(queued_kinds(|out| schedule.wake(KEY, out)), [Quick]);
         let quick = schedule.begin(KEY, Quick).unwrap();
         assert!(schedule.begin(KEY, Upload).is_none());
         assert_eq!(end(&mut schedule, quick, IDLE).0, [Upload]);
 
         let upload = schedule.begin(KEY, Upload).unwrap();
-        assert_eq!(lanes(|out| schedule.attend(KEY, out)), []);
+        assert_eq!(queued_kinds(|out| schedule.wake(KEY, out)), []);
         assert_eq!(end(&mut schedule, upload, IDLE).0, [Quick]);
     }
 
@@ -323,22 +346,26 @@ mod tests {
     fn an_idle_partition_waits_for_the_interval() {
         let mut schedule = claimed();
         assert_eq!(step(&mut schedule, Upload, IDLE).0, []);
-        assert_eq!(lanes(|out| schedule.tick(29_999, out)), []);
-        assert_eq!(lanes(|out| schedule.tick(30_000, out)), [Upload]);
+        assert_eq!(queued_kinds(|out| schedule.tick(29_999, out)), []);
+        assert_eq!(queued_kinds(|out| schedule.tick(30_000, out)), [Upload]);
     }
 
     #[test]
     fn failed_uploads_back_off_although_their_claims_succeed() {
         let (mut schedule, error) = (claimed(), Error::new(ErrorKind::Local, "unreadable"));
-        for (pause_ms, news) in [(500, Some(News::Began(error.clone()))), (1_000, None)] {
-            assert_eq!(step(&mut schedule, Upload, Outcome::Failed(error.clone())), (vec![], news));
-            assert_eq!(lanes(|out| schedule.tick(pause_ms - 1, out)), []);
-            assert_eq!(lanes(|out| schedule.tick(pause_ms, out)), [Quick]);
+        for (pause_ms, change) in [(500, Some(ProblemChange::Began(error.clone()))), (1_000, None)]
+        {
+            assert_eq!(
+                step(&mut schedule, Upload, Outcome::Failed(error.clone())),
+                (vec![], change)
+            );
+            assert_eq!(queued_kinds(|out| schedule.tick(pause_ms - 1, out)), []);
+            assert_eq!(queued_kinds(|out| schedule.tick(pause_ms, out)), [Quick]);
             assert_eq!(step(&mut schedule, Quick, IDLE), (vec![Upload], None));
             assert_eq!(schedule.problem_of(KEY), Some(&error));
         }
         let uploaded = Outcome::Done { has_more: true, has_uploaded: true };
-        let ended = Some(News::Ended(ErrorKind::Local));
+        let ended = Some(ProblemChange::Ended(ErrorKind::Local));
         assert_eq!(step(&mut schedule, Upload, uploaded), (vec![Upload], ended));
     }
 
@@ -352,7 +379,7 @@ mod tests {
         assert_eq!(end(&mut schedule, old, failed), (vec![Quick], None));
 
         let last = schedule.begin(KEY, Quick).unwrap();
-        assert_eq!(lanes(|out| schedule.follow(BTreeMap::new(), out)), []);
+        assert_eq!(queued_kinds(|out| schedule.set_leaderships(BTreeMap::new(), out)), []);
         assert_eq!(end(&mut schedule, last, IDLE).0, []);
         assert!(schedule.entries.is_empty());
     }

@@ -114,7 +114,7 @@ impl Tier {
     /// Runs the full check on this thread.
     pub(super) fn check_store_now(&self) -> Result<(), Error> {
         let checked = check_store(&**self.store()?, self.cluster_id(), self.bucket.node_id);
-        self.note_check(checked.clone());
+        self.record_check(checked.clone());
         checked
     }
 
@@ -141,7 +141,7 @@ impl Tier {
                 health.running_since_ms = Some(now_ms);
                 drop(health);
                 let text = "The store has not answered a check for a minute.";
-                self.note_check(Err(Error::new(ErrorKind::Unavailable, text)));
+                self.record_check(Err(Error::new(ErrorKind::Unavailable, text)));
             }
         } else if now_ms >= health.due_ms {
             health.running_since_ms = Some(now_ms);
@@ -149,7 +149,7 @@ impl Tier {
             self.run(&self.bucket.checks, 1, move |tier| {
                 match tier.store() {
                     Ok(store) if is_checked => {
-                        tier.note_check(check_owner(&**store, tier.cluster_id()))
+                        tier.record_check(check_owner(&**store, tier.cluster_id()))
                     }
                     _ => drop(tier.check_store_now()),
                 }
@@ -158,7 +158,7 @@ impl Tier {
         }
     }
 
-    fn note_check(&self, checked: Result<(), Error>) {
+    fn record_check(&self, checked: Result<(), Error>) {
         let (now_ms, settings, url) = (self.now_ms(), self.settings(), self.url());
         let mut health = self.bucket.health.lock();
         let was_up = health.is_checked && health.problem.is_none();

@@ -3,14 +3,16 @@
 use super::Tier;
 use super::local_log::{NodeLog, with_low_priority};
 use super::pool::Pool;
-use super::schedule::{Lane, News, Outcome, Queued, Schedule, Turn};
+use super::schedule::{Outcome, ProblemChange, QueuedSteps, RunningStep, Schedule, StepKind};
 use crate::throttle::Throttle;
 use headwater_metadata::extension::TierChange;
 use headwater_metadata::image::Image;
 use headwater_metadata::limits::ITEMS_PER_COMMAND_MAX;
 use headwater_node::Outbox;
-use headwater_node::internal::TierLead;
-use headwater_tier::internal::{Error, ErrorKind, LocalLog, Manifest, Note, Place, Step, Uploader};
+use headwater_node::internal::TierLeadership;
+use headwater_tier::internal::{
+    Error, ErrorKind, LocalLog, LogMessage, Manifest, RemoteLocation, Step, Uploader,
+};
 use headwater_types::{BrokerId, Offset, TopicId, TopicPartition, Uuid};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,15 +36,15 @@ pub(super) struct Uploads {
 
 impl Tier {
     /// Calls the schedule, and queues the steps that it asks for.
-    pub(super) fn schedule<T>(&self, call: impl FnOnce(&mut Schedule, &mut Queued) -> T) -> T {
-        let mut out = Queued::new();
+    pub(super) fn schedule<T>(&self, call: impl FnOnce(&mut Schedule, &mut QueuedSteps) -> T) -> T {
+        let mut out = QueuedSteps::new();
         let result = call(&mut self.uploads.schedule.lock(), &mut out);
-        for (key, lane) in out {
-            let (pool, threads_max) = match lane {
-                Lane::Quick => (&self.uploads.quick, QUICK_THREADS),
-                Lane::Upload => (&self.uploads.copiers, self.settings().remote_copier_threads),
+        for (key, kind) in out {
+            let (pool, threads_max) = match kind {
+                StepKind::Quick => (&self.uploads.quick, QUICK_THREADS),
+                StepKind::Upload => (&self.uploads.copiers, self.settings().remote_copier_threads),
             };
-            self.run(pool, threads_max, move |tier| tier.take_turn(key, lane));
+            self.run(pool, threads_max, move |tier| tier.run_step(key, kind));
         }
         result
     }
@@ -53,9 +55,9 @@ impl Tier {
     }
 
     /// Without an image the broker leads nothing.
-    pub(super) fn follow_leaderships(&self, image: Option<&Image>, me: BrokerId) {
+    pub(super) fn update_leaderships(&self, image: Option<&Image>, me: BrokerId) {
         let leads = image.map(|image| leads_of(image, me)).unwrap_or_default();
-        self.schedule(|schedule, out| schedule.follow(leads, out));
+        self.schedule(|schedule, out| schedule.set_leaderships(leads, out));
     }
 
     pub(super) fn tick_uploads(&self) {
@@ -71,32 +73,36 @@ impl Tier {
         }
     }
 
-    fn take_turn(&self, key: TopicPartition, lane: Lane) {
-        let Some(mut turn) = self.schedule(|schedule, _| schedule.begin(key, lane)) else { return };
-        let outcome = match self.pending_bytes(&turn).map(|bytes| self.step(&mut turn, bytes > 0)) {
-            None => Outcome::NotReady,
-            Some(Ok(step)) => {
-                self.publish(&turn, &step);
-                Outcome::Done { has_more: step.has_more, has_uploaded: step.uploaded_bytes > 0 }
-            }
-            Some(Err(error)) => {
-                self.count_error("upload", &error);
-                Outcome::Failed(error)
-            }
+    fn run_step(&self, key: TopicPartition, lane: StepKind) {
+        let Some(mut running) = self.schedule(|schedule, _| schedule.begin(key, lane)) else {
+            return;
         };
-        let (name, settings) = (Arc::clone(&turn.lead.place.topic), self.settings());
-        let news = self
-            .schedule(|schedule, out| schedule.end(turn, outcome, self.now_ms(), &settings, out));
+        let outcome =
+            match self.pending_bytes(&running).map(|bytes| self.step(&mut running, bytes > 0)) {
+                None => Outcome::NotReady,
+                Some(Ok(step)) => {
+                    self.publish(&running, &step);
+                    Outcome::Done { has_more: step.has_more, has_uploaded: step.uploaded_bytes > 0 }
+                }
+                Some(Err(error)) => {
+                    self.count_error("upload", &error);
+                    Outcome::Failed(error)
+                }
+            };
+        let (name, settings) = (Arc::clone(&running.lead.location.topic), self.settings());
+        let change = self.schedule(|schedule, out| {
+            schedule.end(running, outcome, self.now_ms(), &settings, out)
+        });
         let (topic, partition) = (&*name, key.partition.0);
         // An outage hits all partitions, so its errors are rate-limited, and the store's health check logs the
         // recovery.
-        match news {
-            Some(News::Began(error))
-                if error.kind != ErrorKind::Unavailable || self.is_news("failed uploads") =>
+        match change {
+            Some(ProblemChange::Began(error))
+                if error.kind != ErrorKind::Unavailable || self.should_log("failed uploads") =>
             {
                 tracing::error!(topic, partition, %error, "a partition's tiering has stalled");
             }
-            Some(News::Ended(kind)) if kind != ErrorKind::Unavailable => {
+            Some(ProblemChange::Ended(kind)) if kind != ErrorKind::Unavailable => {
                 tracing::info!(topic, partition, "a partition's tiering goes on");
             }
             _ => {}
@@ -105,24 +111,24 @@ impl Tier {
 
     /// Opens the log, and rolls it if that is due. Returns the bytes that await upload, or `None` if the log is not
     /// ready.
-    fn pending_bytes(&self, turn: &Turn) -> Option<u64> {
+    fn pending_bytes(&self, running: &RunningStep) -> Option<u64> {
         self.with_node(|shared| {
             let (view, mut out) = (shared.node.view(), Outbox::new());
-            let partition = view.partitions.get(&turn.key)?;
-            let lead = partition.tier_lead(self.clock.now(), &mut out);
+            let partition = view.partitions.get(&running.key)?;
+            let lead = partition.tier_leadership(self.clock.now(), &mut out);
             if !out.is_empty() {
                 shared.node.end_round(&mut out);
                 shared.deliver(&mut out);
             }
-            lead.filter(|lead| *lead == turn.lead)?;
+            lead.filter(|lead| *lead == running.lead)?;
             Some(partition.tier_status()?.pending_bytes)
         })?
     }
 
-    fn step(&self, turn: &mut Turn, has_pending: bool) -> Result<Step, Error> {
-        let (store, key, lead) = (self.store()?, turn.key, &turn.lead);
-        let uploader = turn.uploader.get_or_insert_with(|| {
-            Uploader::new(lead.place.clone(), self.cluster_id().to_owned(), lead.leader_epoch)
+    fn step(&self, running: &mut RunningStep, has_pending: bool) -> Result<Step, Error> {
+        let (store, key, lead) = (self.store()?, running.key, &running.lead);
+        let uploader = running.uploader.get_or_insert_with(|| {
+            Uploader::new(lead.location.clone(), self.cluster_id().to_owned(), lead.leader_epoch)
         });
         // Abort when the leader epoch ends, because the new epoch's first step waits for this one.
         let check = || match self.uploads.schedule.lock().leads(key, lead) {
@@ -130,40 +136,45 @@ impl Tier {
             false => Err(Error::new(ErrorKind::Fenced, "The leader epoch has ended.")),
         };
         let mut pace = |bytes: usize| {
-            self.pace(&self.uploads.throttle, |it| it.remote_copy_bytes_per_second, bytes, check)
+            self.wait_for_quota(
+                &self.uploads.throttle,
+                |it| it.remote_copy_bytes_per_second,
+                bytes,
+                check,
+            )
         };
         let now_ms = self.clock.now().wall_ms;
         let mut step = |log: &dyn LocalLog| uploader.step(&**store, log, now_ms, &mut pace);
-        let log = NodeLog { tier: self, key, lead, may_upload: turn.lane == Lane::Upload };
+        let log = NodeLog { tier: self, key, lead, may_upload: running.kind == StepKind::Upload };
         if log.may_upload && has_pending { with_low_priority(&log, step) } else { step(&log) }
     }
 
-    fn publish(&self, turn: &Turn, step: &Step) {
-        let (key, place) = (turn.key, &turn.lead.place);
-        let (topic, partition) = (&*place.topic, key.partition.0);
-        for note in &step.notes {
+    fn publish(&self, running: &RunningStep, step: &Step) {
+        let (key, location) = (running.key, &running.lead.location);
+        let (topic, partition) = (&*location.topic, key.partition.0);
+        for note in &step.messages {
             match note {
-                Note::Deletion(text) => tracing::info!(topic, partition, "{text}"),
-                Note::Loss(text) => tracing::warn!(topic, partition, "{text}"),
+                LogMessage::Deletion(text) => tracing::info!(topic, partition, "{text}"),
+                LogMessage::Loss(text) => tracing::warn!(topic, partition, "{text}"),
             }
         }
         self.counters.uploaded_bytes.fetch_add(step.uploaded_bytes, Relaxed);
-        self.publish_manifest(key, &turn.lead, &step.manifest, step.local_start);
+        self.publish_manifest(key, &running.lead, &step.manifest, step.local_start);
     }
 
     pub(super) fn publish_manifest(
         &self,
         key: TopicPartition,
-        lead: &TierLead,
+        lead: &TierLeadership,
         manifest: &Arc<Manifest>,
         local_start: Offset,
     ) {
-        self.schedule(|schedule, _| schedule.note_manifest(key, manifest));
+        self.schedule(|schedule, _| schedule.record_manifest(key, manifest));
         self.with_node(|shared| {
             let (view, mut out) = (shared.node.view(), Outbox::new());
             if let Some(partition) = view.partitions.get(&key) {
                 let now = self.clock.now();
-                partition.tier_recorded(lead, Arc::clone(manifest), local_start, now, &mut out);
+                partition.apply_tier_step(lead, Arc::clone(manifest), local_start, now, &mut out);
             }
             shared.node.end_round(&mut out);
             shared.deliver(&mut out);
@@ -171,20 +182,21 @@ impl Tier {
             if !manifest.segments.is_empty()
                 && topic.is_some_and(|topic| !topic.uploaded.contains(&key.partition.0))
             {
-                let entry = (key.topic, lead.place.tier_id, key.partition.0);
+                let entry = (key.topic, lead.location.tier_id, key.partition.0);
                 self.uploads.unreported.lock().insert(entry);
             }
         });
     }
 }
 
-fn leads_of(image: &Image, me: BrokerId) -> BTreeMap<TopicPartition, TierLead> {
+fn leads_of(image: &Image, me: BrokerId) -> BTreeMap<TopicPartition, TierLeadership> {
     let mut leads = BTreeMap::new();
     for tier in image.tier_topics() {
         let Some(topic) = image.topic(tier.topic_id) else { continue };
         for (partition, one) in topic.partitions().filter(|(_, one)| one.leader == Some(me)) {
-            let place = Place { topic: Arc::clone(&topic.name), tier_id: tier.tier_id, partition };
-            let lead = TierLead { place, leader_epoch: one.leader_epoch };
+            let location =
+                RemoteLocation { topic: Arc::clone(&topic.name), tier_id: tier.tier_id, partition };
+            let lead = TierLeadership { location, leader_epoch: one.leader_epoch };
             leads.insert(TopicPartition { topic: topic.id, partition }, lead);
         }
     }

@@ -2,7 +2,7 @@
 
 use crate::shared::Shared;
 use headwater_client::Streams;
-use headwater_controller::grpc::{Admission, Frame, Guard, Rights, plain, refuse};
+use headwater_controller::grpc::{Admission, Frame, Guard, PermissionCheck, plain, refuse};
 use headwater_metadata::KnownUsers;
 use headwater_metadata::image::Image;
 use headwater_node::SaslListener;
@@ -87,7 +87,7 @@ impl Guard for ListenerGuard {
                 }
             };
             let node = Arc::clone(&shared.node);
-            let rights: Rights = Box::new(move |image| {
+            let rights: PermissionCheck = Box::new(move |image| {
                 if ends.is_some_and(|end| Instant::now() >= end) {
                     Err("the session has expired".to_owned())
                 } else if node.allows_member(principal.as_str(), peer, image) {
@@ -144,9 +144,9 @@ async fn log_in(
         let step = server.step(&mut login, message.expose(), users, now_ms).map_err(refusal)?;
         login.coming_refusal().map_or(Ok(()), |why| Err(refusal(why)))?;
         match step {
-            Step::Challenge(answer) => Frame::Message.write(streams, &answer).await?,
-            Step::Done(answer, session) => {
-                return Frame::Message.write(streams, &answer).await.map(|()| session);
+            Step::Challenge(response) => Frame::Message.write(streams, &response).await?,
+            Step::Done(response, session) => {
+                return Frame::Message.write(streams, &response).await.map(|()| session);
             }
         }
     }

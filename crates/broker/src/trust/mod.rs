@@ -21,21 +21,21 @@ const CONTROLLER_MECHANISM: &str = "sasl.mechanism.controller.protocol";
 
 /// The TLS settings and SASL credentials for this node's outgoing connections.
 #[derive(Default)]
-pub(crate) struct Trust {
+pub(crate) struct PeerSecurity {
     pub brokers: Security,
     /// For each of `controller.listener.names`.
     pub controllers: Vec<(String, Security)>,
     pub warnings: Vec<String>,
 }
 
-impl Trust {
+impl PeerSecurity {
     /// Builds this node's credentials. An error is a message for the operator.
     pub fn new(
         server: &ServerConfig,
         certificates: &Certificates,
         logins: &Logins,
     ) -> Result<Self, String> {
-        let mut trust = Self::default();
+        let mut peer_security = Self::default();
         let mut security = |name: &str, setting: &str| {
             let listener = server.listener_settings(name);
             let mut security = Security::default();
@@ -49,23 +49,25 @@ impl Trust {
                     Ok(with_login) => security = with_login,
                     Err(why) if server.names_other_controllers() => return Err(problem(why)),
                     // A single node needs no login until another one joins it.
-                    Err(why) => {
-                        trust.warnings.extend(server.uses_quorum_network().then(|| problem(why)))
-                    }
+                    Err(why) => peer_security
+                        .warnings
+                        .extend(server.uses_quorum_network().then(|| problem(why))),
                 }
             }
             Ok::<_, String>(security)
         };
         if server.is_broker() {
-            trust.brokers = security(&server.inter_broker_listener, BROKER_MECHANISM)?;
+            peer_security.brokers = security(&server.inter_broker_listener, BROKER_MECHANISM)?;
         }
         if server.uses_quorum_network() {
             for name in server.controller_listener_names() {
-                trust.controllers.push((name.clone(), security(&name, CONTROLLER_MECHANISM)?));
+                peer_security
+                    .controllers
+                    .push((name.clone(), security(&name, CONTROLLER_MECHANISM)?));
             }
-            trust.warnings.extend(exposures(server));
+            peer_security.warnings.extend(insecure_listener_warnings(server));
         }
-        Ok(trust)
+        Ok(peer_security)
     }
 }
 
@@ -89,7 +91,7 @@ pub fn check_security(server: &ServerConfig) -> Result<Vec<String>, String> {
                 .map(|text| format!("listener {name}: {text}")),
         );
     }
-    warnings.extend(Trust::new(server, &certificates, &logins)?.warnings);
+    warnings.extend(PeerSecurity::new(server, &certificates, &logins)?.warnings);
     Ok(warnings)
 }
 
@@ -132,7 +134,7 @@ fn with_login(
 
 /// Returns a warning for each insecure controller listener. A loopback listener gets none if all the broker's listeners
 /// are PLAINTEXT, because it then exposes nothing more.
-fn exposures(server: &ServerConfig) -> impl Iterator<Item = String> {
+fn insecure_listener_warnings(server: &ServerConfig) -> impl Iterator<Item = String> {
     let is_open =
         server.listeners.iter().all(|one| one.security_protocol == SecurityProtocol::Plaintext);
     server.controller_listeners.iter().filter_map(move |listener| {

@@ -2,7 +2,7 @@
 
 use super::check_security;
 use crate::ServerConfig;
-use crate::metadata::insist;
+use crate::metadata::submit_with_retries;
 use crate::testing::port::Port;
 use crate::testing::{TestBroker, TestCluster};
 use headwater_client::Security;
@@ -66,7 +66,7 @@ async fn write(cluster: &TestCluster, client: &str) {
 /// Sends a command as a tool does for a stopped node. Returns the reason if the controllers reject the tool.
 fn rejection(stopped: &TestBroker, client: &str) -> Option<String> {
     let disk = Arc::new(RealDisk::start(DiskOptions::default()).unwrap());
-    let recovery = Recovery::open(disk, stopped.folder(), BrokerId(3), Uuid([1; 16]), 0).unwrap();
+    let recovery = Recovery::open(disk, stopped.log_dir(), BrokerId(3), Uuid([1; 16]), 0).unwrap();
     let security = Security::from_properties(lines(client)).unwrap();
     let mut others = OtherControllers::of(&recovery).unwrap().with_security(security);
     assert!(!others.running().unwrap().is_empty(), "a controller passes for stopped");
@@ -114,7 +114,7 @@ async fn nodes_with_certificates_replicate_and_the_controllers_reject_all_others
         permission: Permission::Allow.code(),
     });
     let (shared, grant) = (cluster.broker(1).shared(), Extension::CreateAcls(vec![right.unwrap()]));
-    insist(&shared, shared.controller.get().unwrap(), grant).await.unwrap();
+    submit_with_retries(&shared, shared.controller.get().unwrap(), grant).await.unwrap();
     assert_eq!(rejection(cluster.broker(3), &tool), None);
 }
 

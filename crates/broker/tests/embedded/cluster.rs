@@ -43,7 +43,7 @@ impl Ports {
     }
 
     /// A node that finds its quorum by the addresses of the first `servers` controllers.
-    fn dynamic(&self, node: i32, roles: &str, servers: i32, folder: &TempDir) -> ServerConfig {
+    fn dynamic(&self, node: i32, roles: &str, servers: i32, dir: &TempDir) -> ServerConfig {
         let address = |node| format!("127.0.0.1:{}", self.0[&node].0);
         let listeners = roles.split(',').map(|role| match role {
             "broker" => "PLAINTEXT://127.0.0.1:0".to_owned(),
@@ -58,14 +58,14 @@ impl Ports {
             .set("controller.quorum.bootstrap.servers", &servers.join(","))
             .set("controller.quorum.auto.join.enable", "true")
             .set("metrics.listener", "127.0.0.1:0")
-            .set("log.dirs", folder.path().to_str().unwrap())
+            .set("log.dirs", dir.path().to_str().unwrap())
             .set("worker.threads", "1")
             .build()
             .unwrap()
     }
 
     /// A node's config in the form of an Apache Kafka properties file.
-    fn config(&self, node: i32, folder: &TempDir) -> ServerConfig {
+    fn config(&self, node: i32, dir: &TempDir) -> ServerConfig {
         let voter = |(id, (port, _)): (&i32, &(u16, Socket))| format!("{id}@127.0.0.1:{port}");
         let voters: Vec<String> = self.0.iter().map(voter).collect();
         let text = format!(
@@ -78,7 +78,7 @@ impl Ports {
              worker.threads=1\n",
             self.0[&node].0,
             voters.join(","),
-            folder.path().display(),
+            dir.path().display(),
         );
         ServerConfig::embedded().properties("server.properties", &text).unwrap().build().unwrap()
     }
@@ -123,8 +123,8 @@ async fn wait_for_active(admin: &AdminClient, expected: &[i32]) {
 #[tokio::test]
 async fn three_brokers_form_a_cluster_and_one_can_leave_and_return() {
     let ports = Ports::take();
-    let folders: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
-    let start = |node: usize| Broker::start(ports.config(node as i32 + 1, &folders[node]));
+    let dirs: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
+    let start = |node: usize| Broker::start(ports.config(node as i32 + 1, &dirs[node]));
     let (one, two, three) = tokio::join!(start(0), start(1), start(2));
     let (one, two, three) = (one.unwrap(), two.unwrap(), three.unwrap());
     assert_eq!([one.cluster_id(), two.cluster_id()], [three.cluster_id(); 2]);
@@ -152,10 +152,10 @@ async fn three_brokers_form_a_cluster_and_one_can_leave_and_return() {
 
 #[tokio::test]
 async fn a_broker_that_waits_for_the_others_can_be_stopped() {
-    let (ports, folder) = (Ports::take(), tempfile::tempdir().unwrap());
+    let (ports, dir) = (Ports::take(), tempfile::tempdir().unwrap());
     for _ in 0..2 {
         // The second start uses the directory that the first one left.
-        let started = Broker::start_until(ports.config(1, &folder), std::future::ready(())).await;
+        let started = Broker::start_until(ports.config(1, &dir), std::future::ready(())).await;
         assert!(started.unwrap().is_none());
     }
 }
@@ -197,7 +197,7 @@ async fn wait_for_readyz(metrics: Option<SocketAddr>, words: &str) {
         stream.write_all(b"GET /readyz HTTP/1.0\r\n\r\n").unwrap();
         std::io::read_to_string(stream).unwrap()
     };
-    wait_until(words, ask, |answer| answer.contains(words)).await;
+    wait_until(words, ask, |response| response.contains(words)).await;
 }
 
 #[tokio::test]
@@ -225,8 +225,8 @@ async fn an_active_controller_whose_disk_hangs_hands_over_and_returns() {
     wait_for_readyz(sick.metrics_address(), "a disk hangs").await;
     assert_eq!(client.read(&mut [0]).unwrap(), 0, "its clients must ask another broker");
     let admin = connect(&sound);
-    let look = async || partition(&admin, "t").await;
-    wait_until("the hand-over", look, |seen| !seen.in_sync.contains(&id)).await;
+    let check = async || partition(&admin, "t").await;
+    wait_until("the hand-over", check, |seen| !seen.in_sync.contains(&id)).await;
     assert_ne!(wait_for_voters(&admin, &[1, 2, 3]).await.leader, id);
     let producer = Producer::new(ProducerConfig::new(sound)).unwrap();
     producer.send(Record::to("t").value("v")).await.unwrap().await.unwrap();
@@ -270,16 +270,15 @@ async fn a_broker_stops_if_no_controller_learns_of_its_failed_log_directory() {
 #[tokio::test]
 async fn nodes_that_bootstrapped_separate_clusters_are_not_ready_in_one_quorum() {
     let ports = Ports::take();
-    let folders: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
-    for (node, folder) in ["1", "2"].into_iter().zip(&folders) {
+    let dirs: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
+    for (node, dir) in ["1", "2"].into_iter().zip(&dirs) {
         let alone = ServerConfig::embedded()
             .set("node.id", node)
-            .set("log.dirs", folder.path().to_str().unwrap());
+            .set("log.dirs", dir.path().to_str().unwrap());
         Broker::start(alone.build().unwrap()).await.unwrap().shutdown().await.unwrap();
     }
-    let start = |node, folder: usize| {
-        Broker::start(ports.dynamic(node, "broker,controller", 2, &folders[folder]))
-    };
+    let start =
+        |node, dir: usize| Broker::start(ports.dynamic(node, "broker,controller", 2, &dirs[dir]));
     // Until node 2 starts, this looks like a single node that grows into a cluster.
     let one = start(1, 0).await.unwrap();
     wait_for_readyz(one.metrics_address(), "200 OK").await;
@@ -296,9 +295,9 @@ async fn nodes_that_bootstrapped_separate_clusters_are_not_ready_in_one_quorum()
 #[tokio::test]
 async fn a_single_node_grows_to_three() {
     let ports = Ports::take();
-    let folders: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
+    let dirs: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
     let alone = ServerConfig::embedded()
-        .set("log.dirs", folders[0].path().to_str().unwrap())
+        .set("log.dirs", dirs[0].path().to_str().unwrap())
         .set("offsets.topic.num.partitions", "1")
         .build()
         .unwrap();
@@ -309,7 +308,7 @@ async fn a_single_node_grows_to_three() {
     one.shutdown().await.unwrap();
 
     let start = |node: usize| {
-        Broker::start(ports.dynamic(node as i32 + 1, "broker,controller", 3, &folders[node]))
+        Broker::start(ports.dynamic(node as i32 + 1, "broker,controller", 3, &dirs[node]))
     };
     let (one, two, three) = tokio::join!(start(0), start(1), start(2));
     let (one, two, three) = (one.unwrap(), two.unwrap(), three.unwrap());
@@ -324,8 +323,8 @@ async fn a_single_node_grows_to_three() {
     last.alter_partition_reassignments(widen).await.remove(&key).unwrap().unwrap();
     assert_eq!(write_and_read_on(&three).await, 1);
     for topic in ["old", "__consumer_offsets"] {
-        let look = async || partition(&last, topic).await;
-        wait_until("three replicas in sync", look, |seen| seen.in_sync.len() == 3).await;
+        let check = async || partition(&last, topic).await;
+        wait_until("three replicas in sync", check, |seen| seen.in_sync.len() == 3).await;
     }
     one.shutdown().await.unwrap();
     assert_eq!(write_and_read_on(&three).await, 2, "records and commits outlive the first node");
@@ -338,9 +337,8 @@ async fn a_single_node_grows_to_three() {
 #[tokio::test]
 async fn controllers_and_brokers_are_separate_nodes_with_ids_of_their_own() {
     let ports = Ports::take();
-    let folders: Vec<TempDir> = (0..4).map(|_| tempfile::tempdir().unwrap()).collect();
-    let start =
-        |node, roles, folder: usize| Broker::start(ports.dynamic(node, roles, 2, &folders[folder]));
+    let dirs: Vec<TempDir> = (0..4).map(|_| tempfile::tempdir().unwrap()).collect();
+    let start = |node, roles, dir: usize| Broker::start(ports.dynamic(node, roles, 2, &dirs[dir]));
     let (one, two, broker) = tokio::try_join!(
         start(1, "controller", 0),
         start(2, "controller", 1),
@@ -362,9 +360,9 @@ async fn controllers_and_brokers_are_separate_nodes_with_ids_of_their_own() {
 #[tokio::test]
 async fn an_auto_created_topic_gets_the_defaults_of_the_broker_that_was_asked() {
     let ports = Ports::take();
-    let folders: Vec<TempDir> = (0..2).map(|_| tempfile::tempdir().unwrap()).collect();
-    let first = Broker::start(ports.dynamic(1, "broker,controller", 1, &folders[0])).await.unwrap();
-    let usual = ports.dynamic(2, "broker", 1, &folders[1]);
+    let dirs: Vec<TempDir> = (0..2).map(|_| tempfile::tempdir().unwrap()).collect();
+    let first = Broker::start(ports.dynamic(1, "broker,controller", 1, &dirs[0])).await.unwrap();
+    let usual = ports.dynamic(2, "broker", 1, &dirs[1]);
     let own =
         usual.given().iter().fold(ServerConfig::builder(), |all, (name, text)| all.set(name, text));
     let own = own.set("num.partitions", "6").set("default.replication.factor", "1");
@@ -374,8 +372,8 @@ async fn an_auto_created_topic_gets_the_defaults_of_the_broker_that_was_asked() 
     let mut connection = std::net::TcpStream::connect(second.bootstrap()).unwrap();
     std::io::Write::write_all(&mut connection, &request).unwrap();
     let client = admin(&second);
-    let look = async || client.describe_topics(["t".to_owned()]).await.remove("t").unwrap();
-    let topic = wait_until("the topic", look, Result::is_ok).await.unwrap();
+    let check = async || client.describe_topics(["t".to_owned()]).await.remove("t").unwrap();
+    let topic = wait_until("the topic", check, Result::is_ok).await.unwrap();
     assert_eq!((topic.partitions.len(), topic.partitions[0].replicas.len()), (6, 1));
     second.shutdown().await.unwrap();
     first.shutdown().await.unwrap();
@@ -416,10 +414,9 @@ async fn the_only_voter_is_replaced_through_a_broker_only_node() {
 
 #[tokio::test]
 async fn a_single_node_with_a_controller_listener_serves_right_after_startup() {
-    let (ports, folder) = (Ports::take(), tempfile::tempdir().unwrap());
+    let (ports, dir) = (Ports::take(), tempfile::tempdir().unwrap());
     for round in 0..10 {
-        let broker =
-            Broker::start(ports.dynamic(1, "broker,controller", 1, &folder)).await.unwrap();
+        let broker = Broker::start(ports.dynamic(1, "broker,controller", 1, &dir)).await.unwrap();
         let client = admin(&broker);
         create(&client, &format!("t{round}")).await;
         assert_eq!(partition(&client, "t0").await.leader, Some(BrokerId(1)));
@@ -433,10 +430,10 @@ async fn a_single_node_with_a_controller_listener_serves_right_after_startup() {
 
 #[tokio::test]
 async fn a_node_that_has_lost_its_metadata_never_bootstraps_a_cluster() {
-    let (ports, folder) = (Ports::take(), tempfile::tempdir().unwrap());
-    let config = |servers| ports.dynamic(1, "broker,controller", servers, &folder);
+    let (ports, dir) = (Ports::take(), tempfile::tempdir().unwrap());
+    let config = |servers| ports.dynamic(1, "broker,controller", servers, &dir);
     Broker::start(config(1)).await.unwrap().shutdown().await.unwrap();
-    std::fs::remove_dir_all(folder.path().join("__cluster_metadata-0")).unwrap();
+    std::fs::remove_dir_all(dir.path().join("__cluster_metadata-0")).unwrap();
     // This start waits for the others, and leaves the file `voter-set`.
     assert!(Broker::start_until(config(3), std::future::ready(())).await.unwrap().is_none());
     let error = Broker::start(config(1)).await.unwrap_err().to_string();
@@ -454,10 +451,10 @@ fn a_killed_broker_only_node_is_fenced_long_before_its_session_expires() {
 
 #[tokio::test]
 async fn a_node_with_another_clusters_metadata_reports_both_cluster_ids() {
-    let folders: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
+    let dirs: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
     let (old, new) = (Ports::take(), Ports::take());
-    let start = |ports: &Ports, node, roles, folder: usize| {
-        Broker::start(ports.dynamic(node, roles, 1, &folders[folder]))
+    let start = |ports: &Ports, node, roles, dir: usize| {
+        Broker::start(ports.dynamic(node, roles, 1, &dirs[dir]))
     };
     let (first, second, broker) = tokio::try_join!(
         start(&old, 1, "controller", 0),
@@ -475,11 +472,11 @@ async fn a_node_with_another_clusters_metadata_reports_both_cluster_ids() {
 
 #[tokio::test]
 async fn a_broker_without_a_controller_gives_up_if_it_has_a_time_limit() {
-    let (ports, folder) = (Ports::take(), tempfile::tempdir().unwrap());
+    let (ports, dir) = (Ports::take(), tempfile::tempdir().unwrap());
     let config = ServerConfig::embedded()
         .set("process.roles", "broker")
         .set("node.id", "7")
-        .set("log.dirs", folder.path().to_str().unwrap())
+        .set("log.dirs", dir.path().to_str().unwrap())
         .set("controller.quorum.bootstrap.servers", &format!("127.0.0.1:{}", ports.0[&1].0))
         .set("initial.broker.registration.timeout.ms", "1");
     let error = Broker::start(config.build().unwrap()).await.unwrap_err().to_string();
@@ -497,7 +494,7 @@ async fn a_broker_that_catches_up_from_a_snapshot_removes_a_topic_that_was_delet
     let producer = Producer::new(ProducerConfig::new(bootstrap)).unwrap();
     producer.send(Record::to("gone").value("v")).await.unwrap().await.unwrap();
     drop(producer);
-    let replica = cluster.broker(3).folder().join("gone-0");
+    let replica = cluster.broker(3).log_dir().join("gone-0");
     wait_until("the replica", async || replica.exists(), |exists| *exists).await;
     cluster.broker(3).stop();
     cluster.wait_until_active();
@@ -508,9 +505,9 @@ async fn a_broker_that_catches_up_from_a_snapshot_removes_a_topic_that_was_delet
     // A voter keeps two snapshots, and the log since the older one. So after a few more snapshots, neither voter has
     // the deletion record.
     for node in [1, 2] {
-        let folder = cluster.broker(node).folder().join("__cluster_metadata-0");
+        let dir = cluster.broker(node).log_dir().join("__cluster_metadata-0");
         let newest_snapshot = || {
-            let names = std::fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().file_name());
+            let names = std::fs::read_dir(&dir).unwrap().map(|entry| entry.unwrap().file_name());
             names.filter(|name| name.to_string_lossy().ends_with(".checkpoint")).max()
         };
         for round in 0..4 {
@@ -529,18 +526,18 @@ async fn a_broker_that_catches_up_from_a_snapshot_removes_a_topic_that_was_delet
 }
 
 /// Starts a node from the lines of a properties file.
-async fn start_from(lines: &str, folder: &TempDir) -> Result<Broker, headwater_broker::StartError> {
+async fn start_from(lines: &str, dir: &TempDir) -> Result<Broker, headwater_broker::StartError> {
     let server = ServerConfig::embedded().properties("server.properties", lines).unwrap();
-    Broker::start(server.set("log.dirs", folder.path().to_str().unwrap()).build().unwrap()).await
+    Broker::start(server.set("log.dirs", dir.path().to_str().unwrap()).build().unwrap()).await
 }
 
 #[tokio::test]
 async fn an_empty_node_joins_only_the_cluster_of_its_cluster_id() {
-    let (ports, folders) = (Ports::take(), [(); 3].map(|()| tempfile::tempdir().unwrap()));
-    let first = Broker::start(ports.dynamic(1, "broker,controller", 1, &folders[0])).await.unwrap();
+    let (ports, dirs) = (Ports::take(), [(); 3].map(|()| tempfile::tempdir().unwrap()));
+    let first = Broker::start(ports.dynamic(1, "broker,controller", 1, &dirs[0])).await.unwrap();
     let mut joined = Vec::new();
     for (node, roles) in [(2, "broker"), (3, "controller")] {
-        let mut server = ports.dynamic(node, roles, 1, &folders[node as usize - 1]);
+        let mut server = ports.dynamic(node, roles, 1, &dirs[node as usize - 1]);
         server.cluster_id = Some("staging".to_owned());
         let error = Broker::start(server.clone()).await.unwrap_err().to_string();
         assert!(error.contains("cluster staging"), "{error}");
@@ -552,7 +549,7 @@ async fn an_empty_node_joins_only_the_cluster_of_its_cluster_id() {
 
 #[tokio::test]
 async fn a_broker_joins_through_the_second_controller_listener() {
-    let (ports, folders) = (Ports::take(), [(); 2].map(|()| tempfile::tempdir().unwrap()));
+    let (ports, dirs) = (Ports::take(), [(); 2].map(|()| tempfile::tempdir().unwrap()));
     let [old, new] = [1, 2].map(|place| format!("127.0.0.1:{}", ports.0[&place].0));
     let first = format!(
         "listeners=PLAINTEXT://127.0.0.1:0,OLD://{old},NEW://{new}\n\
@@ -562,7 +559,7 @@ async fn a_broker_joins_through_the_second_controller_listener() {
         "node.id=2\nprocess.roles=broker\ninitial.broker.registration.timeout.ms=300000\n\
          controller.listener.names=NEW\ncontroller.quorum.voters=1@{new}"
     );
-    let first = start_from(&first, &folders[0]).await.unwrap();
-    let _second = start_from(&second, &folders[1]).await.unwrap();
+    let first = start_from(&first, &dirs[0]).await.unwrap();
+    let _second = start_from(&second, &dirs[1]).await.unwrap();
     wait_for_active(&admin(&first), &[1, 2]).await;
 }

@@ -55,9 +55,9 @@ impl Client {
     fn receive<R: Request>(&mut self, version: i16) -> Option<R::Response> {
         let mut length = [0; 4];
         self.stream.read_exact(&mut length).ok()?;
-        let mut answer = vec![0; u32::from_be_bytes(length) as usize];
-        self.stream.read_exact(&mut answer).ok()?;
-        let mut reader = Reader::new(answer.into());
+        let mut response = vec![0; u32::from_be_bytes(length) as usize];
+        self.stream.read_exact(&mut response).ok()?;
+        let mut reader = Reader::new(response.into());
         Some(decode_response::<R>(&mut reader, version).expect("well-formed").1)
     }
 
@@ -135,11 +135,11 @@ impl Client {
 /// An authorizer that panics on the third READ check of topic `boom`. A fetch checks twice before it waits, and once
 /// more when it is resumed.
 #[derive(Default)]
-struct Panics {
+struct PanickingAuthorizer {
     asked: AtomicUsize,
 }
 
-impl Authorizer for Panics {
+impl Authorizer for PanickingAuthorizer {
     fn authorize(&self, _: &RequestContext, operation: Operation, on: Resource<'_>) -> Verdict {
         if operation == Operation::Read && on == Resource::Topic("boom") {
             let before = self.asked.fetch_add(1, Ordering::Relaxed);
@@ -149,8 +149,8 @@ impl Authorizer for Panics {
     }
 }
 
-async fn broker_that_panics() -> (Broker, Arc<Panics>) {
-    let panics = Arc::new(Panics::default());
+async fn broker_that_panics() -> (Broker, Arc<PanickingAuthorizer>) {
+    let panics = Arc::new(PanickingAuthorizer::default());
     let mut options = BrokerOptions::ephemeral().expect("the settings are fixed");
     options.authorizer = panics.clone();
     (Broker::start(options).await.expect("a broker starts"), panics)
@@ -185,13 +185,13 @@ async fn a_request_that_panics_at_its_deadline_closes_only_its_connection() {
     broker.shutdown().await.expect("stopped cleanly");
 }
 
-fn stored(folder: &Path) -> ServerConfig {
-    stored_in(&[folder])
+fn config_with_log_dir(dir: &Path) -> ServerConfig {
+    config_with_log_dirs(&[dir])
 }
 
-fn stored_in(folders: &[&Path]) -> ServerConfig {
+fn config_with_log_dirs(dirs: &[&Path]) -> ServerConfig {
     let names: Vec<&str> =
-        folders.iter().map(|folder| folder.to_str().expect("a name in Unicode")).collect();
+        dirs.iter().map(|dir| dir.to_str().expect("a name in Unicode")).collect();
     ServerConfig::embedded().set("log.dirs", &names.join(",")).build().expect("sound settings")
 }
 
@@ -230,11 +230,12 @@ async fn an_empty_log_directory_of_a_cluster_does_not_bootstrap_a_new_cluster() 
     let place = tempfile::tempdir().expect("a folder");
     let [first, second, killed, missing] =
         ["first", "second", "killed", "missing"].map(|name| place.path().join(name));
-    let broker = Broker::start(stored(&first)).await.expect("a broker starts");
+    let broker = Broker::start(config_with_log_dir(&first)).await.expect("a broker starts");
     broker.shutdown().await.expect("stopped cleanly");
 
     // The second log directory is new, and gets no partition.
-    let broker = Broker::start(stored_in(&[&first, &second])).await.expect("a broker starts");
+    let broker =
+        Broker::start(config_with_log_dirs(&[&first, &second])).await.expect("a broker starts");
     // Copy the directory as a kill at this moment would leave it.
     std::fs::create_dir(&killed).expect("made");
     for entry in std::fs::read_dir(&second).expect("there") {
@@ -243,7 +244,8 @@ async fn an_empty_log_directory_of_a_cluster_does_not_bootstrap_a_new_cluster() 
     }
     broker.shutdown().await.expect("stopped cleanly");
     for left in [&second, &killed] {
-        let refused = Broker::start(stored_in(&[&missing, left])).await.expect_err("refused");
+        let refused =
+            Broker::start(config_with_log_dirs(&[&missing, left])).await.expect_err("refused");
         assert!(refused.to_string().contains("there is no metadata log in"), "{refused}");
         assert!(!missing.exists(), "nothing was written");
     }
@@ -253,7 +255,7 @@ async fn an_empty_log_directory_of_a_cluster_does_not_bootstrap_a_new_cluster() 
 async fn a_metadata_log_that_a_changed_setting_has_left_behind_is_reported() {
     let place = tempfile::tempdir().expect("a folder");
     let [data, new] = ["data", "new"].map(|name| place.path().join(name));
-    let broker = Broker::start(stored(&data)).await.expect("a broker starts");
+    let broker = Broker::start(config_with_log_dir(&data)).await.expect("a broker starts");
     broker.shutdown().await.expect("stopped cleanly");
     let [old_name, new_name] = [&data, &new].map(|name| name.to_str().expect("in Unicode"));
     let config = |log_dirs: &str, metadata: &str| {
@@ -262,7 +264,7 @@ async fn a_metadata_log_that_a_changed_setting_has_left_behind_is_reported() {
     let fix = format!("set metadata.log.dir={old_name}.");
 
     let moved = config(old_name, new_name).build().expect("sound settings");
-    for server in [moved, stored_in(&[&new, &data])] {
+    for server in [moved, config_with_log_dirs(&[&new, &data])] {
         let refused = Broker::start(server).await.expect_err("refused").to_string();
         assert!(refused.contains(&fix), "{refused}");
         assert!(!new.exists(), "nothing was written");
@@ -284,15 +286,15 @@ async fn a_metadata_log_that_a_changed_setting_has_left_behind_is_reported() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_start_that_fails_leaves_nothing_running() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let broker = Broker::start(stored(folder.path())).await.expect("a broker starts");
+    let dir = tempfile::tempdir().expect("a folder");
+    let broker = Broker::start(config_with_log_dir(dir.path())).await.expect("a broker starts");
     broker.shutdown().await.expect("stopped cleanly");
 
-    let proof = folder.path().join(".kafka_cleanshutdown");
+    let proof = dir.path().join(".kafka_cleanshutdown");
     let proven = std::fs::read(&proof).expect("stopped cleanly");
 
     // The cluster id differs from the metadata's. Startup detects that only after the controller has started.
-    let file = folder.path().join("meta.properties");
+    let file = dir.path().join("meta.properties");
     let right = std::fs::read_to_string(&file).expect("there");
     let wrong: String = right
         .lines()
@@ -302,16 +304,18 @@ async fn a_start_that_fails_leaves_nothing_running() {
         })
         .collect();
     std::fs::write(&file, wrong).expect("written");
-    let refused = Broker::start(stored(folder.path())).await.expect_err("another cluster");
+    let refused =
+        Broker::start(config_with_log_dir(dir.path())).await.expect_err("another cluster");
     assert!(matches!(refused, StartError::Folder(_)), "{refused}");
     assert_eq!(std::fs::read(&proof).expect("still there"), proven);
     // After a crash there is no clean-shutdown file, and a failed start does not create one.
     std::fs::remove_file(&proof).expect("removed");
-    Broker::start(stored(folder.path())).await.expect_err("another cluster");
+    Broker::start(config_with_log_dir(dir.path())).await.expect_err("another cluster");
     assert!(!proof.exists());
 
     std::fs::write(&file, right).expect("written");
-    let broker = Broker::start(stored(folder.path())).await.expect("the lock was given back");
+    let broker =
+        Broker::start(config_with_log_dir(dir.path())).await.expect("the lock was given back");
     broker.shutdown().await.expect("stopped cleanly");
 
     // Another log directory is in use.
@@ -319,7 +323,7 @@ async fn a_start_that_fails_leaves_nothing_running() {
     let used = tempfile::tempdir().expect("a folder");
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::start(DiskOptions::default()).expect("threads"));
     let _lock = disk.lock(&used.path().join(".lock")).expect("nobody has it");
-    let refused = Broker::start(stored_in(&[folder.path(), used.path()])).await;
+    let refused = Broker::start(config_with_log_dirs(&[dir.path(), used.path()])).await;
     assert!(refused.expect_err("in use").to_string().contains("in use by another broker"));
     assert_eq!(std::fs::read(&proof).expect("still there"), proven);
 }
@@ -349,8 +353,8 @@ async fn a_formatted_directory_still_counts_as_new_after_a_failed_first_start() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_whose_metadata_cannot_be_written_stops_by_itself() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let log_dirs = folder.path().to_str().expect("a name in Unicode");
+    let dir = tempfile::tempdir().expect("a folder");
+    let log_dirs = dir.path().to_str().expect("a name in Unicode");
     let server = ServerConfig::embedded()
         .set("log.dirs", log_dirs)
         // A snapshot, and with it a new segment, after each command.
@@ -362,8 +366,8 @@ async fn a_broker_whose_metadata_cannot_be_written_stops_by_itself() {
     assert_eq!(client.create_topic("first"), 0);
     // The controller decides commands in order, so the first one's snapshot is written when this one returns.
     assert_eq!(client.try_create_topic("second", true), Some(0));
-    let metadata = folder.path().join("__cluster_metadata-0");
-    std::fs::rename(&metadata, folder.path().join("gone")).expect("renamed");
+    let metadata = dir.path().join("__cluster_metadata-0");
+    std::fs::rename(&metadata, dir.path().join("gone")).expect("renamed");
     // A request is rejected, or gets no response because the broker has already stopped.
     let refused =
         ["a", "b", "c"].iter().any(|name| client.try_create_topic(name, false) != Some(0));

@@ -20,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const FETCHES_BY_NAME: i16 = 12;
 
 /// Reads one value from the metrics page.
-fn figure(broker: &Broker, line: &str) -> f64 {
+fn metric(broker: &Broker, line: &str) -> f64 {
     let address = broker.metrics_address().expect("it was asked for");
     let mut stream = TcpStream::connect(address).expect("it listens");
     stream
@@ -62,12 +62,12 @@ async fn a_requests_total_time_includes_its_wait() {
     connection.call(&ApiVersionsRequest::default(), 0, PATIENCE).await.expect("versions");
 
     let name = "kafka_network_requestmetrics_totaltimems";
-    assert_eq!(figure(&broker, &format!("{name}_count{{request=\"Fetch\"}}")), 1.0);
-    assert_eq!(figure(&broker, &format!("{name}_count{{request=\"FetchConsumer\"}}")), 1.0);
-    assert!(figure(&broker, &format!("{name}_mean{{request=\"Fetch\"}}")) > 90.0);
-    assert!(figure(&broker, &format!("{name}{{request=\"Fetch\",quantile=\"0.50\"}}")) > 80.0);
+    assert_eq!(metric(&broker, &format!("{name}_count{{request=\"Fetch\"}}")), 1.0);
+    assert_eq!(metric(&broker, &format!("{name}_count{{request=\"FetchConsumer\"}}")), 1.0);
+    assert!(metric(&broker, &format!("{name}_mean{{request=\"Fetch\"}}")) > 90.0);
+    assert!(metric(&broker, &format!("{name}{{request=\"Fetch\",quantile=\"0.50\"}}")) > 80.0);
     let of_fetch = |name: &str, labels: &str| {
-        figure(
+        metric(
             &broker,
             &format!("kafka_network_requestmetrics_{name}{{request=\"Fetch\"{labels}}}"),
         )
@@ -78,6 +78,6 @@ async fn a_requests_total_time_includes_its_wait() {
     assert_eq!(of_fetch("errors_total", ",error=\"NONE\""), 2.0, "of the answer and its partition");
     let waiting =
         "kafka_server_delayedoperationpurgatory_purgatorysize{delayedOperation=\"Fetch\"}";
-    assert_eq!(figure(&broker, waiting), 0.0);
+    assert_eq!(metric(&broker, waiting), 0.0);
     broker.shutdown().await.expect("a clean stop");
 }

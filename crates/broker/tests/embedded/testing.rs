@@ -144,10 +144,10 @@ async fn an_injected_non_retriable_error_reaches_the_application() {
 #[test]
 fn brokers_run_side_by_side_and_leave_no_files_behind() {
     let brokers: Vec<_> = (0..3).map(|_| TestBroker::start()).collect();
-    let folders: Vec<_> = brokers.iter().map(|broker| broker.folder().to_owned()).collect();
-    assert!(folders.iter().all(|folder| folder.exists()));
+    let dirs: Vec<_> = brokers.iter().map(|broker| broker.log_dir().to_owned()).collect();
+    assert!(dirs.iter().all(|dir| dir.exists()));
     drop(brokers);
-    assert!(folders.iter().all(|folder| !folder.exists()));
+    assert!(dirs.iter().all(|dir| !dir.exists()));
 }
 
 #[tokio::test]

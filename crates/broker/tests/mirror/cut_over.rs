@@ -1,7 +1,7 @@
 //! Stopping a mirror with and without its source, and failing back.
 
 use crate::support::{
-    COMMITTED, Look, MIRROR, Pair, Side, broker, same, start, three_brokers, write,
+    COMMITTED, CheckResult, MIRROR, Pair, Side, broker, same, start, three_brokers, write,
 };
 use headwater_client::admin::{DeleteTopics, PartitionKey, TopicKey};
 use headwater_operations::mirror::{self, Finding, State, StopOptions};
@@ -185,7 +185,7 @@ async fn a_local_record_is_never_mistaken_for_a_mirrored_producers_duplicate() {
     pair.source.write("orders", 3..4).await;
     pair.stop().await;
 
-    let writing = async { Look::Ok(write(&early, "orders", 4..6).await) };
+    let writing = async { CheckResult::Ok(write(&early, "orders", 4..6).await) };
     assert_eq!(pair.must("the early producer", writing).await, [4, 5]);
     assert_eq!(pair.write_to_target("orders", 6..7).await, [6]);
     assert_eq!(pair.target.ends("orders").await.unwrap(), [7]);

@@ -40,13 +40,13 @@ async fn a_truncated_source_log_fails_the_partition() {
     pair.mirror_topic("orders", 1).await;
     let backup = tempfile::tempdir().unwrap();
     source.stop();
-    copy_directory(source.folder(), backup.path());
+    copy_directory(source.log_dir(), backup.path());
     source.restart();
     pair.source.write("orders", 1..3).await;
     pair.until_copied("orders").await;
 
     source.lose_disk();
-    copy_directory(backup.path(), source.folder());
+    copy_directory(backup.path(), source.log_dir());
     source.restart();
     failure(&pair).await;
     recover(&pair).await;

@@ -1,8 +1,8 @@
 //! Records keep their offsets while they are copied.
 
 use crate::support::{
-    COMMITTED, Look, MIRROR, Pair, UNCOMMITTED, broker, same, start, start_with, three_brokers,
-    write,
+    COMMITTED, CheckResult, MIRROR, Pair, UNCOMMITTED, broker, same, start, start_with,
+    three_brokers, write,
 };
 use headwater_client::ErrorCode;
 use headwater_client::admin::{
@@ -116,7 +116,7 @@ async fn a_paused_topic_stays_behind_until_it_is_resumed() {
 async fn the_metrics_count_paused_topics() {
     let (_source, target, pair) = start_with(&[], &[("metrics.listener", "127.0.0.1:0")]);
     pair.mirror_topic("orders", 1).await;
-    let has_paused = async |count: &str| -> Look<()> {
+    let has_paused = async |count: &str| -> CheckResult<()> {
         let mut stream = TcpStream::connect(target.metrics_address().unwrap()).await?;
         stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await?;
         let mut page = String::new();

@@ -54,9 +54,9 @@ async fn a_source_with_mutual_tls_is_copied_and_no_private_key_is_shown() {
 
 #[tokio::test]
 async fn a_mirror_uses_only_the_references_and_files_that_the_broker_allows() {
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("mirror"), PASSWORD).unwrap();
-    let path = folder.path().display();
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("mirror"), PASSWORD).unwrap();
+    let path = dir.path().display();
     let listed = format!("dir:{path}:mirror");
     // A `TestBroker` reads no files.
     let config = ServerConfig::embedded()

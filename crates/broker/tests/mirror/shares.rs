@@ -1,6 +1,6 @@
 //! The start offsets of share groups follow the source.
 
-use crate::support::{Look, Pair, Side, same, start};
+use crate::support::{CheckResult, Pair, Side, same, start};
 use headwater_client::admin::{CommittedOffset, PartitionKey, UpdateFeatures, UpgradeType};
 use headwater_consumer::ShareConsumer;
 use headwater_protocol::extension::mirror::finding;
@@ -14,7 +14,7 @@ async fn set_start(side: &Side, group: &str, start: i64) {
     outcomes.remove(&key()).unwrap().unwrap();
 }
 
-async fn start_of(side: &Side, group: &str) -> Look<i64> {
+async fn start_of(side: &Side, group: &str) -> CheckResult<i64> {
     let mut groups = side.admin.list_share_group_offsets([group.to_owned()]).await;
     let offset = groups.remove(group).unwrap()?.remove(&key()).ok_or("no state")??;
     Ok(offset.start.ok_or("no start")?)

@@ -38,14 +38,14 @@ const QUICK: [(&str, &str); 6] = [
 pub type Settings<'a> = &'a [(&'a str, &'a str)];
 
 /// The result of one check. An error says why the goal is not reached yet.
-pub type Look<T> = Result<T, Box<dyn std::error::Error>>;
+pub type CheckResult<T> = Result<T, Box<dyn std::error::Error>>;
 
-pub fn same<T: PartialEq + Debug>(found: T, wanted: T) -> Look<()> {
+pub fn same<T: PartialEq + Debug>(found: T, wanted: T) -> CheckResult<()> {
     if found == wanted { Ok(()) } else { Err(format!("found {found:?}, wanted {wanted:?}").into()) }
 }
 
 /// Polls `look` until it succeeds. Returns the last error after a timeout.
-pub async fn poll<T>(look: impl AsyncFn() -> Look<T>) -> Result<T, String> {
+pub async fn poll<T>(look: impl AsyncFn() -> CheckResult<T>) -> Result<T, String> {
     let (mut reason, mut looks) = ("no answer".to_owned(), interval(LOOK_EVERY));
     let looking = async {
         loop {
@@ -103,7 +103,7 @@ pub async fn write(producer: &Producer, topic: &str, numbers: Range<i64>) -> Vec
 
 /// A record as a consumer gets it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Seen {
+pub struct ConsumedRecord {
     partition: i32,
     offset: i64,
     timestamp: i64,
@@ -162,16 +162,16 @@ impl Side {
         self.admin.create_topics(call).await.remove(name).unwrap().unwrap();
     }
 
-    pub async fn topic(&self, name: &str) -> Look<TopicDescription> {
+    pub async fn topic(&self, name: &str) -> CheckResult<TopicDescription> {
         Ok(self.admin.describe_topics([name.to_owned()]).await.remove(name).unwrap()?)
     }
 
-    pub async fn leader_epoch(&self, topic: &str) -> Look<i32> {
+    pub async fn leader_epoch(&self, topic: &str) -> CheckResult<i32> {
         Ok(self.topic(topic).await?.partitions[0].leader_epoch.ok_or("no leader epoch")?.0)
     }
 
     /// The high watermark of each partition.
-    pub async fn ends(&self, topic: &str) -> Look<Vec<i64>> {
+    pub async fn ends(&self, topic: &str) -> CheckResult<Vec<i64>> {
         let partitions = self.topic(topic).await?.partitions.into_iter();
         let partitions =
             partitions.map(|one| (PartitionKey::new(topic, one.index), OffsetSpec::Latest));
@@ -183,13 +183,13 @@ impl Side {
         Ok(ends)
     }
 
-    pub async fn records(&self, topic: &str, isolation: &str) -> Look<Vec<Seen>> {
+    pub async fn records(&self, topic: &str, isolation: &str) -> CheckResult<Vec<ConsumedRecord>> {
         let partitions = self.topic(topic).await?.partitions;
         let mut consumer = Consumer::from_properties(self.with(&[("isolation.level", isolation)]))?;
         consumer.assign(partitions.iter().map(|one| ((topic, one.index), StartAt::Earliest)));
         let (mut reading, mut seen) = (consumer.until_end().await?, Vec::new());
         while let Some(batch) = reading.next_batch().await? {
-            seen.extend(batch.records().iter().map(|record| Seen {
+            seen.extend(batch.records().iter().map(|record| ConsumedRecord {
                 partition: record.partition(),
                 offset: record.offset(),
                 timestamp: record.timestamp(),
@@ -202,13 +202,18 @@ impl Side {
     }
 
     /// Compares the offsets and values of a topic's records.
-    pub async fn has(&self, topic: &str, isolation: &str, wanted: &[(i64, &str)]) -> Look<()> {
+    pub async fn has(
+        &self,
+        topic: &str,
+        isolation: &str,
+        wanted: &[(i64, &str)],
+    ) -> CheckResult<()> {
         let records = self.records(topic, isolation).await?;
         let found: Vec<_> = records.iter().map(|one| (one.offset, one.value.as_str())).collect();
         same(found, wanted.to_vec())
     }
 
-    pub async fn config(&self, topic: &str, name: &str) -> Look<String> {
+    pub async fn config(&self, topic: &str, name: &str) -> CheckResult<String> {
         let resources = [(ConfigResource::topic(topic), None)].into();
         let call = DescribeConfigs { resources, ..Default::default() };
         let entries = self.admin.describe_configs(call).await.into_values().next().unwrap()?;
@@ -230,7 +235,7 @@ impl Side {
         self.admin.alter_group_offsets(call).await.into_values().next().unwrap().unwrap();
     }
 
-    pub async fn committed(&self, group: &str, topic: &str) -> Look<CommittedOffset> {
+    pub async fn committed(&self, group: &str, topic: &str) -> CheckResult<CommittedOffset> {
         let call = ListGroupOffsets { groups: vec![group.to_owned()], require_stable: false };
         let mut offsets = self.admin.list_group_offsets(call).await.remove(group).unwrap()?;
         Ok(offsets.remove(&PartitionKey::new(topic, 0)).ok_or("no committed offset")?)
@@ -262,7 +267,7 @@ impl Pair {
         self.until_copied(topic).await;
     }
 
-    pub async fn describe(&self) -> Look<MirrorReport> {
+    pub async fn describe(&self) -> CheckResult<MirrorReport> {
         Ok(mirror::describe(&self.target.admin, MIRROR).await?)
     }
 
@@ -284,9 +289,9 @@ impl Pair {
         }
     }
 
-    /// Polls `look` until it succeeds.
-    pub async fn until<T>(&self, goal: &str, look: impl AsyncFn() -> Look<T>) -> T {
-        match poll(look).await {
+    /// Polls `check` until it succeeds.
+    pub async fn until<T>(&self, goal: &str, check: impl AsyncFn() -> CheckResult<T>) -> T {
+        match poll(check).await {
             Ok(value) => value,
             Err(reason) => self.fail(goal, &reason).await,
         }
@@ -351,7 +356,7 @@ impl Pair {
 
     /// Writes records to the target, and returns their offsets.
     pub async fn write_to_target(&self, topic: &str, numbers: Range<i64>) -> Vec<i64> {
-        let writing = async { Look::Ok(self.target.write(topic, numbers).await) };
+        let writing = async { CheckResult::Ok(self.target.write(topic, numbers).await) };
         self.must(&format!("a write to {topic}"), writing).await
     }
 }

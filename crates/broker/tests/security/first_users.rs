@@ -7,9 +7,9 @@ use headwater_security::sasl::ScramHash;
 
 #[tokio::test]
 async fn only_a_new_cluster_adds_initial_users_so_a_deleted_user_stays_deleted() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a folder");
     let mut server = ServerConfig::embedded()
-        .set("log.dirs", &folder.path().to_string_lossy())
+        .set("log.dirs", &dir.path().to_string_lossy())
         .build()
         .expect("valid");
     for name in ["alice", "bob"] {
@@ -24,7 +24,7 @@ async fn only_a_new_cluster_adds_initial_users_so_a_deleted_user_stays_deleted()
         admin.delete_scram_password(expected[0], ScramHash::Sha256).await.expect("deleted");
         broker.shutdown().await.expect("it stops");
     }
-    std::fs::write(folder.path().join(FirstUser::FILE), "alice=secret").expect("written");
+    std::fs::write(dir.path().join(FirstUser::FILE), "alice=secret").expect("written");
     let error = Broker::start(server).await.expect_err("a damaged file").to_string();
     assert!(error.contains(FirstUser::FILE) && !error.contains("secret"), "{error}");
 }

@@ -90,8 +90,8 @@ fn cve_2022_34917_only_a_client_that_has_logged_in_may_claim_memory() {
 
 #[tokio::test]
 async fn an_unusable_key_set_fails_startup() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("jwks");
+    let dir = tempfile::tempdir().expect("a folder");
+    let file = dir.path().join("jwks");
     let url = format!("file:{}", file.display());
     for (content, problem) in [
         (None, "No such file"),
@@ -105,7 +105,7 @@ async fn an_unusable_key_set_fails_startup() {
             .iter()
             .fold(ServerConfig::embedded(), |config, (name, value)| config.set(name, value));
         let config = config
-            .set("log.dirs", &folder.path().join("data").to_string_lossy())
+            .set("log.dirs", &dir.path().join("data").to_string_lossy())
             .set("sasl.enabled.mechanisms", "PLAIN,OAUTHBEARER")
             .set("sasl.oauthbearer.jwks.endpoint.url", &url)
             .set("sasl.oauthbearer.expected.issuer", "us")

@@ -1,6 +1,6 @@
 //! New certificates in a running broker.
 
-use crate::tls::{METRICS, PATIENCE, Stream, ask, connect, metric};
+use crate::tls::{METRICS, PATIENCE, Stream, connect, metric, round_trip};
 use headwater_broker::testing::TestBroker;
 use headwater_client::core::admin::{AlterConfigs, ConfigChange, ConfigOperation, ConfigResource};
 use headwater_client::{AdminClient, BrokerId};
@@ -8,14 +8,14 @@ use headwater_security::issue::Authority;
 use rustls::pki_types::{CertificateDer, pem::PemObject};
 use std::time::{Duration, SystemTime};
 
-struct Site {
+struct Fixture {
     folder: tempfile::TempDir,
     authority: Authority,
 }
 
-impl Site {
-    fn new() -> Site {
-        Site {
+impl Fixture {
+    fn new() -> Fixture {
+        Fixture {
             folder: tempfile::tempdir().expect("a folder"),
             authority: Authority::new("CA", SystemTime::now()).expect("an authority"),
         }
@@ -66,31 +66,31 @@ async fn until(is_reached: impl AsyncFn() -> bool) {
 
 #[tokio::test]
 async fn a_changed_file_is_loaded_unless_it_is_bad() {
-    let site = Site::new();
-    let store = site.issue("store", "broker");
-    let broker = site.start(&store);
-    let mut old = site.connect(&broker).await;
+    let fixture = Fixture::new();
+    let store = fixture.issue("store", "broker");
+    let broker = fixture.start(&store);
+    let mut old = fixture.connect(&broker).await;
     assert_eq!(metric(&broker, "headwater_tls_certificate_days_left").await.round(), 820.0);
 
     std::fs::write(&store, "-----BEGIN half").unwrap();
     until(async || metric(&broker, "headwater_tls_reload_failed").await == 1.0).await;
-    ask(&mut site.connect(&broker).await).await.unwrap();
+    round_trip(&mut fixture.connect(&broker).await).await.unwrap();
 
-    site.issue("store", "broker");
+    fixture.issue("store", "broker");
     until(async || metric(&broker, "headwater_tls_reload_failed").await == 0.0).await;
-    assert!(site.serves(&broker, &store).await);
-    ask(&mut old).await.unwrap();
+    assert!(fixture.serves(&broker, &store).await);
+    round_trip(&mut old).await.unwrap();
 }
 
 #[tokio::test]
 async fn altered_tls_stores_are_validated_first_and_survive_a_restart() {
-    let (site, foreign) = (Site::new(), Site::new());
-    let first = site.issue("first", "broker");
-    let mut broker = site.start(&first);
+    let (fixture, foreign) = (Fixture::new(), Fixture::new());
+    let first = fixture.issue("first", "broker");
+    let mut broker = fixture.start(&first);
     let admin = AdminClient::from_properties([
         ("bootstrap.servers", broker.bootstrap()),
         ("security.protocol", "SSL"),
-        site.trust(),
+        fixture.trust(),
     ])
     .unwrap();
     let alter = async |path: &str, validate_only| {
@@ -107,20 +107,20 @@ async fn altered_tls_stores_are_validated_first_and_survive_a_restart() {
     for (path, reason) in [
         (format!("{first}.missing"), "first.missing: No such file"),
         (String::new(), "needs a restart"),
-        (site.issue("renamed", "other"), "ssl.allow.dn.changes"),
+        (fixture.issue("renamed", "other"), "ssl.allow.dn.changes"),
         (foreign.issue("foreign", "broker"), "would refuse each other"),
     ] {
         let error = alter(&path, false).await.unwrap_err().to_string();
         assert!(error.contains(reason), "{error}");
     }
-    let second = site.issue("second", "broker");
+    let second = fixture.issue("second", "broker");
     alter(&second, true).await.unwrap();
-    assert!(site.serves(&broker, &first).await);
+    assert!(fixture.serves(&broker, &first).await);
     // The second time the config is unchanged, and only the file is new.
     for _ in 0..2 {
-        alter(&site.issue("second", "broker"), false).await.unwrap();
-        assert!(site.serves(&broker, &second).await);
+        alter(&fixture.issue("second", "broker"), false).await.unwrap();
+        assert!(fixture.serves(&broker, &second).await);
     }
     broker.restart();
-    assert!(site.serves(&broker, &second).await);
+    assert!(fixture.serves(&broker, &second).await);
 }

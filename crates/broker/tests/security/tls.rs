@@ -39,12 +39,12 @@ async fn send_plain(broker: &TestBroker, bytes: &[u8]) -> TcpStream {
     stream
 }
 
-pub async fn ask(stream: &mut Stream) -> std::io::Result<()> {
+pub async fn round_trip(stream: &mut Stream) -> std::io::Result<()> {
     stream.write_all(&API_VERSIONS).await?;
-    answer(stream).await
+    read_response(stream).await
 }
 
-async fn answer(stream: &mut Stream) -> std::io::Result<()> {
+async fn read_response(stream: &mut Stream) -> std::io::Result<()> {
     stream.flush().await?;
     let mut frame = vec![0; stream.read_u32().await? as usize];
     stream.read_exact(&mut frame).await?;
@@ -121,7 +121,7 @@ async fn requests_buffered_in_the_tls_session_are_answered() {
             .await
             .unwrap();
         for _ in 0..21 {
-            answer(&mut stream).await.unwrap();
+            read_response(&mut stream).await.unwrap();
         }
     }
     stream.shutdown().await.unwrap();
@@ -149,11 +149,11 @@ async fn connections_with_bad_input_are_closed_and_counted_while_others_keep_wor
     assert_eq!(until_closed(huge).await, b"");
 
     let mut broken = connect(&broker, security.settings()).await;
-    ask(&mut broken).await.unwrap();
+    round_trip(&mut broken).await.unwrap();
     broken.get_mut().0.write_all(b"\x17\x03\x03\0\x14twenty bytes of junk").await.unwrap();
     until_closed(broken.into_inner().0).await;
 
-    ask(&mut good).await.unwrap();
+    round_trip(&mut good).await.unwrap();
     assert_eq!(metric(&broker, "headwater_network_refused_connections_total").await, 6.0);
 }
 
@@ -166,7 +166,7 @@ async fn unfinished_handshakes_block_no_other_client_and_time_out() {
     for _ in 0..40 {
         halves.push(send_plain(&broker, HALF).await);
     }
-    ask(&mut connect(&broker, security.settings()).await).await.unwrap();
+    round_trip(&mut connect(&broker, security.settings()).await).await.unwrap();
     let mut leaving = send_plain(&broker, HALF).await;
     leaving.shutdown().await.unwrap();
     until_closed(leaving).await;
@@ -184,5 +184,5 @@ async fn a_certificate_that_no_rule_maps_gets_no_response() {
     let broker = TestBroker::start_with(
         security.settings().chain([("ssl.principal.mapping.rules", "RULE:CN=alice/alice/")]),
     );
-    assert!(ask(&mut connect(&broker, security.settings()).await).await.is_err());
+    assert!(round_trip(&mut connect(&broker, security.settings()).await).await.is_err());
 }

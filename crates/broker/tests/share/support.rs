@@ -93,25 +93,25 @@ pub fn records_in(records: Records) -> Vec<Record> {
     all
 }
 
-pub struct Site {
+pub struct Fixture {
     pub cluster: TestCluster,
     pub topic_id: TopicId,
     addresses: Vec<String>,
 }
 
-impl Site {
+impl Fixture {
     /// With three brokers, 1 leads the topic, 2 is the share coordinator and 3 the group's coordinator.
     pub async fn start(brokers: usize) -> Self {
         let mut cluster = TestCluster::start_with(brokers, SETTINGS);
         let addresses = (1..=brokers).map(|id| cluster.broker(id).bootstrap().to_owned()).collect();
-        let mut site = Self { cluster, topic_id: TopicId::ZERO, addresses };
-        site.topic_id = site.create(TOPIC, 1, &[]).await;
-        site.create(OFFSETS_TOPIC, 3, &[]).await;
+        let mut fixture = Self { cluster, topic_id: TopicId::ZERO, addresses };
+        fixture.topic_id = fixture.create(TOPIC, 1, &[]).await;
+        fixture.create(OFFSETS_TOPIC, 3, &[]).await;
         if brokers > 1 {
-            site.create(STATE_TOPIC, 2, &[]).await;
+            fixture.create(STATE_TOPIC, 2, &[]).await;
         }
-        site.configure_group(&[("share.auto.offset.reset", "earliest")]).await;
-        site
+        fixture.configure_group(&[("share.auto.offset.reset", "earliest")]).await;
+        fixture
     }
 
     pub async fn connect(&self, broker: usize) -> Connection {
@@ -126,7 +126,7 @@ impl Site {
     }
 
     /// Sends a request to a topic's leader, and retries until the leader is ready.
-    pub async fn ask<R: Request<Response: Debug>>(
+    pub async fn send<R: Request<Response: Debug>>(
         &self,
         topic: &str,
         version: i16,
@@ -139,13 +139,13 @@ impl Site {
     }
 
     /// Like `ask`, for a request that must succeed.
-    pub async fn demand<R: Request<Response: Debug>>(
+    pub async fn send_ok<R: Request<Response: Debug>>(
         &self,
         topic: &str,
         version: i16,
         request: &R,
     ) -> R::Response {
-        let response = self.ask(topic, version, request).await;
+        let response = self.send(topic, version, request).await;
         assert_eq!(error_in::<R>(&response, version), ErrorCode::None, "{response:?}");
         response
     }
@@ -237,7 +237,7 @@ impl Site {
             topic_data,
             ..Default::default()
         };
-        let response = self.demand(TOPIC, 12, &request).await;
+        let response = self.send_ok(TOPIC, 12, &request).await;
         assert_eq!(response.responses[0].partition_responses[0].base_offset, offsets.start);
     }
 
@@ -248,7 +248,7 @@ impl Site {
         let topics =
             vec![fetch::FetchTopic { topic: topic.into(), partitions, ..Default::default() }];
         let request = fetch::FetchRequest { max_bytes: 1 << 20, topics, ..Default::default() };
-        let mut response = self.demand(topic, 12, &request).await;
+        let mut response = self.send_ok(topic, 12, &request).await;
         records_in(response.responses.remove(0).partitions.remove(0).records.unwrap_or_default())
     }
 
@@ -259,7 +259,7 @@ impl Site {
         let topics =
             vec![ListOffsetsTopic { name: topic.into(), partitions, ..Default::default() }];
         let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
-        self.demand(topic, 4, &request).await.topics[0].partitions[0].offset
+        self.send_ok(topic, 4, &request).await.topics[0].partitions[0].offset
     }
 
     pub async fn heartbeat(
@@ -274,7 +274,7 @@ impl Site {
             subscribed_topic_names: (member_epoch == 0).then(|| vec![TOPIC.into()]),
             ..Default::default()
         };
-        self.ask(OFFSETS_TOPIC, 1, &request).await
+        self.send(OFFSETS_TOPIC, 1, &request).await
     }
 
     /// Joins the group, waits for the partition, and connects to its leader.
@@ -304,7 +304,7 @@ impl Site {
         }];
         let request =
             AlterShareGroupOffsetsRequest { group_id: GROUP.into(), topics, ..Default::default() };
-        error_in::<AlterShareGroupOffsetsRequest>(&self.ask(OFFSETS_TOPIC, 0, &request).await, 0)
+        error_in::<AlterShareGroupOffsetsRequest>(&self.send(OFFSETS_TOPIC, 0, &request).await, 0)
     }
 
     /// Waits until the group has this start offset and lag. Returns the leader's view, if there is one.
@@ -322,7 +322,7 @@ impl Site {
         }];
         let request = DescribeShareGroupOffsetsRequest { groups, ..Default::default() };
         let describe = async || {
-            let mut response = self.demand(OFFSETS_TOPIC, 1, &request).await;
+            let mut response = self.send_ok(OFFSETS_TOPIC, 1, &request).await;
             response.groups.remove(0).topics.remove(0).partitions.remove(0)
         };
         let found = until(describe, |it: &DescribeShareGroupOffsetsResponsePartition| {

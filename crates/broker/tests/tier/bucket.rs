@@ -13,12 +13,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The store of each URL.
-static STORES: Mutex<BTreeMap<String, Arc<Faulty>>> = Mutex::new(BTreeMap::new());
+static STORES: Mutex<BTreeMap<String, Arc<FaultyStore>>> = Mutex::new(BTreeMap::new());
 
 pub struct Bucket {
     folder: tempfile::TempDir,
     url: String,
-    store: Arc<Faulty>,
+    store: Arc<FaultyStore>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub enum State {
     Thawed(Result<(), ErrorKind>),
 }
 
-struct Faulty {
+struct FaultyStore {
     inner: Arc<dyn Store>,
     state: Mutex<State>,
     changed: Condvar,
@@ -48,12 +48,13 @@ impl Bucket {
         open_stores_with(
             |settings| Ok(Arc::clone(&STORES.lock()[&settings.url]) as Arc<dyn Store>),
         );
-        let folder = tempfile::tempdir().unwrap();
-        let [url, file] = ["test", "file"].map(|it| format!("{it}://{}", folder.path().display()));
+        let dir = tempfile::tempdir().unwrap();
+        let [url, file] = ["test", "file"].map(|it| format!("{it}://{}", dir.path().display()));
         let inner = open_file_store(&StoreSettings { url: file, ..Default::default() }).unwrap();
-        let store = Arc::new(Faulty { inner, state: Mutex::default(), changed: Condvar::new() });
+        let store =
+            Arc::new(FaultyStore { inner, state: Mutex::default(), changed: Condvar::new() });
         STORES.lock().insert(url.clone(), Arc::clone(&store));
-        Self { folder, url, store }
+        Self { folder: dir, url, store }
     }
 
     fn settings(&self) -> [(&str, &str); 7] {
@@ -85,10 +86,10 @@ impl Bucket {
         *self.store.state.lock()
     }
 
-    /// The sorted keys below `folder` that end in `suffix`.
-    pub fn keys(&self, folder: &str, suffix: &str) -> Vec<String> {
-        let names = self.store.inner.list(folder).unwrap().into_iter();
-        let keys = names.map(|name| format!("{folder}{name}"));
+    /// The sorted keys below `dir` that end in `suffix`.
+    pub fn keys(&self, dir: &str, suffix: &str) -> Vec<String> {
+        let names = self.store.inner.list(dir).unwrap().into_iter();
+        let keys = names.map(|name| format!("{dir}{name}"));
         let keys = keys
             .flat_map(|key| if key.ends_with('/') { self.keys(&key, suffix) } else { vec![key] });
         keys.filter(|key| key.ends_with(suffix)).collect()
@@ -105,7 +106,7 @@ impl Drop for Bucket {
     }
 }
 
-impl Faulty {
+impl FaultyStore {
     fn up(&self) -> Result<&dyn Store, Error> {
         let mut state = self.state.lock();
         self.changed.wait_while(&mut state, |state| *state == State::Hanging);
@@ -116,7 +117,7 @@ impl Faulty {
     }
 }
 
-impl Store for Faulty {
+impl Store for FaultyStore {
     fn get(&self, key: &str, bytes_max: u64) -> Result<(Bytes, Version), Error> {
         self.up()?.get(key, bytes_max)
     }
@@ -150,8 +151,8 @@ impl Store for Faulty {
         self.up()?.upload(key, parts)
     }
 
-    fn list(&self, folder: &str) -> Result<Vec<String>, Error> {
-        self.up()?.list(folder)
+    fn list(&self, dir: &str) -> Result<Vec<String>, Error> {
+        self.up()?.list(dir)
     }
 
     fn delete(&self, key: &str) -> Result<(), Error> {

@@ -7,14 +7,14 @@ use headwater_client::admin::{DeleteTopics, OffsetSpec, TopicKey};
 use headwater_operations::tier;
 
 /// The key prefix of the topic's only tier id.
-fn folder(bucket: &Bucket) -> String {
+fn topic_prefix(bucket: &Bucket) -> String {
     let manifests = bucket.keys("topics/", "manifest.json");
     assert_eq!(manifests.len(), 1, "{manifests:?}");
     manifests[0].strip_suffix("0/manifest.json").unwrap().to_owned()
 }
 
-async fn until_empty(bucket: &Bucket, folder: &str) {
-    until("the deletion of the objects", async || same(bucket.keys(folder, ""), Vec::new())).await;
+async fn until_empty(bucket: &Bucket, dir: &str) {
+    until("the deletion of the objects", async || same(bucket.keys(dir, ""), Vec::new())).await;
 }
 
 #[tokio::test]
@@ -22,7 +22,7 @@ async fn a_recreated_topic_has_no_old_records() {
     let (bucket, _broker, side) = start(&[]).await;
     side.write(TOPIC, 100..160).await;
     side.until_local_start(30).await;
-    let (old, topics) = (folder(&bucket), vec![TopicKey::Name(TOPIC.to_owned())]);
+    let (old, topics) = (topic_prefix(&bucket), vec![TopicKey::Name(TOPIC.to_owned())]);
     let deleted = side.admin.delete_topics(DeleteTopics { topics, timeout_ms: 0 }).await;
     deleted.into_values().next().unwrap().unwrap();
     side.create_tiered(&[], &[]).await;
@@ -42,7 +42,7 @@ async fn tiering_of_an_existing_topic_is_enabled_disabled_and_enabled_again() {
     side.until_local_start(30).await;
     side.expect(&numbered(0..60)).await;
 
-    let old = folder(&bucket);
+    let old = topic_prefix(&bucket);
     side.set("remote.log.delete.on.disable", "true").await;
     side.set("remote.storage.enable", "false").await;
     until_empty(&bucket, &old).await;
@@ -52,7 +52,7 @@ async fn tiering_of_an_existing_topic_is_enabled_disabled_and_enabled_again() {
 
     side.set("remote.storage.enable", "true").await;
     side.fill(60..120).await;
-    assert_ne!(folder(&bucket), old);
+    assert_ne!(topic_prefix(&bucket), old);
     side.expect(&numbered(start..120)).await;
 }
 

@@ -1,6 +1,6 @@
 //! Clients see one log across both tiers.
 
-use crate::clients::{COMMITTED, Look, UNCOMMITTED, same};
+use crate::clients::{COMMITTED, CheckResult, UNCOMMITTED, same};
 use crate::support::{TOPIC, metric, numbered, start, until};
 use headwater_client::admin::{DeleteRecords, OffsetSpec, PartitionKey};
 use headwater_consumer::StartAt;
@@ -98,7 +98,7 @@ async fn many_readers_make_progress_with_a_small_cache() {
     }
     side.until_local_start(36).await;
 
-    let reader = async |first: i64| -> Look<()> {
+    let reader = async |first: i64| -> CheckResult<()> {
         let read = side.read(StartAt::Offset(first), UNCOMMITTED).await?;
         assert!(
             read.into_iter().eq((first..50).map(|number| (number, value(number)))),

@@ -1,7 +1,7 @@
 //! The clients of one tiered topic.
 
 use crate::bucket::Bucket;
-use crate::clients::{Look, Settings, Side, UNCOMMITTED, poll, same};
+use crate::clients::{CheckResult, Settings, Side, UNCOMMITTED, poll, same};
 use headwater_broker::testing::TestBroker;
 use headwater_client::admin::{
     ConfigOperation, CreateTopics, ListOffsets, NewTopic, OffsetSpec, PartitionKey,
@@ -22,8 +22,8 @@ pub const TIERED: [(&str, &str); 4] = [
     ("internal.segment.bytes", "400"),
 ];
 
-pub async fn until<T>(goal: &str, look: impl AsyncFn() -> Look<T>) -> T {
-    let outcome = poll(look).await;
+pub async fn until<T>(goal: &str, check: impl AsyncFn() -> CheckResult<T>) -> T {
+    let outcome = poll(check).await;
     outcome.unwrap_or_else(|reason| panic!("the test has waited in vain for {goal}: {reason}"))
 }
 
@@ -36,7 +36,7 @@ pub async fn start(more: Settings<'_>) -> (Bucket, TestBroker, Side) {
     (bucket, broker, side)
 }
 
-pub async fn metric(broker: &TestBroker, name: &str) -> Look<u64> {
+pub async fn metric(broker: &TestBroker, name: &str) -> CheckResult<u64> {
     let url = format!("http://{}/metrics", broker.metrics_address().unwrap());
     let page = String::from_utf8(Call::get(&url).send().await?.body.to_vec())?;
     let name = format!("headwater_tier_{name} ");
@@ -64,7 +64,7 @@ impl Side {
         self.alter_config(TOPIC, name, ConfigOperation::Set(value.to_owned())).await;
     }
 
-    pub async fn offset(&self, spec: OffsetSpec) -> Look<Option<i64>> {
+    pub async fn offset(&self, spec: OffsetSpec) -> CheckResult<Option<i64>> {
         let partitions = [(PartitionKey::new(TOPIC, 0), spec)].into();
         let listed =
             self.admin.list_offsets(ListOffsets { partitions, ..Default::default() }).await;
@@ -95,7 +95,7 @@ impl Side {
     }
 
     /// Reads the offsets and values from `start` to the end.
-    pub async fn read(&self, start: StartAt, isolation: &str) -> Look<Vec<(i64, String)>> {
+    pub async fn read(&self, start: StartAt, isolation: &str) -> CheckResult<Vec<(i64, String)>> {
         let settings = [("isolation.level", isolation), ("auto.offset.reset", "none")];
         let mut consumer = Consumer::from_properties(self.with(&settings))?;
         consumer.assign([((TOPIC, 0), start)]);

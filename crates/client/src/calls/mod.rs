@@ -5,15 +5,15 @@
 //! code awaits only [`Brokers`] and [`Link`], so it runs both on tokio and in simulation. It names no runtime, socket
 //! or clock.
 
-mod knowledge;
+mod in_flight;
+mod routing;
 mod run;
-mod under_way;
 
-pub use knowledge::{call, connection, connection_to, find_coordinators, refresh};
+pub use in_flight::InFlightCalls;
+pub use routing::{call, connection, connection_to, find_coordinators, refresh};
 #[doc(hidden)]
-pub use knowledge::{doubt, doubt_after};
+pub use routing::{mark_suspect, mark_suspect_after};
 pub use run::run;
-pub use under_way::UnderWay;
 
 use crate::core::{
     Address, Broker, BrokerVersions, CallError, ClientConfig, Cluster, Repeats, SendError,
@@ -23,6 +23,9 @@ use headwater_types::BrokerId;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
+
+// Former names, which released programs use.
+pub use self::InFlightCalls as UnderWay;
 
 /// The target of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

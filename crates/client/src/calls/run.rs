@@ -1,6 +1,6 @@
 //! Drives a [`Run`]: sends its requests and performs its waits. Dropping the future drops the in-flight requests.
 
-use super::{Brokers, Link, UnderWay, connection, doubt, find_coordinators, refresh};
+use super::{Brokers, InFlightCalls, Link, connection, find_coordinators, mark_suspect, refresh};
 use crate::core::{
     Action, AdminError, Broker, CallError, CallId, ConnectionError, Operation, Route, Run,
     RunPolicy,
@@ -13,13 +13,13 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-type Answered<O> =
+type RequestResult<O> =
     Result<(Broker, i16, <<O as Operation>::Request as Request>::Response), CallError>;
 
 /// The result of a completed refresh or request.
-enum Ended<O: Operation> {
+enum Completed<O: Operation> {
     Refreshed(Result<(), CallError>),
-    Answered(CallId, Answered<O>),
+    Response(CallId, RequestResult<O>),
 }
 
 /// Runs an operation, with retries, until each of its keys has a result or the client's call timeout expires.
@@ -42,26 +42,27 @@ pub async fn run<B: Brokers, O: Operation>(
     };
     let operation = Arc::new(operation);
     let mut run = Run::new(Arc::clone(&operation), policy, now_ms);
-    let mut under_way: UnderWay<Ended<O>> = UnderWay::default();
+    let mut in_flight: InFlightCalls<Completed<O>> = InFlightCalls::default();
     loop {
         let until_ms = match run.poll(brokers.now_ms(), &brokers.cluster()) {
             Action::Done => return run.finish(),
             Action::Refresh(topics) => {
                 let brokers = brokers.clone();
-                under_way.push(async move { Ended::Refreshed(refresh(&brokers, &topics).await) });
+                in_flight
+                    .push(async move { Completed::Refreshed(refresh(&brokers, &topics).await) });
                 continue;
             }
             Action::FindCoordinators(groups) => {
                 let brokers = brokers.clone();
-                under_way.push(async move {
-                    Ended::Refreshed(find_coordinators(&brokers, &groups).await)
+                in_flight.push(async move {
+                    Completed::Refreshed(find_coordinators(&brokers, &groups).await)
                 });
                 continue;
             }
             Action::Send { call, route, keys } => {
                 let (brokers, operation) = (brokers.clone(), Arc::clone(&operation));
-                under_way.push(async move {
-                    Ended::Answered(call, exchange(&brokers, &*operation, route, &keys).await)
+                in_flight.push(async move {
+                    Completed::Response(call, exchange(&brokers, &*operation, route, &keys).await)
                 });
                 continue;
             }
@@ -69,17 +70,19 @@ pub async fn run<B: Brokers, O: Operation>(
             Action::Await => run.deadline_ms(),
         };
         let mut time = pin!(brokers.sleep_until(until_ms));
-        let ended = poll_fn(|cx| match under_way.poll_next(cx) {
+        let ended = poll_fn(|cx| match in_flight.poll_next(cx) {
             Poll::Ready(ended) => Poll::Ready(Some(ended)),
             Poll::Pending => time.as_mut().poll(cx).map(|()| None),
         });
         match ended.await {
-            Some(Ended::Refreshed(outcome)) => run.refreshed(brokers.now_ms(), outcome),
-            Some(Ended::Answered(call, outcome)) => run.answered(brokers.now_ms(), call, outcome),
+            Some(Completed::Refreshed(outcome)) => run.refreshed(brokers.now_ms(), outcome),
+            Some(Completed::Response(call, outcome)) => {
+                run.handle_response(brokers.now_ms(), call, outcome)
+            }
             None => {}
         }
-        if let Some(broker) = run.take_doubted() {
-            doubt(brokers, &broker);
+        if let Some(broker) = run.take_suspect() {
+            mark_suspect(brokers, &broker);
             // The next call then asks another broker where to send controller requests.
             brokers.update_cluster(|cluster| cluster.without_controller(broker.id?));
         }
@@ -91,7 +94,7 @@ async fn exchange<B: Brokers, O: Operation>(
     operation: &O,
     route: Route,
     keys: &[O::Key],
-) -> Answered<O> {
+) -> RequestResult<O> {
     let api: ApiKey = O::Request::KEY;
     let connection = connection(brokers, route).await?;
     let version = connection.version::<O::Request>()?.min(operation.version_max());

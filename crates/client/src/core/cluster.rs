@@ -80,7 +80,7 @@ pub struct Cluster {
     topics: BTreeMap<String, Arc<Topic>>,
     names: BTreeMap<TopicId, String>,
     /// Topics whose last response was an error, e.g. UNKNOWN_TOPIC_OR_PARTITION.
-    failed: BTreeMap<String, i16>,
+    topic_errors: BTreeMap<String, i16>,
     /// The coordinator of each group that was looked up, or the lookup's error code.
     coordinators: BTreeMap<String, Result<BrokerId, i16>>,
 }
@@ -123,7 +123,7 @@ impl Cluster {
 
     /// A topic's error code from the last response.
     pub fn topic_error(&self, name: &str) -> Option<i16> {
-        self.failed.get(name).copied()
+        self.topic_errors.get(name).copied()
     }
 
     /// The leader of a partition with its epoch.
@@ -144,11 +144,12 @@ impl Cluster {
     pub fn route(&self, destination: &Destination) -> Result<Route, Unroutable> {
         match destination {
             Destination::AnyBroker => Ok(Route::AnyBroker),
-            Destination::Controller => {
-                self.controller.and_then(|id| self.known(id)).ok_or(Unroutable::NoController)
-            }
+            Destination::Controller => self
+                .controller
+                .and_then(|id| self.route_if_known(id))
+                .ok_or(Unroutable::NoController),
             Destination::Broker(id) => {
-                self.known(*id).ok_or(Unroutable::UnknownBroker { broker: *id })
+                self.route_if_known(*id).ok_or(Unroutable::UnknownBroker { broker: *id })
             }
             Destination::Leader { topic, partition } => {
                 let unknown_topic = || Unroutable::UnknownTopic { topic: topic.clone() };
@@ -157,13 +158,13 @@ impl Cluster {
                 match found.partitions.get(&partition) {
                     None => Err(Unroutable::UnknownPartition { topic, partition }),
                     Some(Partition { leader, .. }) => leader
-                        .and_then(|id| self.known(id))
+                        .and_then(|id| self.route_if_known(id))
                         .ok_or(Unroutable::NoLeader { topic, partition }),
                 }
             }
             Destination::Coordinator { group } => {
                 let code = self.coordinators.get(group).and_then(|outcome| outcome.err());
-                let route = self.coordinator(group).and_then(|id| self.known(id));
+                let route = self.coordinator(group).and_then(|id| self.route_if_known(id));
                 route.ok_or_else(|| Unroutable::NoCoordinator { group: group.clone(), code })
             }
         }
@@ -171,7 +172,7 @@ impl Cluster {
 
     /// The route to a broker that is still in the metadata. The roles of a departed broker are vacant until the cluster
     /// names successors.
-    fn known(&self, broker: BrokerId) -> Option<Route> {
+    fn route_if_known(&self, broker: BrokerId) -> Option<Route> {
         self.brokers.contains_key(&broker).then_some(Route::Broker(broker))
     }
 
@@ -181,7 +182,7 @@ impl Cluster {
         let mut next = self.with_brokers(response);
         let before = std::mem::take(&mut next.topics);
         next.names = BTreeMap::new();
-        next.failed = BTreeMap::new();
+        next.topic_errors = BTreeMap::new();
         for topic in &response.topics {
             next.insert(topic, &before);
         }
@@ -203,13 +204,13 @@ impl Cluster {
     pub fn with_topics_only(&self, wanted: &[String]) -> Option<Cluster> {
         let wanted: BTreeSet<&str> = wanted.iter().map(String::as_str).collect();
         let is_wanted = |name: &String| wanted.contains(name.as_str());
-        if self.topics.keys().chain(self.failed.keys()).all(is_wanted) {
+        if self.topics.keys().chain(self.topic_errors.keys()).all(is_wanted) {
             return None;
         }
         let mut next = self.clone();
         next.topics.retain(|name, _| is_wanted(name));
         next.names.retain(|_, name| is_wanted(name));
-        next.failed.retain(|name, _| is_wanted(name));
+        next.topic_errors.retain(|name, _| is_wanted(name));
         Some(next)
     }
 
@@ -294,7 +295,7 @@ impl Cluster {
             brokers,
             topics: self.topics.clone(),
             names: self.names.clone(),
-            failed: self.failed.clone(),
+            topic_errors: self.topic_errors.clone(),
             coordinators: self.coordinators.clone(),
         }
     }
@@ -306,10 +307,10 @@ impl Cluster {
             if let Some(gone) = self.topics.remove(&name) {
                 self.names.remove(&gone.id);
             }
-            self.failed.insert(name, topic.error_code);
+            self.topic_errors.insert(name, topic.error_code);
             return;
         }
-        self.failed.remove(&name);
+        self.topic_errors.remove(&name);
         let same = before.get(&name).filter(|known| known.id == topic.topic_id);
         if let Some(known) = before.get(&name) {
             self.names.remove(&known.id);

@@ -47,7 +47,7 @@ pub(super) fn body_of(frame: Bytes, api: ApiKey, version: i16) -> Result<Bytes, 
 }
 
 /// A decoded ApiVersions response.
-pub(super) enum ApiVersionsAnswer {
+pub(super) enum DecodedApiVersions {
     /// The response in the requested version.
     Versions(ApiVersionsResponse),
     /// UNSUPPORTED_VERSION in the layout of version 0, with the broker's supported range for ApiVersions if it sent one
@@ -59,7 +59,7 @@ pub(super) enum ApiVersionsAnswer {
 pub(super) fn decode_api_versions(
     body: Bytes,
     version: i16,
-) -> Result<ApiVersionsAnswer, ConnectionError> {
+) -> Result<DecodedApiVersions, ConnectionError> {
     let decode = |body: Bytes, version: i16| {
         ApiVersionsResponse::decode(&mut Reader::new(body), version).map_err(|error| {
             ConnectionError::MalformedApiVersions { version, reason: error.to_string() }
@@ -67,7 +67,7 @@ pub(super) fn decode_api_versions(
     };
     let code = body.first_chunk::<2>().map(|bytes| i16::from_be_bytes(*bytes));
     if code != Some(ErrorCode::UnsupportedVersion.code()) {
-        return decode(body, version).map(ApiVersionsAnswer::Versions);
+        return decode(body, version).map(DecodedApiVersions::Versions);
     }
     let response = decode(body, 0)?;
     let key = ApiVersionsRequest::KEY.code();
@@ -76,5 +76,5 @@ pub(super) fn decode_api_versions(
         .iter()
         .find(|api| api.api_key == key)
         .map(|api| VersionRange { min: api.min_version, max: api.max_version });
-    Ok(ApiVersionsAnswer::UnsupportedVersion(range))
+    Ok(DecodedApiVersions::UnsupportedVersion(range))
 }

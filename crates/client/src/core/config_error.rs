@@ -1,7 +1,7 @@
 //! Why a client cannot start: one error for all kinds of clients.
 
 use super::address::AddressError;
-use super::setting_names::setting_meant;
+use super::setting_names::suggest_setting;
 use headwater_protocol::records::CompressionError;
 use headwater_types::properties::BadEscape;
 
@@ -79,7 +79,7 @@ impl ConfigError {
         name: &str,
         known: impl IntoIterator<Item = &'static str, IntoIter: Clone>,
     ) -> Self {
-        Self::Unknown { name: name.to_owned(), nearest: setting_meant(name, known) }
+        Self::Unknown { name: name.to_owned(), nearest: suggest_setting(name, known) }
     }
 
     /// The error for a setting whose feature this client lacks.

@@ -69,7 +69,8 @@ pub struct SendOptions {
 
 /// A response without its header.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+#[doc(alias = "Answer")]
+pub struct RawResponse {
     /// The API.
     pub api: ApiKey,
     /// The version of the exchange.
@@ -88,7 +89,7 @@ pub enum Event<T> {
         /// The caller's token.
         token: T,
         /// The response.
-        answer: Answer,
+        answer: RawResponse,
     },
     /// An accepted request will never get a response. The broker may have acted on it.
     Failed {
@@ -135,9 +136,9 @@ pub struct Connection<T> {
     outbox: Vec<Bytes>,
     outbox_bytes: usize,
     events: VecDeque<Event<T>>,
-    quiet_until_ms: u64,
+    throttled_until_ms: u64,
     /// The time of the last request or response.
-    used_ms: u64,
+    last_used_ms: u64,
 }
 
 impl<T> Connection<T> {
@@ -151,11 +152,11 @@ impl<T> Connection<T> {
             outbox: Vec::new(),
             outbox_bytes: 0,
             events: VecDeque::new(),
-            quiet_until_ms: 0,
-            used_ms: now_ms,
+            throttled_until_ms: 0,
+            last_used_ms: now_ms,
             config,
         };
-        connection.ask_versions(now_ms);
+        connection.send_api_versions(now_ms);
         connection
     }
 
@@ -208,7 +209,7 @@ impl<T> Connection<T> {
 
     /// The reason why the connection closed, if it has.
     #[cfg(feature = "net")]
-    pub(crate) fn end(&self) -> Option<&ConnectionError> {
+    pub(crate) fn close_reason(&self) -> Option<&ConnectionError> {
         match &self.phase {
             Phase::Closed(error) => Some(error),
             Phase::Negotiating { .. } | Phase::Ready(_) => None,
@@ -239,7 +240,7 @@ impl<T> Connection<T> {
         while !self.is_closed() {
             match self.inbox.next_frame() {
                 Ok(Some(frame)) => {
-                    if let Err(error) = self.frame(now_ms, frame) {
+                    if let Err(error) = self.handle_frame(now_ms, frame) {
                         self.close(error);
                     }
                 }
@@ -277,14 +278,14 @@ impl<T> Connection<T> {
     pub fn deadline_ms(&self) -> Option<u64> {
         let answer = self.in_flight.iter().map(|waiting| waiting.deadline_ms).min();
         answer.or_else(|| {
-            let idle_ms = self.used_ms.saturating_add(self.config.idle_ms_max);
+            let idle_ms = self.last_used_ms.saturating_add(self.config.idle_ms_max);
             (!self.is_closed() && idle_ms < u64::MAX).then_some(idle_ms)
         })
     }
 
     /// Closes the connection if a response is overdue, or if it has been idle for too long.
     pub fn tick(&mut self, now_ms: u64) {
-        let idle_ms = now_ms.saturating_sub(self.used_ms);
+        let idle_ms = now_ms.saturating_sub(self.last_used_ms);
         if self.in_flight.is_empty() && idle_ms >= self.config.idle_ms_max {
             self.close(ConnectionError::Closed);
         }
@@ -299,12 +300,13 @@ impl<T> Connection<T> {
     /// Applies a response's `throttle_time_ms` (KIP-219).
     pub fn throttled(&mut self, now_ms: u64, throttle_ms: u64) {
         let throttle_ms = throttle_ms.min(limits::THROTTLE_MS_MAX);
-        self.quiet_until_ms = self.quiet_until_ms.max(now_ms.saturating_add(throttle_ms));
+        self.throttled_until_ms = self.throttled_until_ms.max(now_ms.saturating_add(throttle_ms));
     }
 
     /// The time until which the broker has throttled this connection.
-    pub fn quiet_until_ms(&self) -> u64 {
-        self.quiet_until_ms
+    #[doc(alias = "quiet_until_ms")]
+    pub fn throttled_until_ms(&self) -> u64 {
+        self.throttled_until_ms
     }
 
     /// Closes the connection, and fails all in-flight requests with `error`. A second call does nothing.
@@ -361,7 +363,7 @@ impl<T> Connection<T> {
         Ok(())
     }
 
-    fn ask_versions(&mut self, now_ms: u64) {
+    fn send_api_versions(&mut self, now_ms: u64) {
         let Phase::Negotiating { negotiation, started_ms } = &self.phase else { return };
         let version = negotiation.version();
         let deadline_ms = started_ms.saturating_add(self.config.negotiation_timeout_ms);
@@ -387,7 +389,7 @@ impl<T> Connection<T> {
     ) -> Result<(), SendError> {
         let correlation_id = self.next_correlation_id;
         self.push_frame(request, options.version, correlation_id)?;
-        self.used_ms = now_ms;
+        self.last_used_ms = now_ms;
         self.in_flight.push_back(InFlight {
             correlation_id,
             api: R::KEY,
@@ -413,7 +415,7 @@ impl<T> Connection<T> {
         Ok(())
     }
 
-    fn frame(&mut self, now_ms: u64, frame: Bytes) -> Result<(), ConnectionError> {
+    fn handle_frame(&mut self, now_ms: u64, frame: Bytes) -> Result<(), ConnectionError> {
         let got = correlation_id(&frame)?;
         let Some(waiting) = self.in_flight.front() else {
             return Err(ConnectionError::Unasked { got });
@@ -425,21 +427,21 @@ impl<T> Connection<T> {
         let (api, version) = (waiting.api, waiting.version);
         let body = body_of(frame, api, version)?;
         let token = self.in_flight.pop_front().and_then(|waiting| waiting.token);
-        self.used_ms = now_ms;
+        self.last_used_ms = now_ms;
         match token {
             Some(token) => {
-                let answer = Answer { api, version, body };
+                let answer = RawResponse { api, version, body };
                 self.events.push_back(Event::Answered { token, answer });
                 Ok(())
             }
-            None => self.negotiated(now_ms, body),
+            None => self.handle_api_versions(now_ms, body),
         }
     }
 
-    fn negotiated(&mut self, now_ms: u64, body: Bytes) -> Result<(), ConnectionError> {
+    fn handle_api_versions(&mut self, now_ms: u64, body: Bytes) -> Result<(), ConnectionError> {
         let Phase::Negotiating { negotiation, .. } = &mut self.phase else { return Ok(()) };
-        match negotiation.answered(body)? {
-            Step::AskAgain(_) => self.ask_versions(now_ms),
+        match negotiation.handle_response(body)? {
+            Step::Retry(_) => self.send_api_versions(now_ms),
             Step::Agreed(versions) => {
                 let versions = Arc::new(versions);
                 self.phase = Phase::Ready(Arc::clone(&versions));

@@ -13,10 +13,15 @@ use headwater_protocol::messages::metadata::{MetadataRequest, MetadataResponse};
 use headwater_protocol::wire::{Reader, Segment, Writer};
 use proptest::prelude::*;
 
-type Under = Connection<u32>;
+type TestConnection = Connection<u32>;
 
 /// A response as a broker frames it.
-fn answer<M: Message>(correlation_id: i32, header_version: i16, body: &M, version: i16) -> Vec<u8> {
+fn response_frame<M: Message>(
+    correlation_id: i32,
+    header_version: i16,
+    body: &M,
+    version: i16,
+) -> Vec<u8> {
     let mut writer = Writer::new();
     let header = ResponseHeader { correlation_id, ..Default::default() };
     header.encode(&mut writer, header_version).unwrap();
@@ -45,12 +50,12 @@ fn versions(apis: &[(i16, i16, i16)]) -> ApiVersionsResponse {
 }
 
 /// The versions of every test broker: ApiVersions, Metadata up to 12, DescribeCluster 0.
-fn usual() -> ApiVersionsResponse {
+fn default_versions() -> ApiVersionsResponse {
     versions(&[(18, 0, 4), (3, 0, 12), (60, 0, 0)])
 }
 
 /// Key, version and correlation id of each frame that waits to be written.
-fn sent(connection: &mut Under) -> Vec<(i16, i16, i32)> {
+fn sent(connection: &mut TestConnection) -> Vec<(i16, i16, i32)> {
     let mut inbox = Inbox::new(1 << 20);
     inbox.push(&connection.take_output().concat());
     let mut frames = Vec::new();
@@ -62,23 +67,23 @@ fn sent(connection: &mut Under) -> Vec<(i16, i16, i32)> {
     frames
 }
 
-fn events(connection: &mut Under) -> Vec<Event<u32>> {
+fn events(connection: &mut TestConnection) -> Vec<Event<u32>> {
     std::iter::from_fn(|| connection.poll_event()).collect()
 }
 
-fn connection() -> Under {
+fn connection() -> TestConnection {
     Connection::new(ConnectionConfig::default(), 1_000)
 }
 
-fn ready() -> Under {
+fn ready() -> TestConnection {
     let mut connection = connection();
     assert_eq!(sent(&mut connection), [(18, 4, 0)]);
-    connection.received_bytes(1_001, &answer(0, 0, &usual(), 4));
+    connection.received_bytes(1_001, &response_frame(0, 0, &default_versions(), 4));
     assert!(matches!(events(&mut connection)[..], [Event::Ready(_)]));
     connection
 }
 
-fn ask(connection: &mut Under, token: u32) {
+fn send_request(connection: &mut TestConnection, token: u32) {
     let options = SendOptions { version: 0, timeout_ms: 100 };
     connection.send(2_000, &DescribeClusterRequest::default(), options, token).unwrap();
 }
@@ -87,7 +92,7 @@ fn cluster(id: &'static str) -> DescribeClusterResponse {
     DescribeClusterResponse { cluster_id: Str::from_static(id), ..Default::default() }
 }
 
-fn closed_with(connection: &mut Under) -> ConnectionError {
+fn closed_with(connection: &mut TestConnection) -> ConnectionError {
     assert!(connection.is_closed());
     match events(connection).pop() {
         Some(Event::Closed(error)) => error,
@@ -119,9 +124,9 @@ fn an_unsupported_api_versions_request_is_retried_within_the_brokers_range() {
     // The response has the layout of version 0, regardless of the requested version.
     let mut refusal = versions(&[(18, 0, 2)]);
     refusal.error_code = 35;
-    connection.received_bytes(1_001, &answer(0, 0, &refusal, 0));
+    connection.received_bytes(1_001, &response_frame(0, 0, &refusal, 0));
     assert_eq!(sent(&mut connection), [(18, 2, 1)]);
-    connection.received_bytes(1_002, &answer(1, 0, &usual(), 2));
+    connection.received_bytes(1_002, &response_frame(1, 0, &default_versions(), 2));
     assert!(matches!(events(&mut connection)[..], [Event::Ready(_)]));
 }
 
@@ -130,10 +135,10 @@ fn api_versions_falls_back_to_version_zero_if_the_broker_sends_no_range() {
     let mut connection = connection();
     let mut refusal = versions(&[]);
     refusal.error_code = 35;
-    connection.received_bytes(1_001, &answer(0, 0, &refusal, 0));
+    connection.received_bytes(1_001, &response_frame(0, 0, &refusal, 0));
     assert_eq!(sent(&mut connection), [(18, 4, 0), (18, 0, 1)]);
     // If the broker rejects version 0 too, there is no common version.
-    connection.received_bytes(1_002, &answer(1, 0, &refusal, 0));
+    connection.received_bytes(1_002, &response_frame(1, 0, &refusal, 0));
     assert!(matches!(closed_with(&mut connection), ConnectionError::NoCommonApiVersions { .. }));
 }
 
@@ -144,7 +149,7 @@ fn an_unusable_version_range_fails_the_negotiation() {
         let mut connection = connection();
         let mut refusal = versions(&[range]);
         refusal.error_code = 35;
-        connection.received_bytes(1_001, &answer(0, 0, &refusal, 0));
+        connection.received_bytes(1_001, &response_frame(0, 0, &refusal, 0));
         let error = closed_with(&mut connection);
         assert!(matches!(error, ConnectionError::NoCommonApiVersions { .. }), "{range:?}: {error}");
     }
@@ -154,9 +159,9 @@ fn an_unusable_version_range_fails_the_negotiation() {
 fn a_rejected_software_name_is_omitted_in_a_single_retry() {
     let mut connection = connection();
     let refusal = ApiVersionsResponse { error_code: 42, ..Default::default() };
-    connection.received_bytes(1_001, &answer(0, 0, &refusal, 4));
+    connection.received_bytes(1_001, &response_frame(0, 0, &refusal, 4));
     assert_eq!(sent(&mut connection), [(18, 4, 0), (18, 2, 1)]);
-    connection.received_bytes(1_002, &answer(1, 0, &refusal, 2));
+    connection.received_bytes(1_002, &response_frame(1, 0, &refusal, 2));
     assert_eq!(closed_with(&mut connection), ConnectionError::NegotiationRefused { code: 42 });
 }
 
@@ -174,21 +179,21 @@ fn the_negotiation_times_out_if_the_broker_does_not_respond() {
 #[test]
 fn responses_reach_their_callers_wherever_the_bytes_are_split() {
     let stream = [
-        answer(0, 0, &usual(), 4),
-        answer(1, 1, &cluster("first"), 0),
-        answer(2, 1, &MetadataResponse::default(), 12),
-        answer(3, 1, &cluster("third"), 0),
+        response_frame(0, 0, &default_versions(), 4),
+        response_frame(1, 1, &cluster("first"), 0),
+        response_frame(2, 1, &MetadataResponse::default(), 12),
+        response_frame(3, 1, &cluster("third"), 0),
     ]
     .concat();
-    let handshake = answer(0, 0, &usual(), 4).len();
+    let handshake = response_frame(0, 0, &default_versions(), 4).len();
     for split in handshake..=stream.len() {
         let mut connection = connection();
         connection.received_bytes(1_001, &stream[..handshake]);
         assert!(matches!(events(&mut connection)[..], [Event::Ready(_)]));
-        ask(&mut connection, 10);
+        send_request(&mut connection, 10);
         let options = SendOptions { version: 12, timeout_ms: 100 };
         connection.send(2_000, &MetadataRequest::default(), options, 20).unwrap();
-        ask(&mut connection, 30);
+        send_request(&mut connection, 30);
         connection.received_bytes(2_001, &stream[handshake..split]);
         connection.received_bytes(2_002, &stream[split..]);
         let mut answered = Vec::new();
@@ -212,7 +217,7 @@ fn responses_reach_their_callers_wherever_the_bytes_are_split() {
 
 #[test]
 fn the_handshake_may_arrive_in_any_two_pieces() {
-    let bytes = answer(0, 0, &usual(), 4);
+    let bytes = response_frame(0, 0, &default_versions(), 4);
     for split in 0..=bytes.len() {
         let mut connection = connection();
         connection.received_bytes(1_001, &bytes[..split]);
@@ -224,9 +229,9 @@ fn the_handshake_may_arrive_in_any_two_pieces() {
 #[test]
 fn a_wrong_correlation_id_closes_the_connection_and_fails_all_requests() {
     let mut connection = ready();
-    ask(&mut connection, 1);
-    ask(&mut connection, 2);
-    connection.received_bytes(2_001, &answer(2, 1, &cluster("x"), 0));
+    send_request(&mut connection, 1);
+    send_request(&mut connection, 2);
+    connection.received_bytes(2_001, &response_frame(2, 1, &cluster("x"), 0));
     let error = ConnectionError::WrongCorrelation { expected: 1, got: 2 };
     let failed =
         |token| Event::Failed { token, api: ApiKey::DescribeCluster, error: error.clone() };
@@ -235,14 +240,14 @@ fn a_wrong_correlation_id_closes_the_connection_and_fails_all_requests() {
     let options = SendOptions { version: 0, timeout_ms: 100 };
     let refused = connection.send(2_002, &DescribeClusterRequest::default(), options, 3);
     assert_eq!(refused, Err(SendError::Closed(error)));
-    connection.received_bytes(2_003, &answer(2, 1, &cluster("x"), 0));
+    connection.received_bytes(2_003, &response_frame(2, 1, &cluster("x"), 0));
     assert_eq!(events(&mut connection), [], "nothing follows the end");
 }
 
 #[test]
 fn an_unsolicited_response_closes_the_connection() {
     let mut connection = ready();
-    connection.received_bytes(2_001, &answer(7, 1, &cluster("x"), 0));
+    connection.received_bytes(2_001, &response_frame(7, 1, &cluster("x"), 0));
     assert_eq!(closed_with(&mut connection), ConnectionError::Unasked { got: 7 });
 }
 
@@ -250,7 +255,7 @@ fn an_unsolicited_response_closes_the_connection() {
 fn a_frame_without_room_for_a_header_ends_the_connection() {
     for length in 0..4i32 {
         let mut connection = ready();
-        ask(&mut connection, 1);
+        send_request(&mut connection, 1);
         connection.received_bytes(2_001, &length.to_be_bytes());
         connection.received_bytes(2_001, &vec![0; usize::try_from(length).unwrap()]);
         let error = closed_with(&mut connection);
@@ -258,7 +263,7 @@ fn a_frame_without_room_for_a_header_ends_the_connection() {
     }
     // The correlation id is right, but the flexible header's tagged fields are missing.
     let mut connection = ready();
-    ask(&mut connection, 1);
+    send_request(&mut connection, 1);
     connection.received_bytes(2_001, &[0, 0, 0, 4, 0, 0, 0, 1]);
     assert!(matches!(closed_with(&mut connection), ConnectionError::MalformedHeader { .. }));
 }
@@ -266,10 +271,10 @@ fn a_frame_without_room_for_a_header_ends_the_connection() {
 #[test]
 fn an_oversized_response_closes_the_connection_before_it_is_read() {
     let config = ConnectionConfig { response_bytes_max: 1_000, ..Default::default() };
-    let mut connection = Under::new(config, 1_000);
-    connection.received_bytes(1_001, &answer(0, 0, &usual(), 4));
+    let mut connection = TestConnection::new(config, 1_000);
+    connection.received_bytes(1_001, &response_frame(0, 0, &default_versions(), 4));
     assert!(matches!(events(&mut connection)[..], [Event::Ready(_)]));
-    ask(&mut connection, 1);
+    send_request(&mut connection, 1);
     connection.received_bytes(2_001, &1_001i32.to_be_bytes());
     let error = FrameError::TooLarge { claimed_bytes: 1_001, limit_bytes: 1_000 };
     assert_eq!(closed_with(&mut connection), ConnectionError::Frame(error));
@@ -286,22 +291,22 @@ fn an_idle_connection_is_closed() {
     connection.tick(idle_ms + limits::IDLE_MS_MAX);
     assert!(!connection.is_closed(), "an answer is waited for");
     let answered_ms = idle_ms + limits::IDLE_MS_MAX + 1;
-    connection.received_bytes(answered_ms, &answer(1, 1, &cluster("c"), 0));
+    connection.received_bytes(answered_ms, &response_frame(1, 1, &cluster("c"), 0));
     assert_eq!(connection.deadline_ms(), Some(answered_ms + limits::IDLE_MS_MAX));
     connection.tick(answered_ms + limits::IDLE_MS_MAX);
     assert_eq!(closed_with(&mut connection), ConnectionError::Closed);
     assert_eq!(connection.deadline_ms(), None);
 
     let config = ConnectionConfig { idle_ms_max: u64::MAX, ..Default::default() };
-    let mut patient = Under::new(config, 0);
-    patient.received_bytes(1, &answer(0, 0, &usual(), 4));
+    let mut patient = TestConnection::new(config, 0);
+    patient.received_bytes(1, &response_frame(0, 0, &default_versions(), 4));
     assert_eq!(patient.deadline_ms(), None);
 }
 
 #[test]
 fn an_overdue_response_closes_the_connection() {
     let mut connection = ready();
-    ask(&mut connection, 1);
+    send_request(&mut connection, 1);
     let options = SendOptions { version: 0, timeout_ms: 50 };
     connection.send(2_020, &DescribeClusterRequest::default(), options, 2).unwrap();
     assert_eq!(connection.deadline_ms(), Some(2_070));
@@ -313,15 +318,15 @@ fn an_overdue_response_closes_the_connection() {
 #[test]
 fn requests_in_flight_are_bounded() {
     let config = ConnectionConfig { in_flight_max: 2, ..Default::default() };
-    let mut connection = Under::new(config, 1_000);
-    connection.received_bytes(1_001, &answer(0, 0, &usual(), 4));
-    ask(&mut connection, 1);
-    ask(&mut connection, 2);
+    let mut connection = TestConnection::new(config, 1_000);
+    connection.received_bytes(1_001, &response_frame(0, 0, &default_versions(), 4));
+    send_request(&mut connection, 1);
+    send_request(&mut connection, 2);
     let options = SendOptions { version: 0, timeout_ms: 100 };
     let third = connection.send(2_000, &DescribeClusterRequest::default(), options, 3);
     assert_eq!(third, Err(SendError::Full { in_flight: 2 }));
-    connection.received_bytes(2_001, &answer(1, 1, &cluster("x"), 0));
-    ask(&mut connection, 3);
+    connection.received_bytes(2_001, &response_frame(1, 1, &cluster("x"), 0));
+    send_request(&mut connection, 3);
 }
 
 #[test]
@@ -339,8 +344,8 @@ fn a_version_that_one_side_does_not_know_is_not_sent() {
 fn correlation_ids_wrap_before_they_become_negative() {
     let mut connection = ready();
     connection.next_correlation_id = i32::MAX;
-    ask(&mut connection, 1);
-    ask(&mut connection, 2);
+    send_request(&mut connection, 1);
+    send_request(&mut connection, 2);
     assert_eq!(sent(&mut connection), [(60, 0, i32::MAX), (60, 0, 0)]);
 }
 
@@ -348,10 +353,10 @@ fn correlation_ids_wrap_before_they_become_negative() {
 fn a_request_without_a_response_does_not_count_as_in_flight() {
     let mut connection = ready();
     connection.send_unanswered(&DescribeClusterRequest::default(), 0).unwrap();
-    ask(&mut connection, 1);
+    send_request(&mut connection, 1);
     assert_eq!(connection.in_flight(), 1);
     assert_eq!(sent(&mut connection), [(60, 0, 1), (60, 0, 2)]);
-    connection.received_bytes(2_001, &answer(2, 1, &cluster("x"), 0));
+    connection.received_bytes(2_001, &response_frame(2, 1, &cluster("x"), 0));
     assert!(matches!(events(&mut connection)[..], [Event::Answered { token: 1, .. }]));
 }
 
@@ -359,7 +364,7 @@ fn a_request_without_a_response_does_not_count_as_in_flight() {
 fn output_is_counted_until_it_is_taken() {
     let mut connection = ready();
     assert_eq!(connection.output_bytes(), 0);
-    ask(&mut connection, 1);
+    send_request(&mut connection, 1);
     let bytes = connection.output_bytes();
     assert_eq!(connection.take_output().concat().len(), bytes);
     assert_eq!(connection.output_bytes(), 0);
@@ -370,7 +375,7 @@ fn a_later_throttle_never_shortens_an_earlier_one() {
     let mut connection = ready();
     connection.throttled(2_000, 500);
     connection.throttled(2_100, 10);
-    assert_eq!(connection.quiet_until_ms(), 2_500);
+    assert_eq!(connection.throttled_until_ms(), 2_500);
 }
 
 proptest! {
@@ -382,7 +387,7 @@ proptest! {
     ) {
         let mut connection = if after_handshake { ready() } else { connection() };
         if after_handshake {
-            ask(&mut connection, 1);
+            send_request(&mut connection, 1);
         }
         for part in parts {
             connection.received_bytes(2_001, &part);
@@ -400,9 +405,9 @@ proptest! {
         let mut connection = ready();
         let mut bytes = Vec::new();
         for number in 0..count {
-            ask(&mut connection, u32::try_from(number).unwrap());
+            send_request(&mut connection, u32::try_from(number).unwrap());
             let id = i32::try_from(number).unwrap() + 1;
-            bytes.extend(answer(id, 1, &cluster("x"), 0));
+            bytes.extend(response_frame(id, 1, &cluster("x"), 0));
         }
         let mut cuts = cuts.iter().cycle();
         let mut rest = &bytes[..];

@@ -18,7 +18,7 @@ pub enum MetadataRequestFor {
 }
 
 /// Builds the request.
-pub fn metadata_request(asked: &MetadataRequestFor, version: i16) -> MetadataRequest {
+pub fn metadata_request(requested: &MetadataRequestFor, version: i16) -> MetadataRequest {
     let named = |names: &[String]| {
         names
             .iter()
@@ -28,7 +28,7 @@ pub fn metadata_request(asked: &MetadataRequestFor, version: i16) -> MetadataReq
             })
             .collect()
     };
-    let topics = match asked {
+    let topics = match requested {
         // In version 0 an empty list means all topics, and there is no way to request none.
         MetadataRequestFor::AllTopics if version == 0 => Some(Vec::new()),
         MetadataRequestFor::AllTopics => None,
@@ -37,7 +37,7 @@ pub fn metadata_request(asked: &MetadataRequestFor, version: i16) -> MetadataReq
             Some(named(names))
         }
     };
-    let create = matches!(asked, MetadataRequestFor::TopicsToWrite(_));
+    let create = matches!(requested, MetadataRequestFor::TopicsToWrite(_));
     MetadataRequest {
         topics,
         // The field exists since version 4. Before that, only the broker's setting applies.

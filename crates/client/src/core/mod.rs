@@ -35,7 +35,7 @@ pub use cluster::{BrokerAddress, Cluster, LeaderHint, Partition, Topic};
 pub use codec::encode_request;
 pub use config::ClientConfig;
 pub use config_error::ConfigError;
-pub use connection::{Answer, Connection, ConnectionConfig, Event, SendOptions};
+pub use connection::{Connection, ConnectionConfig, Event, RawResponse, SendOptions};
 pub use coordinator::{FoundCoordinator, coordinator_requests, coordinators_found};
 pub use error::{
     AdminError, Broker, CallError, ConnectionError, Disposition, Refusal, SendError, Subject,
@@ -46,7 +46,7 @@ pub use inbox::Inbox;
 pub use metadata::{MetadataRequestFor, metadata_request};
 pub use operation::{Action, Answers, CallId, Operation, Run, RunPolicy};
 #[cfg(feature = "net")]
-pub(crate) use operation::{answer, controller_advice, single_key};
+pub(crate) use operation::{controller_advice, key_result, single_key};
 pub use properties::{
     CLIENT_SETTINGS, SetClient, idle_ms, reconnects_evenly, setting_without_effect,
     warn_without_effect,
@@ -57,3 +57,6 @@ pub use retry::{Advice, Backoff, BackoffPolicy, advice_for};
 pub use route::{Destination, Route, Unroutable};
 pub use trace::TraceContext;
 pub use versions::{BrokerVersions, FinalizedFeature, SupportedFeature, Unsupported, VersionRange};
+
+// Former names, which released programs use.
+pub use self::RawResponse as Answer;

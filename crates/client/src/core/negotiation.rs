@@ -4,7 +4,7 @@
 //! version 0, with UNSUPPORTED_VERSION and its supported range (KIP-511). The client then retries once, within that
 //! range.
 
-use super::codec::{ApiVersionsAnswer, decode_api_versions};
+use super::codec::{DecodedApiVersions, decode_api_versions};
 use super::error::ConnectionError;
 use super::versions::{BrokerVersions, VersionRange};
 use bytes::Bytes;
@@ -17,7 +17,7 @@ use headwater_types::ErrorCode;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
     /// Retry with this version.
-    AskAgain(i16),
+    Retry(i16),
     /// The negotiation is complete.
     Agreed(BrokerVersions),
 }
@@ -49,10 +49,10 @@ impl Negotiation {
     }
 
     /// Handles the body of the response to the last ApiVersions request.
-    pub(super) fn answered(&mut self, body: Bytes) -> Result<Step, ConnectionError> {
+    pub(super) fn handle_response(&mut self, body: Bytes) -> Result<Step, ConnectionError> {
         let response = match decode_api_versions(body, self.version)? {
-            ApiVersionsAnswer::Versions(response) => response,
-            ApiVersionsAnswer::UnsupportedVersion(theirs) => return self.downgrade(theirs),
+            DecodedApiVersions::Versions(response) => response,
+            DecodedApiVersions::UnsupportedVersion(theirs) => return self.downgrade(theirs),
         };
         let code = response.error_code;
         if code == ErrorCode::None.code() {
@@ -80,6 +80,6 @@ impl Negotiation {
         }
         self.downgraded = true;
         self.version = version;
-        Ok(Step::AskAgain(version))
+        Ok(Step::Retry(version))
     }
 }

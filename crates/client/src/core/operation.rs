@@ -95,7 +95,7 @@ macro_rules! single_key {
 pub(crate) use single_key;
 
 /// The outcome of a key: `value`, unless `code` is an error.
-pub(crate) fn answer<O: Operation>(
+pub(crate) fn key_result<O: Operation>(
     operation: &O,
     key: O::Key,
     code: i16,
@@ -107,7 +107,7 @@ pub(crate) fn answer<O: Operation>(
 }
 
 /// The same error for all keys, if the response has a top-level error.
-pub(crate) fn refused_whole<O: Operation>(
+pub(crate) fn top_level_refusal<O: Operation>(
     operation: &O,
     keys: &[O::Key],
     code: i16,
@@ -159,7 +159,7 @@ pub struct CallId(u64);
 /// The next action that a [`Run`] needs from its shell.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Action<K> {
-    /// Build the operation's request for these keys, send it to `route`, and report the outcome to [`Run::answered`].
+    /// Build the operation's request for these keys, send it to `route`, and report the outcome to [`Run::handle_response`].
     Send {
         /// The id to pass back with the outcome.
         call: CallId,
@@ -184,16 +184,16 @@ pub enum Action<K> {
 }
 
 #[derive(Debug, Default)]
-struct Waiting {
+struct PendingKey {
     attempts: u32,
-    last: Option<AdminError>,
+    last_error: Option<AdminError>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Refresh {
     Fresh,
     Wanted,
-    UnderWay,
+    InFlight,
 }
 
 /// An operation in progress.
@@ -205,12 +205,12 @@ pub struct Run<O: Operation> {
     backoff: Backoff,
     resume_ms: u64,
     refresh: Refresh,
-    waiting: BTreeMap<O::Key, Waiting>,
-    under_way: BTreeMap<CallId, BTreeMap<O::Key, Waiting>>,
-    settled: BTreeMap<O::Key, Result<O::Value, AdminError>>,
+    waiting: BTreeMap<O::Key, PendingKey>,
+    in_flight: BTreeMap<CallId, BTreeMap<O::Key, PendingKey>>,
+    results: BTreeMap<O::Key, Result<O::Value, AdminError>>,
     next_call: u64,
     /// A broker that may be isolated from its cluster. It is kept here until the shell takes it.
-    doubted: Option<Broker>,
+    suspect: Option<Broker>,
 }
 
 impl<O: Operation> Run<O> {
@@ -219,17 +219,17 @@ impl<O: Operation> Run<O> {
         // This type is compiled for each operation, and each `collect` into a map would add a copy of the sort.
         let mut waiting = BTreeMap::new();
         for key in operation.keys() {
-            waiting.insert(key, Waiting::default());
+            waiting.insert(key, PendingKey::default());
         }
         Self {
             backoff: Backoff::new(policy.backoff, policy.seed),
             resume_ms: now_ms,
             refresh: Refresh::Fresh,
             waiting,
-            under_way: BTreeMap::new(),
-            settled: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
+            results: BTreeMap::new(),
             next_call: 0,
-            doubted: None,
+            suspect: None,
             started_ms: now_ms,
             operation,
             policy,
@@ -239,11 +239,11 @@ impl<O: Operation> Run<O> {
     /// Returns the next action. Call it repeatedly until the action is to wait.
     pub fn poll(&mut self, now_ms: u64, cluster: &Cluster) -> Action<O::Key> {
         if now_ms >= self.policy.deadline_ms {
-            self.time_is_up(now_ms);
+            self.expire(now_ms);
         }
         loop {
             if self.waiting.is_empty() {
-                let done = self.under_way.is_empty();
+                let done = self.in_flight.is_empty();
                 return if done { Action::Done } else { Action::Await };
             }
             if now_ms < self.resume_ms {
@@ -251,14 +251,14 @@ impl<O: Operation> Run<O> {
                 return Action::Wait { until_ms };
             }
             match self.refresh {
-                Refresh::UnderWay => return Action::Await,
+                Refresh::InFlight => return Action::Await,
                 Refresh::Wanted => {
-                    self.refresh = Refresh::UnderWay;
-                    return self.knowledge_wanted();
+                    self.refresh = Refresh::InFlight;
+                    return self.needed_lookup();
                 }
                 Refresh::Fresh => {}
             }
-            if let Some(action) = self.send_some(now_ms, cluster) {
+            if let Some(action) = self.send_batch(now_ms, cluster) {
                 return action;
             }
         }
@@ -269,21 +269,22 @@ impl<O: Operation> Run<O> {
         self.refresh = Refresh::Fresh;
         if let Err(error) = outcome {
             let keys = std::mem::take(&mut self.waiting);
-            self.failed(now_ms, keys, &AdminError::Call(error));
+            self.handle_failure(now_ms, keys, &AdminError::Call(error));
         }
     }
 
     /// Reports a request's outcome: the broker, version and response, or an error.
-    pub fn answered(
+    #[doc(alias = "answered")]
+    pub fn handle_response(
         &mut self,
         now_ms: u64,
         call: CallId,
         outcome: Result<(Broker, i16, <O::Request as Request>::Response), CallError>,
     ) {
-        let Some(mut keys) = self.under_way.remove(&call) else { return };
+        let Some(mut keys) = self.in_flight.remove(&call) else { return };
         let (broker, version, response) = match outcome {
             Ok(answer) => answer,
-            Err(error) => return self.failed(now_ms, keys, &AdminError::Call(error)),
+            Err(error) => return self.handle_failure(now_ms, keys, &AdminError::Call(error)),
         };
         let throttle = u64::try_from(self.operation.throttle_ms(&response)).unwrap_or(0);
         self.resume_ms = self.resume_ms.max(now_ms.saturating_add(throttle));
@@ -294,15 +295,15 @@ impl<O: Operation> Run<O> {
             let Some(waiting) = keys.remove(&key) else { continue };
             match outcome {
                 Ok(value) => {
-                    self.settled.insert(key, Ok(value));
+                    self.results.insert(key, Ok(value));
                 }
                 Err(mut refusal) => {
                     refusal.broker = Some(broker.clone());
                     match self.operation.advice(&refusal) {
                         Advice::GiveUp => {
                             let error = refusal.into();
-                            self.doubted = suspect(&error).cloned().or(self.doubted.take());
-                            self.settled.insert(key, Err(error));
+                            self.suspect = suspect(&error).cloned().or(self.suspect.take());
+                            self.results.insert(key, Err(error));
                         }
                         Advice::Again => {
                             again.insert(key, (waiting, refusal));
@@ -318,7 +319,7 @@ impl<O: Operation> Run<O> {
         for (key, _) in keys {
             let subject = self.operation.subject(&key);
             let error = AdminError::NotAnswered { api: O::Request::KEY, subject };
-            self.settled.insert(key, Err(error));
+            self.results.insert(key, Err(error));
         }
         if again.is_empty() {
             self.backoff.succeeded();
@@ -331,13 +332,13 @@ impl<O: Operation> Run<O> {
     }
 
     /// The broker that the client should avoid after the last response.
-    pub(crate) fn take_doubted(&mut self) -> Option<Broker> {
-        self.doubted.take()
+    pub(crate) fn take_suspect(&mut self) -> Option<Broker> {
+        self.suspect.take()
     }
 
     /// The result for each key.
     pub fn finish(self) -> BTreeMap<O::Key, Result<O::Value, AdminError>> {
-        self.settled
+        self.results
     }
 
     /// The call's deadline.
@@ -347,7 +348,7 @@ impl<O: Operation> Run<O> {
 
     /// Takes a batch of waiting keys that share a broker. If no key has a route, requests a refresh and counts an
     /// attempt for each.
-    fn send_some(&mut self, now_ms: u64, cluster: &Cluster) -> Option<Action<O::Key>> {
+    fn send_batch(&mut self, now_ms: u64, cluster: &Cluster) -> Option<Action<O::Key>> {
         let mut route = None;
         let mut keys = Vec::new();
         let mut lost = Vec::new();
@@ -369,7 +370,7 @@ impl<O: Operation> Run<O> {
             for key in &keys {
                 taken.extend(self.waiting.remove_entry(key));
             }
-            self.under_way.insert(call, taken);
+            self.in_flight.insert(call, taken);
             return Some(Action::Send { call, route, keys: keys.into() });
         }
         self.refresh = self.refresh.wanted();
@@ -386,7 +387,12 @@ impl<O: Operation> Run<O> {
         None
     }
 
-    fn failed(&mut self, now_ms: u64, keys: BTreeMap<O::Key, Waiting>, error: &AdminError) {
+    fn handle_failure(
+        &mut self,
+        now_ms: u64,
+        keys: BTreeMap<O::Key, PendingKey>,
+        error: &AdminError,
+    ) {
         if error.disposition() == Disposition::Retriable {
             self.back_off(now_ms);
             self.refresh = self.refresh.wanted();
@@ -395,15 +401,15 @@ impl<O: Operation> Run<O> {
             }
         } else {
             for key in keys.into_keys() {
-                self.settled.insert(key, Err(error.clone()));
+                self.results.insert(key, Err(error.clone()));
             }
         }
     }
 
-    fn retry(&mut self, key: O::Key, mut waiting: Waiting, error: AdminError) {
+    fn retry(&mut self, key: O::Key, mut waiting: PendingKey, error: AdminError) {
         waiting.attempts += 1;
         if let Some(broker) = suspect(&error) {
-            self.doubted = Some(broker.clone());
+            self.suspect = Some(broker.clone());
             self.refresh = self.refresh.wanted();
         }
         let most = match &error {
@@ -420,9 +426,9 @@ impl<O: Operation> Run<O> {
             _ => self.policy.attempts_max,
         };
         if waiting.attempts >= most {
-            self.settled.insert(key, Err(error));
+            self.results.insert(key, Err(error));
         } else {
-            waiting.last = Some(error);
+            waiting.last_error = Some(error);
             self.waiting.insert(key, waiting);
         }
     }
@@ -432,19 +438,19 @@ impl<O: Operation> Run<O> {
         self.resume_ms = self.resume_ms.max(now_ms.saturating_add(wait));
     }
 
-    fn time_is_up(&mut self, now_ms: u64) {
-        let under_way = std::mem::take(&mut self.under_way).into_values().flatten();
+    fn expire(&mut self, now_ms: u64) {
+        let in_flight = std::mem::take(&mut self.in_flight).into_values().flatten();
         let waiting = std::mem::take(&mut self.waiting).into_iter();
         let waited_ms = now_ms.saturating_sub(self.started_ms);
-        for (key, waiting) in under_way.chain(waiting) {
-            let last = waiting.last.map(Box::new);
+        for (key, waiting) in in_flight.chain(waiting) {
+            let last = waiting.last_error.map(Box::new);
             let error = CallError::TimedOut { api: O::Request::KEY, waited_ms, last };
-            self.settled.insert(key, Err(error.into()));
+            self.results.insert(key, Err(error.into()));
         }
     }
 
     /// The lookup that the waiting keys need for routing: coordinators, or topic leaders.
-    fn knowledge_wanted(&self) -> Action<O::Key> {
+    fn needed_lookup(&self) -> Action<O::Key> {
         let mut topics = BTreeSet::new();
         let mut groups = BTreeSet::new();
         for key in self.waiting.keys() {
@@ -474,7 +480,7 @@ impl Refresh {
     fn wanted(self) -> Self {
         match self {
             Self::Fresh | Self::Wanted => Self::Wanted,
-            Self::UnderWay => Self::UnderWay,
+            Self::InFlight => Self::InFlight,
         }
     }
 }

@@ -120,8 +120,8 @@ fn keys_are_grouped_by_leader_and_completed_by_their_responses() {
     let (second, route, keys) = sent(&mut run, 0, &cluster);
     assert_eq!((route, partitions(&keys)), (Route::Broker(BrokerId(2)), vec![1]));
     assert_eq!(run.poll(0, &cluster), Action::Await);
-    run.answered(1, second, Ok((broker(2), 7, listed(&[(1, 0, 11)]))));
-    run.answered(1, first, Ok((broker(1), 7, listed(&[(0, 0, 10), (2, 0, 12)]))));
+    run.handle_response(1, second, Ok((broker(2), 7, listed(&[(1, 0, 11)]))));
+    run.handle_response(1, first, Ok((broker(1), 7, listed(&[(0, 0, 10), (2, 0, 12)]))));
     assert_eq!(run.poll(1, &cluster), Action::Done);
     let offsets: Vec<_> =
         run.finish().into_values().map(|outcome| outcome.unwrap().offset.unwrap()).collect();
@@ -143,7 +143,7 @@ fn a_moved_leader_is_looked_up_and_only_its_partitions_are_retried() {
     let before = cluster(&[1, 1]);
     let mut run = offsets(2);
     let (call, ..) = sent(&mut run, 0, &before);
-    run.answered(10, call, Ok((broker(1), 7, listed(&[(0, 0, 10), (1, 6, -1)]))));
+    run.handle_response(10, call, Ok((broker(1), 7, listed(&[(0, 0, 10), (1, 6, -1)]))));
     let until_ms = wait(&mut run, 10, &before);
     assert!((90..=130).contains(&until_ms), "{until_ms}");
     assert_eq!(run.poll(until_ms, &before), topic_t());
@@ -151,7 +151,7 @@ fn a_moved_leader_is_looked_up_and_only_its_partitions_are_retried() {
     let after = cluster(&[1, 2]);
     let (call, route, keys) = sent(&mut run, until_ms, &after);
     assert_eq!((route, partitions(&keys)), (Route::Broker(BrokerId(2)), vec![1]));
-    run.answered(200, call, Ok((broker(2), 7, listed(&[(1, 0, 11)]))));
+    run.handle_response(200, call, Ok((broker(2), 7, listed(&[(1, 0, 11)]))));
     assert_eq!(run.poll(200, &after), Action::Done);
     assert!(run.finish().into_values().all(|outcome| outcome.is_ok()));
 }
@@ -161,7 +161,7 @@ fn a_lost_connection_is_retried_but_a_malformed_response_is_not() {
     let cluster = cluster(&[1]);
     let mut run = offsets(1);
     let (call, ..) = sent(&mut run, 0, &cluster);
-    run.answered(0, call, Err(lost(headwater_protocol::ApiKey::ListOffsets)));
+    run.handle_response(0, call, Err(lost(headwater_protocol::ApiKey::ListOffsets)));
     let until_ms = wait(&mut run, 0, &cluster);
     assert_eq!(run.poll(until_ms, &cluster), topic_t());
     run.refreshed(until_ms, Ok(()));
@@ -172,7 +172,7 @@ fn a_lost_connection_is_retried_but_a_malformed_response_is_not() {
         version: 7,
         reason: "short".to_owned(),
     };
-    run.answered(until_ms, call, Err(malformed.clone()));
+    run.handle_response(until_ms, call, Err(malformed.clone()));
     assert_eq!(run.poll(until_ms, &cluster), Action::Done);
     let outcome = run.finish().into_values().next().unwrap();
     assert_eq!(outcome, Err(AdminError::Call(malformed)));
@@ -184,10 +184,10 @@ fn the_deadline_fails_all_pending_keys_with_their_last_error() {
     let mut run = offsets(2);
     let (first, ..) = sent(&mut run, 0, &cluster);
     let (late, ..) = sent(&mut run, 0, &cluster);
-    run.answered(9_999, first, Ok((broker(1), 7, listed(&[(0, 6, -1)]))));
+    run.handle_response(9_999, first, Ok((broker(1), 7, listed(&[(0, 6, -1)]))));
     assert_eq!(wait(&mut run, 9_999, &cluster), 10_000, "never beyond the deadline");
     assert_eq!(run.poll(10_000, &cluster), Action::Done);
-    run.answered(10_001, late, Ok((broker(2), 7, listed(&[(1, 0, 1)]))));
+    run.handle_response(10_001, late, Ok((broker(2), 7, listed(&[(1, 0, 1)]))));
     let outcomes = run.finish();
     let last = |partition| match &outcomes[&PartitionKey::new("t", partition)] {
         Err(AdminError::Call(CallError::TimedOut { waited_ms: 10_000, last, .. })) => {
@@ -248,11 +248,11 @@ fn the_attempt_limit_applies_to_lost_connections_but_not_to_retriable_error_code
         match run.poll(now_ms, &cluster) {
             Action::Send { call, .. } if answers < 5 => {
                 answers += 1;
-                run.answered(now_ms, call, Ok((broker(1), 7, listed(&[(0, 6, -1)]))));
+                run.handle_response(now_ms, call, Ok((broker(1), 7, listed(&[(0, 6, -1)]))));
             }
             Action::Send { call, .. } => {
                 let api = headwater_protocol::ApiKey::ListOffsets;
-                run.answered(now_ms, call, Err(lost(api)));
+                run.handle_response(now_ms, call, Err(lost(api)));
             }
             Action::Refresh(_) => run.refreshed(now_ms, Ok(())),
             Action::Wait { until_ms } => now_ms = until_ms,
@@ -271,7 +271,7 @@ fn a_key_that_the_response_omits_gets_an_error() {
     let cluster = cluster(&[1, 1]);
     let mut run = offsets(2);
     let (call, ..) = sent(&mut run, 0, &cluster);
-    run.answered(1, call, Ok((broker(1), 7, listed(&[(0, 0, 10), (7, 0, 1)]))));
+    run.handle_response(1, call, Ok((broker(1), 7, listed(&[(0, 0, 10), (7, 0, 1)]))));
     assert_eq!(run.poll(1, &cluster), Action::Done);
     let outcomes = run.finish();
     assert_eq!(outcomes.len(), 2, "partition 7 was not asked about");
@@ -315,16 +315,16 @@ fn controller_calls_retry_after_a_move_or_throttle_but_not_after_other_errors() 
     let mut run = creation();
     let (call, route, _) = sent(&mut run, 0, &cluster);
     assert_eq!(route, Route::Broker(BrokerId(3)));
-    run.answered(0, call, Ok((broker(3), 7, created(41, 0))));
+    run.handle_response(0, call, Ok((broker(3), 7, created(41, 0))));
     let Action::Wait { until_ms } = run.poll(0, &cluster) else { panic!("no back-off") };
     assert_eq!(run.poll(until_ms, &cluster), Action::Refresh(MetadataRequestFor::NoTopics));
     run.refreshed(until_ms, Ok(()));
     let (call, ..) = sent(&mut run, until_ms, &cluster);
     // A throttled change is retried after the throttle time.
-    run.answered(until_ms, call, Ok((broker(3), 7, created(89, 5_000))));
+    run.handle_response(until_ms, call, Ok((broker(3), 7, created(89, 5_000))));
     assert_eq!(run.poll(until_ms, &cluster), Action::Wait { until_ms: until_ms + 5_000 });
     let (call, ..) = sent(&mut run, until_ms + 5_000, &cluster);
-    run.answered(until_ms + 5_001, call, Ok((broker(3), 7, created(36, 0))));
+    run.handle_response(until_ms + 5_001, call, Ok((broker(3), 7, created(36, 0))));
     assert_eq!(run.poll(until_ms + 5_001, &cluster), Action::Done);
     let outcome = run.finish().into_values().next().unwrap().unwrap_err();
     assert_eq!(outcome.error_code(), Some(ErrorCode::TopicAlreadyExists));
@@ -344,7 +344,7 @@ proptest! {
         let cluster = cluster(&leaders);
         let mut run = offsets(count);
         let mut now_ms = 0;
-        let mut under_way: Vec<(CallId, Vec<PartitionKey>)> = Vec::new();
+        let mut in_flight: Vec<(CallId, Vec<PartitionKey>)> = Vec::new();
         let mut refreshing = false;
         let mut choices = choices.iter().cycle();
         for _ in 0..10_000 {
@@ -353,7 +353,7 @@ proptest! {
                 Action::Send { call, keys, .. } => {
                     prop_assert!(now_ms < POLICY.deadline_ms);
                     prop_assert!(!keys.is_empty());
-                    under_way.push((call, keys.to_vec()));
+                    in_flight.push((call, keys.to_vec()));
                     continue;
                 }
                 Action::Refresh(_) => {
@@ -363,34 +363,34 @@ proptest! {
                 }
                 Action::Wait { until_ms } => {
                     prop_assert!(now_ms < until_ms && until_ms <= POLICY.deadline_ms);
-                    if under_way.is_empty() && !refreshing {
+                    if in_flight.is_empty() && !refreshing {
                         now_ms = until_ms;
                         continue;
                     }
                 }
-                Action::Await => prop_assert!(!under_way.is_empty() || refreshing),
+                Action::Await => prop_assert!(!in_flight.is_empty() || refreshing),
                 Action::FindCoordinators(_) => prop_assert!(false, "no groups are asked for"),
             }
             // One in-flight request or refresh completes, successfully or not.
             let &(outcome, which, pause_ms) = choices.next().unwrap();
             now_ms += pause_ms;
-            if refreshing && (outcome == 0 || under_way.is_empty()) {
+            if refreshing && (outcome == 0 || in_flight.is_empty()) {
                 refreshing = false;
                 let failed = CallError::NoBootstrap { reasons: String::new() };
                 run.refreshed(now_ms, if outcome == 1 { Err(failed) } else { Ok(()) });
                 continue;
             }
-            if under_way.is_empty() {
+            if in_flight.is_empty() {
                 continue;
             }
-            let (call, keys) = under_way.swap_remove(which % under_way.len());
+            let (call, keys) = in_flight.swap_remove(which % in_flight.len());
             let codes = [0, 0, 3, 6, 7, 29, 0, 0];
             let answered = |skip: usize| {
                 let each = |key: &PartitionKey| (key.partition, codes[outcome], 5);
                 listed(&keys.iter().skip(skip).map(each).collect::<Vec<_>>())
             };
             let api = headwater_protocol::ApiKey::ListOffsets;
-            run.answered(now_ms, call, match outcome {
+            run.handle_response(now_ms, call, match outcome {
                 6 => Err(lost(api)),
                 7 => Ok((broker(1), 7, answered(1))),
                 _ => Ok((broker(1), 7, answered(0))),
@@ -431,7 +431,7 @@ fn a_group_request_goes_to_the_coordinator_and_follows_it_when_it_moves() {
         }],
         ..Default::default()
     };
-    run.answered(0, call, Ok((broker(2), 9, moved)));
+    run.handle_response(0, call, Ok((broker(2), 9, moved)));
     assert_eq!(run.poll(5_000, &cluster), wanted);
     let cluster = cluster.after_coordinators(vec![found("g", Ok(4))]);
     run.refreshed(5_000, Ok(()));
@@ -452,7 +452,7 @@ fn an_unauthorized_group_fails_at_once_without_affecting_other_groups() {
     let group =
         OffsetFetchResponseGroup { group_id: Str::from_static("mine"), ..Default::default() };
     let response = OffsetFetchResponse { groups: vec![group], ..Default::default() };
-    run.answered(0, call, Ok((broker(1), 9, response)));
+    run.handle_response(0, call, Ok((broker(1), 9, response)));
     let mut now_ms = 0;
     let mut asked = 0;
     loop {

@@ -44,7 +44,7 @@ pub const CLIENT_SETTINGS: &[(&str, SetClient)] = &[
 
 /// Settings that all Java clients have but that have no effect here, each with the value that matches this client's
 /// fixed behaviour.
-const WITHOUT_EFFECT: &[(&str, &str)] = &[
+const IGNORED_SETTINGS: &[(&str, &str)] = &[
     ("client.dns.lookup", "use_all_dns_ips"),
     ("enable.metrics.push", "false"),
     ("metadata.recovery.rebootstrap.trigger.ms", ""),
@@ -71,7 +71,7 @@ pub fn setting_without_effect(name: &str, value: &str) -> Option<Result<(), Conf
         _ if name.starts_with("ssl.") || name.starts_with("sasl.") => refused(PLAINTEXT),
         "config.providers" => refused("values stand in the file itself"),
         _ => {
-            let (_, so_anyway) = WITHOUT_EFFECT.iter().find(|(known, _)| *known == name)?;
+            let (_, so_anyway) = IGNORED_SETTINGS.iter().find(|(known, _)| *known == name)?;
             if !value.eq_ignore_ascii_case(so_anyway) {
                 warn_without_effect(name);
             }

@@ -4,7 +4,7 @@
 //! other connection would keep asking it for as long as the isolation lasts, although other brokers have taken over.
 //!
 //! A request that needs the other nodes fails at such a broker, often only after the request timeout. The client then
-//! marks the broker as suspect (`doubt`): for a while, requests that may go to any broker go to another one.
+//! marks the broker as suspect (`mark_suspect`): for a while, requests that may go to any broker go to another one.
 
 use super::error::{AdminError, Broker, CallError, ConnectionError};
 use headwater_types::{BrokerId, ErrorCode};
@@ -17,7 +17,7 @@ const REPEATS_MIN: u32 = 2;
 const REPEATS_MS_MIN: u64 = 2_000;
 
 /// How long a client avoids a suspect broker, in ms. This is longer than the default retry backoff.
-const DOUBT_MS: u64 = 5_000;
+const SUSPECT_MS: u64 = 5_000;
 
 /// Counts consecutive responses that left the cached metadata unchanged.
 #[derive(Clone, Copy, Debug, Default)]
@@ -25,10 +25,10 @@ pub struct Repeats {
     count: u32,
     since_ms: u64,
     /// How often another broker was asked.
-    turns: usize,
+    rotations: usize,
     /// The broker that failed last. `None` for a bootstrap server, whose id the client does not know.
-    doubted: Option<BrokerId>,
-    doubted_until_ms: u64,
+    suspect: Option<BrokerId>,
+    suspect_until_ms: u64,
 }
 
 impl Repeats {
@@ -45,25 +45,25 @@ impl Repeats {
         if self.count < REPEATS_MIN || now_ms.saturating_sub(self.since_ms) < REPEATS_MS_MIN {
             return None;
         }
-        (self.count, self.turns) = (0, self.turns.wrapping_add(1));
-        Some(self.turns)
+        (self.count, self.rotations) = (0, self.rotations.wrapping_add(1));
+        Some(self.rotations)
     }
 
     /// Marks a broker as possibly isolated.
-    pub(crate) fn doubt(&mut self, broker: Option<BrokerId>, now_ms: u64) {
-        (self.doubted, self.doubted_until_ms) = (broker, now_ms.saturating_add(DOUBT_MS));
+    pub(crate) fn mark_suspect(&mut self, broker: Option<BrokerId>, now_ms: u64) {
+        (self.suspect, self.suspect_until_ms) = (broker, now_ms.saturating_add(SUSPECT_MS));
     }
 
     /// Whether this may be the suspect broker. Any bootstrap server may be.
-    pub(crate) fn is_doubted(&self, broker: Option<BrokerId>, now_ms: u64) -> bool {
-        now_ms < self.doubted_until_ms && (broker.is_none() || broker == self.doubted)
+    pub(crate) fn is_suspect(&self, broker: Option<BrokerId>, now_ms: u64) -> bool {
+        now_ms < self.suspect_until_ms && (broker.is_none() || broker == self.suspect)
     }
 
     /// If this broker is suspect, returns a round-robin counter that selects another one.
     pub(crate) fn avoid(&mut self, broker: Option<BrokerId>, now_ms: u64) -> Option<usize> {
-        self.is_doubted(broker, now_ms).then(|| {
-            self.turns = self.turns.wrapping_add(1);
-            self.turns
+        self.is_suspect(broker, now_ms).then(|| {
+            self.rotations = self.rotations.wrapping_add(1);
+            self.rotations
         })
     }
 }

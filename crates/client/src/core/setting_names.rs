@@ -1,7 +1,7 @@
 //! Suggests the intended setting for an unknown name.
 
 /// Maps librdkafka's setting names to Java's, which this client uses, where the two differ.
-const OF_LIBRDKAFKA: [(&str, &str); 13] = [
+const LIBRDKAFKA_NAMES: [(&str, &str); 13] = [
     ("compression.codec", "compression.type"),
     ("fetch.message.max.bytes", "max.partition.fetch.bytes"),
     ("fetch.wait.max.ms", "fetch.max.wait.ms"),
@@ -19,12 +19,12 @@ const OF_LIBRDKAFKA: [(&str, &str); 13] = [
 
 /// The setting in `known` that the user probably meant by `name`: the equivalent of a librdkafka name, or else the most
 /// similar spelling.
-pub(super) fn setting_meant(
+pub(super) fn suggest_setting(
     name: &str,
     known: impl IntoIterator<Item = &'static str, IntoIter: Clone>,
 ) -> Option<&'static str> {
     let mut known = known.into_iter();
-    let translated = OF_LIBRDKAFKA.iter().find(|(theirs, _)| *theirs == name);
+    let translated = LIBRDKAFKA_NAMES.iter().find(|(theirs, _)| *theirs == name);
     if let Some((_, ours)) = translated
         && known.clone().any(|one| one == *ours)
     {
@@ -40,8 +40,8 @@ mod tests {
     #[test]
     fn typos_and_librdkafka_names_get_a_suggestion() {
         let known = ["linger.ms", "delivery.timeout.ms"];
-        assert_eq!(setting_meant("linger_msec", known), Some("linger.ms"));
-        assert_eq!(setting_meant("message.timeout.ms", known), Some("delivery.timeout.ms"));
-        assert_eq!(setting_meant("retention.ms", known), None);
+        assert_eq!(suggest_setting("linger_msec", known), Some("linger.ms"));
+        assert_eq!(suggest_setting("message.timeout.ms", known), Some("delivery.timeout.ms"));
+        assert_eq!(suggest_setting("retention.ms", known), None);
     }
 }

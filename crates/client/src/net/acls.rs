@@ -1,6 +1,6 @@
 //! The admin client's methods for ACLs.
 
-use super::admin::{AdminClient, only};
+use super::admin::{AdminClient, single_result};
 use crate::core::AdminError;
 use crate::core::admin::{CreateAcls, DeleteAcls, DescribeAcls};
 use headwater_security::acl::{Acl, AclFilter};
@@ -13,7 +13,7 @@ impl AdminClient {
     /// # Errors
     /// The cluster has no authorizer, or the caller lacks DESCRIBE on the cluster.
     pub async fn describe_acls(&self, filter: AclFilter) -> Result<Vec<Acl>, AdminError> {
-        only(self.client().run(DescribeAcls::from(filter)).await)
+        single_result(self.client().run(DescribeAcls::from(filter)).await)
     }
 
     /// Creates ACLs, and returns a result for each, in order. An ACL that already exists is not an error.

@@ -97,7 +97,7 @@ impl AdminClient {
     ///
     /// If the future is dropped, some or all of the topics may still be created.
     pub async fn create_topics(&self, mut call: CreateTopics) -> Outcomes<String, CreatedTopic> {
-        self.fill(&mut call.timeout_ms);
+        self.fill_timeout(&mut call.timeout_ms);
         self.client.run(call).await
     }
 
@@ -105,7 +105,7 @@ impl AdminClient {
     ///
     /// If the future is dropped, some or all of the topics may still be deleted.
     pub async fn delete_topics(&self, mut call: DeleteTopics) -> Outcomes<TopicKey, ()> {
-        self.fill(&mut call.timeout_ms);
+        self.fill_timeout(&mut call.timeout_ms);
         self.client.run(call).await
     }
 
@@ -113,7 +113,7 @@ impl AdminClient {
     ///
     /// If the future is dropped, some or all of the partitions may still be added.
     pub async fn create_partitions(&self, mut call: CreatePartitions) -> Outcomes<String, ()> {
-        self.fill(&mut call.timeout_ms);
+        self.fill_timeout(&mut call.timeout_ms);
         self.client.run(call).await
     }
 
@@ -124,7 +124,7 @@ impl AdminClient {
     /// # Errors
     /// When no broker answers.
     pub async fn list_topics(&self) -> Result<Vec<TopicListing>, AdminError> {
-        only(self.client.run(ListTopics).await)
+        single_result(self.client.run(ListTopics).await)
     }
 
     /// Describes topics with their partitions, page by page. For brokers before Kafka 3.8 it falls back to Metadata,
@@ -138,8 +138,8 @@ impl AdminClient {
         let topics: Vec<String> = topics.into_iter().collect();
         let mut pages = TopicPages::new(topics.iter().cloned());
         while let Some(page) = pages.next() {
-            match only(self.client.run(page.clone()).await) {
-                Ok(page) => pages.answered(page),
+            match single_result(self.client.run(page.clone()).await) {
+                Ok(page) => pages.handle_response(page),
                 Err(error) if is_unsupported(&error) => {
                     return self.client.run(DescribeTopicsByMetadata { topics }).await;
                 }
@@ -178,9 +178,9 @@ impl AdminClient {
         &self,
         call: DescribeCluster,
     ) -> Result<ClusterDescription, AdminError> {
-        match only(self.client.run(call).await) {
+        match single_result(self.client.run(call).await) {
             Err(error) if is_unsupported(&error) => {
-                only(self.client.run(DescribeClusterByMetadata).await)
+                single_result(self.client.run(DescribeClusterByMetadata).await)
             }
             outcome => outcome,
         }
@@ -193,7 +193,7 @@ impl AdminClient {
         &self,
         mut call: ListOffsets,
     ) -> Outcomes<PartitionKey, ListedOffset> {
-        self.fill(&mut call.timeout_ms);
+        self.fill_timeout(&mut call.timeout_ms);
         self.client.run(call).await
     }
 
@@ -201,7 +201,7 @@ impl AdminClient {
     ///
     /// If the future is dropped, records may still be deleted in some or all of the partitions.
     pub async fn delete_records(&self, mut call: DeleteRecords) -> Outcomes<PartitionKey, Offset> {
-        self.fill(&mut call.timeout_ms);
+        self.fill_timeout(&mut call.timeout_ms);
         self.client.run(call).await
     }
 
@@ -232,7 +232,7 @@ impl AdminClient {
         &self,
         mut call: AlterPartitionReassignments,
     ) -> Outcomes<PartitionKey, ()> {
-        self.fill(&mut call.timeout_ms);
+        self.fill_timeout(&mut call.timeout_ms);
         self.client.run(call).await
     }
 
@@ -246,15 +246,15 @@ impl AdminClient {
         &self,
         mut call: ListPartitionReassignments,
     ) -> Result<BTreeMap<PartitionKey, Reassignment>, AdminError> {
-        self.fill(&mut call.timeout_ms);
-        only(self.client.run(call).await)
+        self.fill_timeout(&mut call.timeout_ms);
+        single_result(self.client.run(call).await)
     }
 
     /// Elects the preferred leaders of partitions, or any leader for those that have none.
     ///
     /// If the future is dropped, some or all of the leaders may still be elected.
     pub async fn elect_leaders(&self, mut call: ElectLeaders) -> Outcomes<PartitionKey, ()> {
-        self.fill(&mut call.timeout_ms);
+        self.fill_timeout(&mut call.timeout_ms);
         self.client.run(call).await
     }
 
@@ -265,7 +265,7 @@ impl AdminClient {
     /// # Errors
     /// When no broker answers, or there is no leader.
     pub async fn describe_quorum(&self) -> Result<QuorumDescription, AdminError> {
-        only(self.client.run(DescribeQuorum).await)
+        single_result(self.client.run(DescribeQuorum).await)
     }
 
     /// Promotes a controller from observer to voter in the metadata quorum.
@@ -275,7 +275,7 @@ impl AdminClient {
     /// # Errors
     /// The controller is already a voter, or has not caught up with the metadata log.
     pub async fn add_raft_voter(&self, call: AddRaftVoter) -> Result<(), AdminError> {
-        only(self.client.run(call).await)
+        single_result(self.client.run(call).await)
     }
 
     /// Makes a voter of the metadata quorum an observer.
@@ -285,7 +285,7 @@ impl AdminClient {
     /// # Errors
     /// The node is not a voter, or the quorum cannot work without it.
     pub async fn remove_raft_voter(&self, call: RemoveRaftVoter) -> Result<(), AdminError> {
-        only(self.client.run(call).await)
+        single_result(self.client.run(call).await)
     }
 
     /// Removes a broker's registration. Its replicas stay assigned to it.
@@ -295,7 +295,7 @@ impl AdminClient {
     /// # Errors
     /// The broker is not registered.
     pub async fn unregister_broker(&self, broker: BrokerId) -> Result<(), AdminError> {
-        only(self.client.run(UnregisterBroker(broker)).await)
+        single_result(self.client.run(UnregisterBroker(broker)).await)
     }
 
     /// Changes the finalised levels of features.
@@ -305,7 +305,7 @@ impl AdminClient {
     /// # Errors
     /// A node does not support a level.
     pub async fn update_features(&self, call: UpdateFeatures) -> Result<(), AdminError> {
-        only(self.client.run(call).await)
+        single_result(self.client.run(call).await)
     }
 
     /// Describes the producers that have written to partitions lately.
@@ -374,7 +374,7 @@ impl AdminClient {
     /// # Errors
     /// The producer or its coordinator has a newer epoch.
     pub async fn abort_transaction(&self, call: AbortTransaction) -> Result<(), AdminError> {
-        only(self.client.run(call).await)
+        single_result(self.client.run(call).await)
     }
 
     /// Lists the config resources of these kinds, or all of them if `kinds` is empty.
@@ -388,7 +388,7 @@ impl AdminClient {
         kinds: impl IntoIterator<Item = ConfigResourceKind>,
     ) -> Result<Vec<ConfigResource>, AdminError> {
         let kinds = kinds.into_iter().collect();
-        only(self.client.run(ListConfigResources { kinds }).await)
+        single_result(self.client.run(ListConfigResources { kinds }).await)
     }
 
     /// Lists the groups of the whole cluster, by coordinator. `states` and `types` filter the groups unless they are
@@ -512,7 +512,7 @@ impl AdminClient {
     }
 
     /// Replaces a broker-side timeout of 0 with the client's timeout for the whole request.
-    fn fill(&self, timeout_ms: &mut i32) {
+    fn fill_timeout(&self, timeout_ms: &mut i32) {
         if *timeout_ms == 0 {
             let config = self.client.config();
             let timeout = config.request_timeout.min(config.call_timeout);
@@ -522,7 +522,7 @@ impl AdminClient {
 }
 
 /// The result of a call with a single key.
-pub(super) fn only<V>(outcomes: Outcomes<(), V>) -> Result<V, AdminError> {
+pub(super) fn single_result<V>(outcomes: Outcomes<(), V>) -> Result<V, AdminError> {
     let none = || AdminError::NotAnswered {
         api: <headwater_protocol::messages::metadata::MetadataRequest as Request>::KEY,
         subject: Subject::Request,

@@ -8,7 +8,7 @@ use std::time::Duration;
 #[derive(Clone, Debug)]
 pub struct ExponentialBackoff {
     backoff: Backoff,
-    least_ms: u64,
+    min_ms: u64,
 }
 
 impl ExponentialBackoff {
@@ -19,12 +19,12 @@ impl ExponentialBackoff {
         // Drawing a seed from the simulation would change the seeds of all clients that it creates later.
         let seed = if environment::simulated().is_some() { 0 } else { environment::seed() };
         let backoff = Backoff::new(BackoffPolicy { initial_ms, max_ms }, seed);
-        Self { backoff, least_ms: initial_ms.min(max_ms) }
+        Self { backoff, min_ms: initial_ms.min(max_ms) }
     }
 
     /// The pause before the next attempt.
     pub fn next_pause(&mut self) -> Duration {
-        Duration::from_millis(self.backoff.failed().max(self.least_ms))
+        Duration::from_millis(self.backoff.failed().max(self.min_ms))
     }
 
     /// Starts again with the first pause.

@@ -48,11 +48,11 @@ struct Common {
 
 /// Holds one connection. Its lock is held while connecting, so that concurrent callers open only one connection.
 struct Slot {
-    opening: tokio::sync::Mutex<Opening>,
+    connecting: tokio::sync::Mutex<ReconnectBackoff>,
     state: Mutex<SlotState>,
 }
 
-struct Opening {
+struct ReconnectBackoff {
     backoff: Backoff,
     not_before: Instant,
 }
@@ -61,10 +61,10 @@ struct Opening {
 struct SlotState {
     /// The connection and its remote address.
     current: Option<(Address, Connection)>,
-    /// The number of failed attempts; `last` has the latest error. A caller that waited for a failed attempt need not
+    /// The number of failed attempts; `last_error` has the latest error. A caller that waited for a failed attempt need not
     /// try again.
     failures: u64,
-    last: Option<CallError>,
+    last_error: Option<CallError>,
 }
 
 impl Client {
@@ -214,7 +214,7 @@ impl Client {
             return Ok(connection);
         }
         let failures_before = slot.state.lock().failures;
-        let mut opening = slot.opening.lock().await;
+        let mut opening = slot.connecting.lock().await;
         if let Some(connection) = slot.live_at(address) {
             return Ok(connection);
         }
@@ -255,7 +255,7 @@ impl Client {
             Err(error) => {
                 let wait = Duration::from_millis(opening.backoff.failed());
                 opening.not_before = Instant::now() + wait;
-                slot.failed(error.clone());
+                slot.record_failure(error.clone());
                 Err(error)
             }
         }
@@ -267,7 +267,10 @@ impl Client {
             let common = &self.inner.common;
             let backoff = Backoff::new(common.config.reconnect_backoff, common.seed);
             Arc::new(Slot {
-                opening: tokio::sync::Mutex::new(Opening { backoff, not_before: Instant::now() }),
+                connecting: tokio::sync::Mutex::new(ReconnectBackoff {
+                    backoff,
+                    not_before: Instant::now(),
+                }),
                 state: Mutex::default(),
             })
         });
@@ -353,22 +356,22 @@ impl Slot {
     fn may_lack_login(&self) -> bool {
         let state = self.state.lock();
         match &state.current {
-            Some((_, connection)) => connection.was_closed_unserved(),
-            None => state.last.as_ref().is_some_and(CallError::is_authentication),
+            Some((_, connection)) => connection.was_closed_without_response(),
+            None => state.last_error.as_ref().is_some_and(CallError::is_authentication),
         }
     }
 
-    fn failed(&self, error: CallError) {
+    fn record_failure(&self, error: CallError) {
         let mut state = self.state.lock();
         state.current = None;
         state.failures += 1;
-        state.last = Some(error);
+        state.last_error = Some(error);
     }
 
     /// The latest error, if the number of failed attempts has grown beyond `failures`.
     fn failed_since(&self, failures: u64) -> Option<CallError> {
         let state = self.state.lock();
-        if state.failures > failures { state.last.clone() } else { None }
+        if state.failures > failures { state.last_error.clone() } else { None }
     }
 }
 

@@ -12,8 +12,8 @@ use super::transport::{Streams, Transport};
 use crate::calls::Link;
 use crate::core::limits::OUTBOX_BYTES_MAX;
 use crate::core::{
-    self, Address, Answer, Broker, BrokerVersions, CallError, ConnectionConfig, ConnectionError,
-    Event, SendError, SendOptions,
+    self, Address, Broker, BrokerVersions, CallError, ConnectionConfig, ConnectionError, Event,
+    RawResponse, SendError, SendOptions,
 };
 use bytes::{Buf, Bytes};
 use headwater_protocol::wire::Reader;
@@ -36,15 +36,15 @@ use tokio::time::Instant;
 /// The maximum number of slices in one vectored write.
 const WRITE_SLICES_MAX: usize = 64;
 /// The most bytes that a caller writes itself. It leaves larger output to the connection's task.
-const CALLERS_BYTES_MAX: usize = 64 << 10;
+const INLINE_WRITE_BYTES_MAX: usize = 64 << 10;
 
-type Reply = oneshot::Sender<Result<Answer, ConnectionError>>;
+type Reply = oneshot::Sender<Result<RawResponse, ConnectionError>>;
 
 /// Delivers a response to its caller, and frees the in-flight slot when dropped.
 struct Waiter {
     reply: Reply,
     /// `None` for a SASL request.
-    _place: Option<OwnedSemaphorePermit>,
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 struct State {
@@ -54,23 +54,23 @@ struct State {
     /// From this time on requests wait for a login. It is `u64::MAX` without SASL.
     login_due_ms: u64,
     /// Whether the broker has answered a request after ApiVersions.
-    has_served: bool,
+    has_responded: bool,
 }
 
 /// The socket's write side, used by one writer at a time.
-struct Outlet {
+struct WriteSide {
     /// `None` once the connection has ended. Dropping the writer closes the socket.
     writer: Option<Box<dyn AsyncWrite + Send + Unpin>>,
     /// Bytes that the socket has not accepted yet. They are written before the core's next output.
-    rest: VecDeque<Bytes>,
+    unwritten: VecDeque<Bytes>,
 }
 
 struct Shared {
     state: Mutex<State>,
-    /// Lock order: `outlet` before `state`.
-    outlet: Mutex<Outlet>,
+    /// Lock order: `write_side` before `state`.
+    write_side: Mutex<WriteSide>,
     /// Something is left for the task to write.
-    written: Notify,
+    write_wanted: Notify,
     /// The outbox was emptied.
     drained: Notify,
     /// The timer must go off earlier.
@@ -79,7 +79,7 @@ struct Shared {
     login_wanted: Notify,
     /// A login has ended, or the connection has.
     login_ended: Notify,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     started: Instant,
     broker: Broker,
 }
@@ -121,7 +121,7 @@ impl Connection {
         let broker = Broker { id, address: address.to_string() };
         let streams = transport.connect(address, connect_timeout).await.map_err(|error| {
             match security::refusal_in(&error) {
-                Some(cause) => refused(broker.clone(), cause),
+                Some(cause) => setup_error(broker.clone(), cause),
                 None => CallError::Connect { broker: broker.clone(), reason: error.to_string() },
             }
         })?;
@@ -131,32 +131,32 @@ impl Connection {
         let Streams { reader, writer } = streams;
         let started = Instant::now();
         let shared = Arc::new(Shared {
-            outlet: Mutex::new(Outlet { writer: Some(writer), rest: VecDeque::new() }),
-            places: Arc::new(Semaphore::new(config.in_flight_max)),
+            write_side: Mutex::new(WriteSide { writer: Some(writer), unwritten: VecDeque::new() }),
+            permits: Arc::new(Semaphore::new(config.in_flight_max)),
             state: Mutex::new(State {
                 core: core::Connection::new(config, 0),
                 timer_ms: 0,
                 login_due_ms: if logs_in { 0 } else { u64::MAX },
-                has_served: false,
+                has_responded: false,
             }),
             login_wanted: Notify::new(),
             login_ended: Notify::new(),
-            written: Notify::new(),
+            write_wanted: Notify::new(),
             drained: Notify::new(),
             timer: Notify::new(),
             started,
             broker: broker.clone(),
         });
         let (ready, negotiated) = oneshot::channel();
-        let task = tokio::spawn(carry(Arc::clone(&shared), reader, ready, security));
+        let task = tokio::spawn(run_connection(Arc::clone(&shared), reader, ready, security));
         let task = Arc::new(Task(task));
         let versions = match negotiated.await {
             Ok(Ok(versions)) => versions,
-            Ok(Err(error)) => return Err(refused(broker, error)),
-            Err(_) => return Err(refused(broker, ConnectionError::Closed)),
+            Ok(Err(error)) => return Err(setup_error(broker, error)),
+            Err(_) => return Err(setup_error(broker, ConnectionError::Closed)),
         };
-        if logs_in && let Some(error) = shared.logged_in().await.core.end() {
-            return Err(refused(broker, error.clone()));
+        if logs_in && let Some(error) = shared.wait_for_login().await.core.close_reason() {
+            return Err(setup_error(broker, error.clone()));
         }
         Ok(Self { shared, versions, task })
     }
@@ -187,19 +187,19 @@ impl Connection {
             api: R::KEY,
             cause,
         };
-        self.shared.quiet().await;
-        let place = Arc::clone(&self.shared.places)
+        self.shared.wait_for_throttle().await;
+        let permit = Arc::clone(&self.shared.permits)
             .acquire_owned()
             .await
             .map_err(|_| failed(SendError::Closed(ConnectionError::Closed)))?;
-        self.shared.room().await;
+        self.shared.wait_for_capacity().await;
         let (reply, answer) = oneshot::channel();
         let options = SendOptions { version, timeout_ms: millis(timeout) };
-        let state = self.shared.logged_in().await;
+        let state = self.shared.wait_for_login().await;
         self.shared
-            .put(state, request, options, Waiter { reply, _place: Some(place) })
+            .enqueue(state, request, options, Waiter { reply, _permit: Some(permit) })
             .map_err(failed)?;
-        Ok(Pending { connection: self.clone(), answer, version, request: PhantomData })
+        Ok(Pending { connection: self.clone(), response: answer, version, request: PhantomData })
     }
 
     /// Queues a request that has no response: Produce with acks=0. It is sent in order with the others, so a response
@@ -214,15 +214,15 @@ impl Connection {
         request: &R,
         version: i16,
     ) -> Result<(), CallError> {
-        self.shared.quiet().await;
-        self.shared.room().await;
-        let sent = self.shared.logged_in().await.core.send_unanswered(request, version);
+        self.shared.wait_for_throttle().await;
+        self.shared.wait_for_capacity().await;
+        let sent = self.shared.wait_for_login().await.core.send_unanswered(request, version);
         sent.map_err(|cause| CallError::Send {
             broker: self.shared.broker.clone(),
             api: R::KEY,
             cause,
         })?;
-        self.shared.write_or_leave();
+        self.shared.write_or_wake();
         Ok(())
     }
 
@@ -251,7 +251,7 @@ impl Connection {
     /// flight.
     pub(super) fn load(&self) -> (bool, usize) {
         let state = self.shared.state.lock();
-        (state.core.quiet_until_ms() > self.shared.now_ms(), state.core.in_flight())
+        (state.core.throttled_until_ms() > self.shared.now_ms(), state.core.in_flight())
     }
 
     /// Whether the connection is closed.
@@ -304,8 +304,8 @@ impl Link for Connection {
 }
 
 /// Converts a failure during connection setup. An I/O error is reported as a failure to connect.
-fn refused(broker: Broker, error: ConnectionError) -> CallError {
-    match security::explained(error) {
+fn setup_error(broker: Broker, error: ConnectionError) -> CallError {
+    match security::detect_tls_alert(error) {
         // An I/O error is retriable, because it is typical of a broker that is down or starting.
         ConnectionError::Io { message } => CallError::Connect { broker, reason: message },
         cause => {
@@ -317,7 +317,7 @@ fn refused(broker: Broker, error: ConnectionError) -> CallError {
 /// A pending response. It keeps the connection open.
 pub struct Pending<R> {
     connection: Connection,
-    answer: oneshot::Receiver<Result<Answer, ConnectionError>>,
+    response: oneshot::Receiver<Result<RawResponse, ConnectionError>>,
     version: i16,
     request: PhantomData<fn() -> R>,
 }
@@ -326,7 +326,7 @@ impl<R: Request> Future for Pending<R> {
     type Output = Result<R::Response, CallError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let answer = ready!(Pin::new(&mut self.answer).poll(cx));
+        let answer = ready!(Pin::new(&mut self.response).poll(cx));
         let broker = || self.connection.shared.broker.clone();
         let answer = answer.unwrap_or(Err(ConnectionError::Closed));
         let version = self.version;
@@ -353,7 +353,7 @@ impl Shared {
         millis(self.started.elapsed())
     }
 
-    fn put<R: Request>(
+    fn enqueue<R: Request>(
         &self,
         mut state: MutexGuard<'_, State>,
         request: &R,
@@ -365,7 +365,7 @@ impl Shared {
         let due_ms = now_ms.saturating_add(options.timeout_ms);
         let earlier = due_ms < state.timer_ms;
         drop(state);
-        self.write_or_leave();
+        self.write_or_wake();
         if earlier {
             self.timer.notify_one();
         }
@@ -374,21 +374,22 @@ impl Shared {
 
     /// Writes the pending output directly if it is small and the socket accepts it at once. Otherwise wakes the task to
     /// write it.
-    fn write_or_leave(&self) {
-        let is_written = self.state.lock().core.output_bytes() <= CALLERS_BYTES_MAX
-            && self.outlet.try_lock().is_some_and(|mut outlet| {
+    fn write_or_wake(&self) {
+        let is_written = self.state.lock().core.output_bytes() <= INLINE_WRITE_BYTES_MAX
+            && self.write_side.try_lock().is_some_and(|mut write_side| {
                 let mut cx = Context::from_waker(Waker::noop());
-                outlet.rest.is_empty() && matches!(outlet.poll(&mut cx, self), Poll::Ready(Ok(())))
+                write_side.unwritten.is_empty()
+                    && matches!(write_side.poll(&mut cx, self), Poll::Ready(Ok(())))
             });
         if !is_written {
-            self.written.notify_one();
+            self.write_wanted.notify_one();
         }
     }
 
     /// Waits until the throttle time has passed.
-    async fn quiet(&self) {
+    async fn wait_for_throttle(&self) {
         loop {
-            let until_ms = self.state.lock().core.quiet_until_ms();
+            let until_ms = self.state.lock().core.throttled_until_ms();
             if until_ms <= self.now_ms() {
                 return;
             }
@@ -397,7 +398,7 @@ impl Shared {
     }
 
     /// Waits until the unwritten output is below its limit.
-    async fn room(&self) {
+    async fn wait_for_capacity(&self) {
         loop {
             let mut drained = pin!(self.drained.notified());
             drained.as_mut().enable();
@@ -419,13 +420,13 @@ impl Shared {
 type Ready = oneshot::Sender<Result<Arc<BrokerVersions>, ConnectionError>>;
 
 /// The connection's task: it ends when the connection is over.
-async fn carry(
+async fn run_connection(
     shared: Arc<Shared>,
     mut reader: Box<dyn AsyncRead + Send + Unpin>,
     ready: Ready,
     security: Option<Security>,
 ) {
-    let mut last = LastRites { shared, ready: Some(ready) };
+    let mut last = CloseGuard { shared, ready: Some(ready) };
     let shared = Arc::clone(&last.shared);
     let logs_in = security.is_some();
     let reading = async {
@@ -443,23 +444,23 @@ async fn carry(
         error = login::serve(&shared, security) => error,
         error = reading => error,
         error = write(&shared) => error,
-        error = watch_time(&shared) => error,
+        error = run_timer(&shared) => error,
     };
     shared.state.lock().core.close(error);
 }
 
 /// Notifies all waiters that the connection has closed, however its task ends, so that none waits forever.
-struct LastRites {
+struct CloseGuard {
     shared: Arc<Shared>,
     ready: Option<Ready>,
 }
 
-impl Drop for LastRites {
+impl Drop for CloseGuard {
     fn drop(&mut self) {
         // The core keeps its first error, so this one only applies if the task was aborted.
         self.shared.state.lock().core.close(ConnectionError::Closed);
-        *self.shared.outlet.lock() = Outlet { writer: None, rest: VecDeque::new() };
-        hand_out(&self.shared, &mut self.ready);
+        *self.shared.write_side.lock() = WriteSide { writer: None, unwritten: VecDeque::new() };
+        deliver_responses(&self.shared, &mut self.ready);
         self.shared.drained.notify_waiters();
         self.shared.login_ended.notify_waiters();
     }
@@ -482,7 +483,7 @@ async fn read(
                 state.core.received(shared.now_ms());
                 // If the broker rejected the ApiVersions version, the core has queued a retry that must be written.
                 if state.core.output_bytes() > 0 {
-                    shared.written.notify_one();
+                    shared.write_wanted.notify_one();
                 }
             }
             Poll::Ready(count)
@@ -490,7 +491,7 @@ async fn read(
         match read.await {
             Ok(0) => return ConnectionError::ClosedByPeer,
             Ok(_) => {
-                if let Some(error) = hand_out(shared, ready) {
+                if let Some(error) = deliver_responses(shared, ready) {
                     return error;
                 }
             }
@@ -500,11 +501,11 @@ async fn read(
 }
 
 /// Delivers responses to their callers. Returns the error if the connection has closed.
-fn hand_out(shared: &Shared, ready: &mut Option<Ready>) -> Option<ConnectionError> {
+fn deliver_responses(shared: &Shared, ready: &mut Option<Ready>) -> Option<ConnectionError> {
     loop {
         let mut state = shared.state.lock();
         let event = state.core.poll_event()?;
-        state.has_served |= matches!(event, Event::Answered { .. });
+        state.has_responded |= matches!(event, Event::Answered { .. });
         drop(state);
         // Ignore send errors, because the caller may have stopped waiting.
         match event {
@@ -531,44 +532,44 @@ fn hand_out(shared: &Shared, ready: &mut Option<Ready>) -> Option<ConnectionErro
 
 async fn write(shared: &Shared) -> ConnectionError {
     loop {
-        let writing = poll_fn(|cx| shared.outlet.lock().poll(cx, shared));
+        let writing = poll_fn(|cx| shared.write_side.lock().poll(cx, shared));
         let written = tokio::select! {
             biased;
             written = writing => Some(written),
             // A caller may have polled the socket and replaced this task's waker, so poll again.
-            () = shared.written.notified() => None,
+            () = shared.write_wanted.notified() => None,
         };
         match written {
-            Some(Ok(())) => shared.written.notified().await,
+            Some(Ok(())) => shared.write_wanted.notified().await,
             Some(Err(error)) => return from_io(&error),
             None => {}
         }
     }
 }
 
-impl Outlet {
+impl WriteSide {
     /// Writes all pending output.
     fn poll(&mut self, cx: &mut Context<'_>, shared: &Shared) -> Poll<io::Result<()>> {
         let Some(writer) = &mut self.writer else {
             return Poll::Ready(Err(io::ErrorKind::NotConnected.into()));
         };
         loop {
-            if self.rest.is_empty() {
-                self.rest.extend(shared.state.lock().core.take_output());
-                if self.rest.is_empty() {
+            if self.unwritten.is_empty() {
+                self.unwritten.extend(shared.state.lock().core.take_output());
+                if self.unwritten.is_empty() {
                     return Pin::new(writer).poll_flush(cx);
                 }
                 shared.drained.notify_waiters();
             }
             let mut slices = [IoSlice::new(&[]); WRITE_SLICES_MAX];
-            let filled = slices.iter_mut().zip(&self.rest);
+            let filled = slices.iter_mut().zip(&self.unwritten);
             let count = filled.map(|(slice, bytes)| *slice = IoSlice::new(bytes)).count();
             let slices = slices.get(..count).unwrap_or_default();
             let written = ready!(Pin::new(&mut *writer).poll_write_vectored(cx, slices))?;
             if written == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
-            advance(&mut self.rest, written);
+            advance(&mut self.unwritten, written);
         }
     }
 }
@@ -585,7 +586,7 @@ fn advance(queue: &mut VecDeque<Bytes>, mut count: usize) {
     }
 }
 
-async fn watch_time(shared: &Shared) -> ConnectionError {
+async fn run_timer(shared: &Shared) -> ConnectionError {
     loop {
         let due_ms = {
             let mut state = shared.state.lock();

@@ -27,20 +27,23 @@ thread_local! {
 
 /// Restores the thread's former environment when it is dropped.
 #[must_use = "the environment ends with this guard"]
-pub struct Entered {
-    former: Option<Arc<dyn Environment>>,
+pub struct EnvironmentGuard {
+    previous: Option<Arc<dyn Environment>>,
     stays_on_its_thread: PhantomData<*const ()>,
 }
 
-impl Drop for Entered {
+impl Drop for EnvironmentGuard {
     fn drop(&mut self) {
-        CURRENT.set(self.former.take());
+        CURRENT.set(self.previous.take());
     }
 }
 
 /// Clients on this thread use `environment` until the guard is dropped.
-pub fn enter(environment: Arc<dyn Environment>) -> Entered {
-    Entered { former: CURRENT.replace(Some(environment)), stays_on_its_thread: PhantomData }
+pub fn enter(environment: Arc<dyn Environment>) -> EnvironmentGuard {
+    EnvironmentGuard {
+        previous: CURRENT.replace(Some(environment)),
+        stays_on_its_thread: PhantomData,
+    }
 }
 
 /// The environment that this thread has entered.

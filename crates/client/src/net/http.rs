@@ -11,7 +11,7 @@ mod tests;
 pub use service::{Authorization, ServiceClient, ServiceUrl};
 
 use super::security::Security;
-use super::transport::late;
+use super::transport::timeout_error;
 use crate::core::Address;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
@@ -22,10 +22,10 @@ use std::time::Duration;
 use std::{io, iter, mem};
 
 type Request = hyper::Request<Full<Bytes>>;
-type Answer = hyper::Response<Incoming>;
+type RawResponse = hyper::Response<Incoming>;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// A request. It has no `Debug`, because its headers may hold a secret.
 pub struct Call<'a> {
@@ -65,7 +65,7 @@ impl<'a> Call<'a> {
             body: Vec::new(),
             tls: None,
             timeout: TIMEOUT,
-            bytes_max: ANSWER_BYTES_MAX,
+            bytes_max: RESPONSE_BYTES_MAX,
             is_repeatable: false,
         }
     }
@@ -82,16 +82,16 @@ impl<'a> Call<'a> {
     /// `Ok`.
     pub async fn send(mut self) -> io::Result<Response> {
         let body = mem::take(&mut self.body).into();
-        self.whole(pool::send_once(self.tls, self.request(self.url, None, body)?)).await
+        self.read_response(pool::send_once(self.tls, self.request(self.url, None, body)?)).await
     }
 
     /// Sends the request, and waits only for the response headers. The caller must limit the body.
     ///
     /// # Errors
     /// The URL is malformed, or the response headers did not arrive in time.
-    pub async fn open(mut self) -> io::Result<Streamed> {
+    pub async fn open(mut self) -> io::Result<StreamingResponse> {
         let body = mem::take(&mut self.body).into();
-        self.streamed(pool::send_once(self.tls, self.request(self.url, None, body)?)).await
+        self.read_headers(pool::send_once(self.tls, self.request(self.url, None, body)?)).await
     }
 
     fn request(
@@ -111,39 +111,45 @@ impl<'a> Call<'a> {
         request.body(Full::new(body)).map_err(io::Error::other)
     }
 
-    async fn whole(&self, sent: impl Future<Output = io::Result<Answer>>) -> io::Result<Response> {
+    async fn read_response(
+        &self,
+        sent: impl Future<Output = io::Result<RawResponse>>,
+    ) -> io::Result<Response> {
         let whole = async {
             let (head, body) = sent.await?.into_parts();
             let body = Limited::new(body, self.bytes_max).collect().await;
             let body = body.map_err(|error| with_causes(&*error))?.to_bytes();
             Ok(Response { status: head.status.as_u16(), body })
         };
-        self.in_time(whole).await
+        self.run_with_timeout(whole).await
     }
 
-    async fn streamed(
+    async fn read_headers(
         &self,
-        sent: impl Future<Output = io::Result<Answer>>,
-    ) -> io::Result<Streamed> {
-        let (head, body) = self.in_time(sent).await?.into_parts();
-        Ok(Streamed { status: head.status.as_u16(), body })
+        sent: impl Future<Output = io::Result<RawResponse>>,
+    ) -> io::Result<StreamingResponse> {
+        let (head, body) = self.run_with_timeout(sent).await?.into_parts();
+        Ok(StreamingResponse { status: head.status.as_u16(), body })
     }
 
-    async fn in_time<T>(&self, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    async fn run_with_timeout<T>(
+        &self,
+        work: impl Future<Output = io::Result<T>>,
+    ) -> io::Result<T> {
         tokio::time::timeout(self.timeout, work)
             .await
-            .map_err(|_| late("no answer", self.timeout))?
+            .map_err(|_| timeout_error("no answer", self.timeout))?
     }
 }
 
 /// A response with a streaming body. When it is dropped, a task of its runtime closes the connection.
-pub struct Streamed {
+pub struct StreamingResponse {
     /// The status code.
     pub status: u16,
     body: Incoming,
 }
 
-impl Streamed {
+impl StreamingResponse {
     /// The next bytes of the body, or `None` at its end.
     ///
     /// # Errors

@@ -20,7 +20,7 @@ pub mod names;
 mod own_runtime;
 mod security;
 #[cfg(feature = "tls")]
-pub(crate) mod token_answer;
+pub(crate) mod token_response;
 mod transport;
 
 pub use crate::core::{CLIENT_SETTINGS, SetClient};

@@ -12,15 +12,15 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 /// A lookup that takes longer than this counts as slow.
-const SLOW: Duration = Duration::from_millis(100);
+const SLOW_LOOKUP: Duration = Duration::from_millis(100);
 
 /// How long a result counts as recent. Java remembers a name for the same time.
-const RECENT: Duration = Duration::from_secs(30);
+const CACHE_TTL: Duration = Duration::from_secs(30);
 
 /// The maximum number of names that a process caches.
 const NAMES_MAX: usize = 4_096;
 
-static NAMES: Mutex<BTreeMap<Address, watch::Sender<Name>>> = Mutex::new(BTreeMap::new());
+static NAMES: Mutex<BTreeMap<Address, watch::Sender<CacheEntry>>> = Mutex::new(BTreeMap::new());
 
 /// Which cached results may be used in place of a lookup. An old address may belong to another machine by now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,26 +33,26 @@ pub enum Fallback {
 }
 
 #[derive(Default)]
-struct Name {
+struct CacheEntry {
     /// The start time of the lookup in flight.
-    begun: Option<Instant>,
+    lookup_started: Option<Instant>,
     /// The last good result, and its time.
-    found: Option<(Vec<SocketAddr>, Instant)>,
+    resolved: Option<(Vec<SocketAddr>, Instant)>,
     /// The error of the last lookup, if it failed.
     failure: Option<String>,
 }
 
-impl Name {
+impl CacheEntry {
     fn addresses(&self, fallback: Fallback) -> Option<Vec<SocketAddr>> {
-        let (addresses, at) = self.found.as_ref()?;
-        let is_recent = self.failure.is_none() && at.elapsed() < RECENT;
+        let (addresses, at) = self.resolved.as_ref()?;
+        let is_recent = self.failure.is_none() && at.elapsed() < CACHE_TTL;
         (is_recent || fallback == Fallback::Any).then(|| addresses.clone())
     }
 
     fn end_lookup(&mut self, outcome: io::Result<Vec<SocketAddr>>) {
-        (self.begun, self.failure) = (None, None);
+        (self.lookup_started, self.failure) = (None, None);
         match outcome {
-            Ok(addresses) => self.found = Some((addresses, Instant::now())),
+            Ok(addresses) => self.resolved = Some((addresses, Instant::now())),
             Err(error) => self.failure = Some(error.to_string()),
         }
     }
@@ -78,13 +78,13 @@ pub async fn look_up(
         names.entry(address.clone()).or_default().clone()
     };
     let named = (address.host.clone(), address.port);
-    begin(&name, move || Ok(named.to_socket_addrs()?.collect()));
+    start_lookup(&name, move || Ok(named.to_socket_addrs()?.collect()));
     wait(&name, fallback, timeout).await
 }
 
 /// Starts a lookup unless one is in flight. It gets its own thread, because a runtime would wait for it at shutdown.
-fn begin(
-    name: &watch::Sender<Name>,
+fn start_lookup(
+    name: &watch::Sender<CacheEntry>,
     resolve: impl FnOnce() -> io::Result<Vec<SocketAddr>> + Send + 'static,
 ) {
     let shared = name.clone();
@@ -93,9 +93,9 @@ fn begin(
         shared.send_modify(|name| name.end_lookup(outcome));
     };
     name.send_modify(|name| {
-        if name.begun.is_none() {
+        if name.lookup_started.is_none() {
             match std::thread::Builder::new().name("headwater-lookup".to_owned()).spawn(run) {
-                Ok(_) => name.begun = Some(Instant::now()),
+                Ok(_) => name.lookup_started = Some(Instant::now()),
                 Err(error) => name.end_lookup(Err(error)),
             }
         }
@@ -103,21 +103,25 @@ fn begin(
 }
 
 async fn wait(
-    name: &watch::Sender<Name>,
+    name: &watch::Sender<CacheEntry>,
     fallback: Fallback,
     timeout: Duration,
 ) -> io::Result<Vec<SocketAddr>> {
     let mut changes = name.subscribe();
     let (begun, earlier) = {
         let name = changes.borrow_and_update();
-        (name.begun, name.addresses(fallback))
+        (name.lookup_started, name.addresses(fallback))
     };
     if let Some(since) = begun {
-        let limit = if earlier.is_some() { SLOW.saturating_sub(since.elapsed()) } else { timeout };
-        if tokio::time::timeout(limit, changes.wait_for(|name| name.begun != begun)).await.is_err()
+        let limit =
+            if earlier.is_some() { SLOW_LOOKUP.saturating_sub(since.elapsed()) } else { timeout };
+        if tokio::time::timeout(limit, changes.wait_for(|name| name.lookup_started != begun))
+            .await
+            .is_err()
         {
-            return earlier
-                .ok_or_else(|| super::transport::late("the name was not resolved", timeout));
+            return earlier.ok_or_else(|| {
+                super::transport::timeout_error("the name was not resolved", timeout)
+            });
         }
     }
     let name = name.borrow();
@@ -136,12 +140,12 @@ mod tests {
     }
 
     /// Starts a lookup that lasts until the returned function gives it an outcome.
-    fn hang(name: &watch::Sender<Name>) -> impl AsyncFnOnce(io::Result<Vec<SocketAddr>>) {
+    fn hang(name: &watch::Sender<CacheEntry>) -> impl AsyncFnOnce(io::Result<Vec<SocketAddr>>) {
         let (answer, answered) = std::sync::mpsc::channel();
-        begin(name, move || answered.recv().unwrap());
+        start_lookup(name, move || answered.recv().unwrap());
         async move |outcome| {
             answer.send(outcome).unwrap();
-            name.subscribe().wait_for(|name| name.begun.is_none()).await.unwrap();
+            name.subscribe().wait_for(|name| name.lookup_started.is_none()).await.unwrap();
         }
     }
 
@@ -149,8 +153,8 @@ mod tests {
     async fn a_slow_lookup_outlives_its_caller_and_is_the_fallback_for_the_next_one() {
         let name = watch::Sender::default();
         let end = hang(&name);
-        begin(&name, || Ok(at(9)));
-        let late = wait(&name, Fallback::Any, SLOW).await.unwrap_err();
+        start_lookup(&name, || Ok(at(9)));
+        let late = wait(&name, Fallback::Any, SLOW_LOOKUP).await.unwrap_err();
         assert_eq!(late.kind(), io::ErrorKind::TimedOut, "one lookup runs at a time");
         end(Ok(at(1))).await;
         let end = hang(&name);
@@ -161,10 +165,10 @@ mod tests {
 
     #[tokio::test]
     async fn only_a_caller_that_checks_its_peer_gets_an_old_address() {
-        let found = Some((at(1), Instant::now() - RECENT));
-        let name = watch::Sender::new(Name { found, ..Name::default() });
+        let found = Some((at(1), Instant::now() - CACHE_TTL));
+        let name = watch::Sender::new(CacheEntry { resolved: found, ..CacheEntry::default() });
         let end = hang(&name);
-        assert!(wait(&name, Fallback::Recent, SLOW).await.is_err());
+        assert!(wait(&name, Fallback::Recent, SLOW_LOOKUP).await.is_err());
         assert_eq!(wait(&name, Fallback::Any, PATIENCE).await.unwrap(), at(1));
         end(Ok(at(2))).await;
         hang(&name)(Err(io::Error::other("unknown"))).await;

@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 /// The idle time before the first TCP keepalive probe.
 const KEEPALIVE: Duration = Duration::from_secs(60);
 /// The interval between unanswered keepalive probes.
-const KEEPALIVE_AGAIN: Duration = Duration::from_secs(10);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Both directions of an open connection.
 pub struct Streams {
@@ -119,7 +119,7 @@ async fn connect_at(
     receive_bytes: Option<usize>,
 ) -> io::Result<Streams> {
     let connected = tokio::time::timeout(timeout, TcpStream::connect(at)).await;
-    let stream = connected.map_err(|_| late("no connection", timeout))??;
+    let stream = connected.map_err(|_| timeout_error("no connection", timeout))??;
     prepare(&stream, receive_bytes)?;
     let (reader, writer) = stream.into_split();
     Ok(Streams { reader: Box::new(reader), writer: Box::new(writer) })
@@ -137,11 +137,11 @@ fn prepare(stream: &TcpStream, receive_bytes: Option<usize>) -> io::Result<()> {
 /// Enables TCP keepalive. Firewalls silently drop connections that are idle for a few minutes, and the next request
 /// would then time out.
 fn keep_alive(stream: &TcpStream) -> io::Result<()> {
-    let probes = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE_AGAIN);
+    let probes = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE_INTERVAL);
     SockRef::from(stream).set_tcp_keepalive(&probes)
 }
 
-pub(super) fn late(what: &str, timeout: Duration) -> io::Error {
+pub(super) fn timeout_error(what: &str, timeout: Duration) -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, format!("{what} within {} ms", timeout.as_millis()))
 }
 

@@ -21,7 +21,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// A request as the broker sees it.
-pub struct Asked {
+pub struct ReceivedRequest {
     pub api: ApiKey,
     pub version: i16,
     pub body: Bytes,
@@ -29,13 +29,13 @@ pub struct Asked {
     pub connection: usize,
 }
 
-impl Asked {
+impl ReceivedRequest {
     pub fn decode<M: Message>(&self) -> M {
         M::decode(&mut Reader::new(self.body.clone()), self.version).unwrap()
     }
 
     /// An answer of this request's version.
-    pub fn answer<M: Message>(&self, body: &M) -> Reply {
+    pub fn respond<M: Message>(&self, body: &M) -> Reply {
         let mut writer = Writer::new();
         body.encode(&mut writer, self.version).unwrap();
         Reply::Body(joined(writer.finish_frame().unwrap()).split_off(4))
@@ -54,9 +54,9 @@ pub enum Reply {
     Silence,
 }
 
-pub type Handler = Arc<dyn Fn(&Asked) -> Reply + Send + Sync>;
+pub type Handler = Arc<dyn Fn(&ReceivedRequest) -> Reply + Send + Sync>;
 
-pub fn handler(answer: impl Fn(&Asked) -> Reply + Send + Sync + 'static) -> Handler {
+pub fn handler(answer: impl Fn(&ReceivedRequest) -> Reply + Send + Sync + 'static) -> Handler {
     Arc::new(answer)
 }
 
@@ -84,8 +84,8 @@ where
         let api = ApiKey::from_code(key).unwrap();
         let mut reader = Reader::new(frame.clone());
         let header = RequestHeader::decode(&mut reader).unwrap();
-        let asked = Asked { api, version, body: reader.into_rest(), connection };
-        let bytes = match handler(&asked) {
+        let received = ReceivedRequest { api, version, body: reader.into_rest(), connection };
+        let bytes = match handler(&received) {
             Reply::Body(body) => {
                 let mut writer = Writer::new();
                 let response_header =
@@ -110,12 +110,12 @@ where
 
 /// Brokers behind pipes in memory, by address.
 #[derive(Clone, Default)]
-pub struct Memory {
+pub struct MemoryTransport {
     brokers: Arc<Mutex<BTreeMap<String, Handler>>>,
     opened: Arc<Mutex<BTreeMap<String, usize>>>,
 }
 
-impl Memory {
+impl MemoryTransport {
     pub fn with(self, address: &str, handler: Handler) -> Self {
         self.brokers.lock().unwrap().insert(address.to_owned(), handler);
         self
@@ -127,7 +127,7 @@ impl Memory {
     }
 }
 
-impl Transport for Memory {
+impl Transport for MemoryTransport {
     fn connect<'a>(&'a self, address: &'a Address, _timeout: Duration) -> ConnectFuture<'a> {
         let handler = self.brokers.lock().unwrap().get(&address.to_string()).cloned();
         Box::pin(async move {
@@ -147,7 +147,7 @@ impl Transport for Memory {
 }
 
 /// An ApiVersions answer that offers each API in every version this crate knows.
-pub fn api_versions(asked: &Asked, apis: &[ApiKey]) -> Reply {
+pub fn api_versions(received: &ReceivedRequest, apis: &[ApiKey]) -> Reply {
     let api = |key: &ApiKey| ApiVersion {
         api_key: key.code(),
         min_version: 0,
@@ -155,12 +155,12 @@ pub fn api_versions(asked: &Asked, apis: &[ApiKey]) -> Reply {
         ..Default::default()
     };
     let api_keys = apis.iter().chain(&[ApiKey::ApiVersions]).map(api).collect();
-    asked.answer(&ApiVersionsResponse { api_keys, ..Default::default() })
+    received.respond(&ApiVersionsResponse { api_keys, ..Default::default() })
 }
 
 /// A Metadata response with two brokers, `one:1` and the controller `two:2`. Each requested topic has partitions 0 and
 /// 1, led by brokers 1 and 2.
-pub fn metadata(asked: &Asked) -> Reply {
+pub fn metadata(received: &ReceivedRequest) -> Reply {
     let broker = |id: i32, host: &'static str| MetadataResponseBroker {
         node_id: id,
         host: Str::from_static(host),
@@ -175,14 +175,14 @@ pub fn metadata(asked: &Asked) -> Reply {
         isr_nodes: vec![index + 1],
         ..Default::default()
     };
-    let request: MetadataRequest = asked.decode();
+    let request: MetadataRequest = received.decode();
     let topics =
         request.topics.unwrap_or_default().into_iter().map(|topic| MetadataResponseTopic {
             name: topic.name,
             partitions: vec![partition(0), partition(1)],
             ..Default::default()
         });
-    asked.answer(&MetadataResponse {
+    received.respond(&MetadataResponse {
         brokers: vec![broker(1, "one"), broker(2, "two")],
         controller_id: 2,
         topics: topics.collect(),

@@ -17,7 +17,7 @@ async fn describe(connection: &Connection) -> Result<DescribeClusterResponse, Ca
 async fn requests_wait_for_one_reauthentication_even_if_its_caller_is_dropped() {
     let seen = Arc::new(Mutex::new(String::new()));
     let noted = Arc::clone(&seen);
-    let answer = move |asked: &Asked| {
+    let answer = move |received: &ReceivedRequest| {
         let mut seen = noted.lock().unwrap();
         // The third login is refused.
         let error_code = if seen.matches('A').count() == 2 { 58 } else { 0 };
@@ -26,16 +26,16 @@ async fn requests_wait_for_one_reauthentication_even_if_its_caller_is_dropped() 
             session_lifetime_ms: 100_000,
             ..Default::default()
         };
-        let (letter, reply) = match asked.api {
-            ApiKey::SaslHandshake => ('H', asked.answer(&SaslHandshakeResponse::default())),
-            ApiKey::SaslAuthenticate => ('A', asked.answer(&session)),
-            _ => ('.', described(asked, "id")),
+        let (letter, reply) = match received.api {
+            ApiKey::SaslHandshake => ('H', received.respond(&SaslHandshakeResponse::default())),
+            ApiKey::SaslAuthenticate => ('A', received.respond(&session)),
+            _ => ('.', described(received, "id")),
         };
         seen.push(letter);
         reply
     };
     let security = Security::default()
-        .over(Memory::default().with("one:1", broker(APIS, answer)))
+        .over(MemoryTransport::default().with("one:1", broker(APIS, answer)))
         .with_tokens(|| async {
             sleep(2 * SECOND).await;
             Ok(OAuthToken::new("token", Duration::ZERO))
@@ -57,9 +57,9 @@ async fn requests_wait_for_one_reauthentication_even_if_its_caller_is_dropped() 
 
 #[tokio::test(start_paused = true)]
 async fn losing_the_broker_during_login_is_retriable() {
-    for reply in [|_: &Asked| Reply::Close, |_: &Asked| Reply::Silence] {
+    for reply in [|_: &ReceivedRequest| Reply::Close, |_: &ReceivedRequest| Reply::Silence] {
         let security: Security = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=a\nsasl.password=b".parse().unwrap();
-        let security = security.over(Memory::default().with("one:1", broker(APIS, reply)));
+        let security = security.over(MemoryTransport::default().with("one:1", broker(APIS, reply)));
         let opened =
             Connection::open(&security, &address("one:1"), None, Default::default(), SECOND).await;
         assert_eq!(opened.unwrap_err().disposition(), Disposition::Retriable);
@@ -68,10 +68,10 @@ async fn losing_the_broker_during_login_is_retriable() {
 
 #[tokio::test(start_paused = true)]
 async fn the_throttle_time_of_any_response_delays_the_next_request() {
-    let throttling = |asked: &Asked| {
-        asked.answer(&DescribeClusterResponse { throttle_time_ms: 3_000, ..Default::default() })
+    let throttling = |received: &ReceivedRequest| {
+        received.respond(&DescribeClusterResponse { throttle_time_ms: 3_000, ..Default::default() })
     };
-    let brokers = Memory::default().with("one:1", broker(APIS, throttling));
+    let brokers = MemoryTransport::default().with("one:1", broker(APIS, throttling));
     let connection = open(&brokers, ConnectionConfig::default()).await.unwrap();
     let began = Instant::now();
     describe(&connection).await.unwrap();

@@ -72,7 +72,7 @@ impl Oversized {
     /// Notes the rejected records of a flight, and returns whether it has any.
     fn learn(&self, flight: &Flight<'_>) -> bool {
         let rejected = flight.deliveries.iter().filter_map(|(delivery, bytes)| {
-            let error = delivery.try_place()?.err()?;
+            let error = delivery.try_metadata()?.err()?;
             Some((oversized_topic(&error)?.into(), *bytes, error))
         });
         let mut has_any = false;
@@ -314,7 +314,7 @@ pub(super) async fn acknowledge(
     while let Some(mut flight) = flights.recv().await {
         let (mut written, mut failure) = (0, None);
         for (delivery, _) in &mut flight.deliveries {
-            let mut outcome = delivery.try_place();
+            let mut outcome = delivery.try_metadata();
             while outcome.is_none() {
                 outcome = timeout(PATIENCE, &mut *delivery).await.ok();
                 if outcome.is_none() {

@@ -7,7 +7,7 @@ use crate::settings::{
 };
 use crate::store;
 use futures_util::TryStreamExt;
-use headwater_client::internal::TokenAnswer;
+use headwater_client::internal::TokenResponse;
 use headwater_connector::{Error, Json, Properties, Setting, Settings};
 use headwater_s3_sink::internal::RESERVED;
 use object_store::aws::{AwsAuthorizer, AwsCredentialProvider};
@@ -165,7 +165,7 @@ impl Session {
         let form = HeaderValue::from_static("application/x-www-form-urlencoded");
         request.headers_mut().insert("content-type", form);
         let Reply { status, body } = self.execute(request).await?;
-        let answer = TokenAnswer::parse(status, &body);
+        let answer = TokenResponse::parse(status, &body);
         let Some(token) = answer.token else {
             let text = format!("{url} gives no token ({status} {})", answer.code);
             return Err(match answer.is_transient {

@@ -52,7 +52,7 @@ impl Servers {
 
     /// Moves on by `steps` servers, so that tasks spread over them and a retry goes to another.
     pub fn prefer(&mut self, steps: usize) {
-        self.client.prefer(steps);
+        self.client.rotate(steps);
     }
 
     pub async fn log_in(&mut self) -> Result<(), Error> {

@@ -2,7 +2,7 @@
 
 use super::error::ConsumerError;
 use super::fetched::Fetched;
-use super::group::{GroupAnswer, GroupCall};
+use super::group::{GroupCall, GroupResponse};
 use super::offsets::{CommitOffsets, CommittedOffset, FetchOffsets};
 use super::ownership::Rebalance;
 use headwater_client::core::admin::{ListOffsets, ListedOffset, PartitionKey};
@@ -62,7 +62,7 @@ pub enum Outcome {
     /// The outcome of [`Call::Commit`].
     Committed(BTreeMap<PartitionKey, Result<(), AdminError>>),
     /// The outcome of [`Call::Group`].
-    Group(u64, Result<GroupAnswer, CallError>),
+    Group(u64, Result<GroupResponse, CallError>),
 }
 
 /// The shell's next action.

@@ -18,7 +18,7 @@ pub struct CommitId(u64);
 
 /// A position in the sequence of commits.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Moment(u64);
+pub(super) struct CommitBarrier(u64);
 
 /// A commit's id and result.
 pub type Committed = (CommitId, Result<(), ConsumerError>);
@@ -31,13 +31,13 @@ struct Commit {
     id: CommitId,
     offsets: Offsets,
     /// Some of its partitions were revoked before it was sent.
-    is_late: bool,
+    has_revoked: bool,
 }
 
 impl Commit {
-    fn give_up(&mut self, gone: &BTreeSet<PartitionKey>) {
+    fn remove_revoked(&mut self, gone: &BTreeSet<PartitionKey>) {
         for partition in gone {
-            self.is_late |= self.offsets.remove(partition).is_some();
+            self.has_revoked |= self.offsets.remove(partition).is_some();
         }
     }
 }
@@ -48,11 +48,11 @@ pub(super) struct Commits {
     group: Option<String>,
     backoff: Backoff,
     waiting: VecDeque<Commit>,
-    under_way: Vec<Commit>,
+    in_flight: Vec<Commit>,
     /// The assignment was lost while the request was in flight, so it is not retried.
     lost: bool,
     /// Partitions that were revoked while the request was in flight. A retry omits them.
-    given_up: BTreeSet<PartitionKey>,
+    revoked: BTreeSet<PartitionKey>,
     resume_ms: u64,
     done: Vec<Committed>,
     next_id: u64,
@@ -64,9 +64,9 @@ impl Commits {
             group,
             backoff,
             waiting: VecDeque::new(),
-            under_way: Vec::new(),
+            in_flight: Vec::new(),
             lost: false,
-            given_up: BTreeSet::new(),
+            revoked: BTreeSet::new(),
             resume_ms: 0,
             done: Vec::new(),
             next_id: 0,
@@ -81,24 +81,24 @@ impl Commits {
         if self.waiting.len() >= COMMITS_MAX {
             return Err(ConsumerError::TooManyCommits { waiting: self.waiting.len() });
         }
-        let id = self.name();
+        let id = self.allocate_id();
         if offsets.is_empty() && self.is_idle() {
             self.done.push((id, Ok(())));
         } else {
             // Even an empty commit waits for the earlier ones.
-            self.waiting.push_back(Commit { id, offsets, is_late: false });
+            self.waiting.push_back(Commit { id, offsets, has_revoked: false });
         }
         Ok(id)
     }
 
     /// Registers a commit that fails at once, because its partitions now belong to other members.
     pub(super) fn push_lost(&mut self) -> CommitId {
-        let id = self.name();
+        let id = self.allocate_id();
         self.done.push((id, Err(ConsumerError::Rebalanced)));
         id
     }
 
-    fn name(&mut self) -> CommitId {
+    fn allocate_id(&mut self) -> CommitId {
         let id = CommitId(self.next_id);
         self.next_id += 1;
         id
@@ -107,23 +107,23 @@ impl Commits {
     /// The next request, if one is due.
     pub(super) fn next(&mut self, now_ms: u64, identity: &Identity) -> Option<CommitOffsets> {
         let group = self.group.clone()?;
-        if !self.under_way.is_empty() || self.waiting.is_empty() || self.resume_ms > now_ms {
+        if !self.in_flight.is_empty() || self.waiting.is_empty() || self.resume_ms > now_ms {
             return None;
         }
-        self.under_way = std::mem::take(&mut self.waiting).into();
+        self.in_flight = std::mem::take(&mut self.waiting).into();
         let mut offsets = Offsets::new();
-        for commit in &self.under_way {
+        for commit in &self.in_flight {
             offsets.extend(commit.offsets.clone());
         }
         if offsets.is_empty() {
-            self.settle(&BTreeMap::new());
+            self.complete(&BTreeMap::new());
             return None;
         }
         Some(CommitOffsets { group, identity: identity.clone(), offsets })
     }
 
     /// Handles the outcome of the request from [`Commits::next`]. Returns the offsets that the coordinator has stored.
-    pub(super) fn answered(
+    pub(super) fn handle_response(
         &mut self,
         now_ms: u64,
         outcomes: BTreeMap<PartitionKey, Result<(), AdminError>>,
@@ -136,71 +136,71 @@ impl Commits {
             matches!(code, Some(ErrorCode::StaleMemberEpoch | ErrorCode::RebalanceInProgress))
         });
         let is_lost = std::mem::take(&mut self.lost);
-        let given_up = std::mem::take(&mut self.given_up);
+        let given_up = std::mem::take(&mut self.revoked);
         if is_early && !is_lost && self.backoff.failures() + 1 < COMMIT_ATTEMPTS_MAX {
             self.resume_ms = now_ms.saturating_add(self.backoff.failed());
-            for mut commit in std::mem::take(&mut self.under_way).into_iter().rev() {
-                commit.give_up(&given_up);
+            for mut commit in std::mem::take(&mut self.in_flight).into_iter().rev() {
+                commit.remove_revoked(&given_up);
                 self.waiting.push_front(commit);
             }
             return Vec::new();
         }
         self.backoff.succeeded();
         let mut stored = BTreeMap::new();
-        for commit in &self.under_way {
+        for commit in &self.in_flight {
             for (key, offset) in &commit.offsets {
                 if matches!(outcomes.get(key), Some(Ok(()))) {
                     stored.insert(key.clone(), offset.offset);
                 }
             }
         }
-        self.settle(&outcomes);
+        self.complete(&outcomes);
         stored.into_iter().collect()
     }
 
     /// Fails the queued commits after the assignment was lost. Sending them after a rejoin would rewind the new owners'
     /// offsets.
-    pub(super) fn lose(&mut self) {
+    pub(super) fn fail_lost(&mut self) {
         let waiting = std::mem::take(&mut self.waiting).into_iter();
         self.done.extend(waiting.map(|commit| (commit.id, Err(ConsumerError::Rebalanced))));
-        self.lost = !self.under_way.is_empty();
+        self.lost = !self.in_flight.is_empty();
     }
 
     /// Whether a commit request from before the loss of the assignment is still in flight.
-    pub(super) fn has_lost_under_way(&self) -> bool {
+    pub(super) fn has_lost_in_flight(&self) -> bool {
         self.lost
     }
 
     /// Removes revoked partitions from the pending commits. A later generation of this member must not commit them,
     /// because the new owners resume from an earlier offset.
-    pub(super) fn give_up(&mut self, gone: &[TopicPartition]) {
+    pub(super) fn remove_revoked(&mut self, gone: &[TopicPartition]) {
         let gone: BTreeSet<PartitionKey> = gone.iter().map(TopicPartition::key).collect();
-        self.waiting.iter_mut().for_each(|commit| commit.give_up(&gone));
-        if !self.under_way.is_empty() {
-            self.given_up.extend(gone);
+        self.waiting.iter_mut().for_each(|commit| commit.remove_revoked(&gone));
+        if !self.in_flight.is_empty() {
+            self.revoked.extend(gone);
         }
     }
 
     /// The position after all commits so far.
-    pub(super) fn now(&self) -> Moment {
-        Moment(self.next_id)
+    pub(super) fn barrier(&self) -> CommitBarrier {
+        CommitBarrier(self.next_id)
     }
 
-    /// Whether every commit before `moment` has completed. Later ones are ignored, because a busy application always
+    /// Whether every commit before `barrier` has completed. Later ones are ignored, because a busy application always
     /// has some pending.
-    pub(super) fn is_settled(&self, moment: Moment) -> bool {
-        let oldest = self.under_way.first().or(self.waiting.front());
-        oldest.is_none_or(|commit| commit.id.0 >= moment.0)
+    pub(super) fn is_complete(&self, barrier: CommitBarrier) -> bool {
+        let oldest = self.in_flight.first().or(self.waiting.front());
+        oldest.is_none_or(|commit| commit.id.0 >= barrier.0)
     }
 
     /// Whether no commit is queued or in flight.
     pub(super) fn is_idle(&self) -> bool {
-        self.waiting.is_empty() && self.under_way.is_empty()
+        self.waiting.is_empty() && self.in_flight.is_empty()
     }
 
     /// The earliest time for the next request, if commits are queued and none is in flight.
     pub(super) fn resume_ms(&self) -> Option<u64> {
-        (self.under_way.is_empty() && !self.waiting.is_empty()).then_some(self.resume_ms)
+        (self.in_flight.is_empty() && !self.waiting.is_empty()).then_some(self.resume_ms)
     }
 
     /// The results of the commits that have completed since the last call.
@@ -208,13 +208,13 @@ impl Commits {
         std::mem::take(&mut self.done)
     }
 
-    fn settle(&mut self, outcomes: &BTreeMap<PartitionKey, Result<(), AdminError>>) {
-        for commit in std::mem::take(&mut self.under_way) {
+    fn complete(&mut self, outcomes: &BTreeMap<PartitionKey, Result<(), AdminError>>) {
+        for commit in std::mem::take(&mut self.in_flight) {
             let mut errors =
                 commit.offsets.keys().filter_map(|key| outcomes.get(key)?.as_ref().err());
             let outcome = match errors.next() {
-                Some(error) => Err(in_words(error)),
-                None if commit.is_late => Err(ConsumerError::Rebalanced),
+                Some(error) => Err(commit_error(error)),
+                None if commit.has_revoked => Err(ConsumerError::Rebalanced),
                 None => Ok(()),
             };
             self.done.push((commit.id, outcome));
@@ -222,7 +222,7 @@ impl Commits {
     }
 }
 
-fn in_words(error: &AdminError) -> ConsumerError {
+fn commit_error(error: &AdminError) -> ConsumerError {
     match error.error_code() {
         Some(
             ErrorCode::UnknownMemberId
@@ -247,7 +247,10 @@ mod tests {
 
     fn offsets(places: &[(i32, i64)]) -> Offsets {
         let offset = |offset| CommittedOffset { offset, ..Default::default() };
-        places.iter().map(|&(at, place)| (PartitionKey::new("t", at), offset(place))).collect()
+        places
+            .iter()
+            .map(|&(at, position)| (PartitionKey::new("t", at), offset(position)))
+            .collect()
     }
 
     fn ok(places: &[i32]) -> BTreeMap<PartitionKey, Result<(), AdminError>> {
@@ -270,10 +273,10 @@ mod tests {
         let second = commits.push(offsets(&[(0, 2), (1, 5)])).unwrap();
         let third = commits.push(offsets(&[(0, 3)])).unwrap();
         assert_eq!(commits.next(0, &identity), None, "one at a time");
-        assert_eq!(commits.answered(0, ok(&[0])), [(PartitionKey::new("t", 0), 1)]);
+        assert_eq!(commits.handle_response(0, ok(&[0])), [(PartitionKey::new("t", 0), 1)]);
         assert_eq!(commits.take_done(), [(first, Ok(()))]);
         assert_eq!(commits.next(0, &identity).unwrap().offsets, offsets(&[(0, 3), (1, 5)]));
-        commits.answered(0, ok(&[0, 1]));
+        commits.handle_response(0, ok(&[0, 1]));
         assert_eq!(commits.take_done(), [(second, Ok(())), (third, Ok(()))]);
         assert!(commits.is_idle());
     }
@@ -286,12 +289,12 @@ mod tests {
             commits.next(0, &Identity::default()).unwrap();
             let newer = Identity { epoch: 7, ..Default::default() };
             for _ in 1..COMMIT_ATTEMPTS_MAX {
-                commits.answered(0, refused(code));
+                commits.handle_response(0, refused(code));
                 assert_eq!(commits.next(0, &newer), None, "not at once");
                 let resume_ms = commits.resume_ms().unwrap();
                 assert_eq!(commits.next(resume_ms, &newer).unwrap().identity.epoch, 7);
             }
-            commits.answered(0, refused(code));
+            commits.handle_response(0, refused(code));
             assert_eq!(commits.take_done()[0].1, Err(ConsumerError::Rebalanced), "not for ever");
         }
     }
@@ -301,7 +304,7 @@ mod tests {
         let mut commits = commits();
         commits.push(offsets(&[(0, 1)])).unwrap();
         commits.next(0, &Identity::default()).unwrap();
-        commits.answered(0, refused(ErrorCode::UnknownMemberId));
+        commits.handle_response(0, refused(ErrorCode::UnknownMemberId));
         assert_eq!(commits.take_done()[0].1, Err(ConsumerError::Rebalanced));
     }
 
@@ -311,9 +314,9 @@ mod tests {
         let first = commits.push(offsets(&[(0, 1)])).unwrap();
         commits.next(0, &Identity::default()).unwrap();
         let second = commits.push(offsets(&[(0, 2)])).unwrap();
-        commits.lose();
+        commits.fail_lost();
         assert_eq!(commits.take_done(), [(second, Err(ConsumerError::Rebalanced))]);
-        commits.answered(0, refused(ErrorCode::StaleMemberEpoch));
+        commits.handle_response(0, refused(ErrorCode::StaleMemberEpoch));
         assert_eq!(commits.take_done(), [(first, Err(ConsumerError::Rebalanced))]);
         assert!(commits.is_idle());
     }
@@ -325,13 +328,13 @@ mod tests {
         commits.next(0, &Identity::default()).unwrap();
         let second = commits.push(offsets(&[(0, 2), (1, 5)])).unwrap();
         let third = commits.push(offsets(&[(1, 6)])).unwrap();
-        commits.give_up(&[TopicPartition::new("t", 0)]);
+        commits.remove_revoked(&[TopicPartition::new("t", 0)]);
         // This error makes the consumer retry the first commit.
-        commits.answered(0, refused(ErrorCode::StaleMemberEpoch));
+        commits.handle_response(0, refused(ErrorCode::StaleMemberEpoch));
         let resume_ms = commits.resume_ms().unwrap();
         let next = commits.next(resume_ms, &Identity::default()).unwrap();
         assert_eq!(next.offsets, offsets(&[(1, 6)]));
-        commits.answered(resume_ms, ok(&[1]));
+        commits.handle_response(resume_ms, ok(&[1]));
         let late = Err(ConsumerError::Rebalanced);
         assert_eq!(commits.take_done(), [(first, late.clone()), (second, late), (third, Ok(()))]);
     }

@@ -2,22 +2,24 @@
 //! events come out.
 //!
 //! It has two users. The shell's task calls [`Consumer::poll`] until that says to wait, and passes each call's outcome
-//! to [`Consumer::answered`]. The application takes records with [`Consumer::take_next`], in `application`. Polling
+//! to [`Consumer::handle_response`]. The application takes records with [`Consumer::take_next`], in `application`. Polling
 //! again means that it has processed the previous records. Only then are their offsets auto-committed and revoked
 //! partitions released to other members.
 
 use super::action::{Action, Call, Outcome};
-use super::commits::{Commits, Committed, Moment, Offsets};
+use super::commits::{CommitBarrier, Commits, Committed, Offsets};
 use super::error::ConsumerError;
-use super::fetcher::{Fetcher, News, is_passing};
-use super::group::{ClassicMember, ConsumerMember, GroupCall, Member, Step, Topics, unserved};
+use super::fetcher::{Fetcher, MetadataChanges, is_transient};
+use super::group::{
+    ClassicMember, ConsumerMember, GroupCall, Member, Step, Topics, coordinator_error,
+};
 use super::limits::CLOSE_MS;
-use super::missing::Missing;
+use super::metadata_refresher::MetadataRefresher;
+use super::missing_topics::MissingTopics;
 use super::offsets::{CommittedOffset, FetchOffsets, Identity};
 use super::ownership::Ownership;
 use super::partition::TopicPartition;
-use super::positions::{Place, Positions};
-use super::refreshing::Refreshing;
+use super::positions::{Position, Positions};
 use super::settings::{GroupProtocol, Isolation, Settings, StartAt};
 use headwater_client::core::admin::ListOffsets;
 use headwater_client::core::{Backoff, Cluster, Disposition, LeaderHint, MetadataRequestFor};
@@ -28,8 +30,8 @@ mod application;
 
 /// How the consumer gets its partitions.
 #[derive(Debug)]
-enum Source {
-    Nowhere,
+enum SubscriptionType {
+    None,
     /// The application assigns them manually.
     Assigned,
     /// The group assigns them. `member` is `None` while the application is not polling.
@@ -52,13 +54,13 @@ enum Closing {
 
 /// A member that leaves once its commits have completed. The coordinator would reject them after it has left.
 #[derive(Debug)]
-struct Parting {
+struct LeavingMember {
     /// `None` if the group does not know the member, which then cannot commit.
     identity: Option<Identity>,
     /// The member leaves once all commits before this position have completed.
-    after: Moment,
+    after: CommitBarrier,
     /// The request to leave the group. `None` for a member that is expected back.
-    farewell: Option<Call>,
+    leave_request: Option<Call>,
     /// Set until the member's first heartbeat is answered. Otherwise the coordinator could see the leave request first,
     /// and keep a dead member until its session times out.
     joining: Option<u64>,
@@ -66,42 +68,42 @@ struct Parting {
 
 /// The position up to which a partition's records were delivered to the application.
 #[derive(Debug)]
-struct Given {
+struct DeliveredPosition {
     source: TopicPartition,
     generation: u64,
-    place: Place,
+    position: Position,
 }
 
 /// A consumer without I/O.
 #[derive(Debug)]
 pub struct Consumer {
     settings: Settings,
-    source: Source,
+    subscription: SubscriptionType,
     /// The current member's serial number, used to ignore responses for earlier members.
-    member: u64,
+    member_serial: u64,
     /// The member before this one, until it has left.
-    parting: Option<Parting>,
+    leaving: Option<LeavingMember>,
     /// The serial number of the leave request that has no response yet.
-    farewell: Option<u64>,
+    leave_in_flight: Option<u64>,
     /// Why the coordinator is not serving this member, according to its last response.
-    unserved: Option<ConsumerError>,
+    coordinator_error: Option<ConsumerError>,
     ownership: Ownership,
     /// Commits before this position must complete before revoked partitions are released.
-    letting_go: Moment,
+    revocation_barrier: CommitBarrier,
     /// How often the group has changed the consumer's partitions.
     rebalances: u64,
     positions: Positions,
     fetcher: Fetcher,
     commits: Commits,
     auto_commit_ms: u64,
-    refreshing: Refreshing,
-    missing: Missing,
+    refresher: MetadataRefresher,
+    missing: MissingTopics,
     calls: VecDeque<Call>,
     hints: VecDeque<LeaderHint>,
     /// Records that were delivered to the application, but may not be processed yet.
-    given: Vec<Given>,
+    delivered: Vec<DeliveredPosition>,
     /// When the application last stopped polling; `None` while it is waiting for records.
-    away_since_ms: Option<u64>,
+    last_poll_ms: Option<u64>,
     closing: Closing,
 }
 
@@ -113,24 +115,24 @@ impl Consumer {
         let mut positions = Positions::new(settings.offset_reset);
         positions.began_ms = settings.began_ms;
         Self {
-            source: Source::Nowhere,
-            member: 0,
-            parting: None,
-            farewell: None,
-            unserved: None,
+            subscription: SubscriptionType::None,
+            member_serial: 0,
+            leaving: None,
+            leave_in_flight: None,
+            coordinator_error: None,
             ownership: Ownership::default(),
-            letting_go: Moment::default(),
+            revocation_barrier: CommitBarrier::default(),
             rebalances: 0,
             positions,
             fetcher: Fetcher::new(settings.clone()),
             commits: Commits::new(group, backoff.clone()),
             auto_commit_ms: now_ms.saturating_add(settings.auto_commit_ms.unwrap_or(0)),
-            refreshing: Refreshing::new(now_ms, settings.metadata_age_max_ms, backoff),
-            missing: Missing::default(),
+            refresher: MetadataRefresher::new(now_ms, settings.metadata_age_max_ms, backoff),
+            missing: MissingTopics::default(),
             calls: VecDeque::new(),
             hints: VecDeque::new(),
-            given: Vec::new(),
-            away_since_ms: Some(now_ms),
+            delivered: Vec::new(),
+            last_poll_ms: Some(now_ms),
             closing: Closing::No,
             settings,
         }
@@ -143,17 +145,17 @@ impl Consumer {
         if let Some(hint) = self.hints.pop_front() {
             return Action::Learn(hint);
         }
-        self.positions.note_topic_ids(cluster);
+        self.positions.record_topic_ids(cluster);
         if self.closing != Closing::No {
             return self.poll_closing(now_ms, cluster);
         }
-        self.refreshing.look_at(cluster);
-        if self.refreshing.is_to_be_found() {
+        self.refresher.observe(cluster);
+        if self.refresher.needs_bootstrap() {
             // Request metadata first, because any other call would retry for a long time without reporting an error.
-            self.want_everything_again();
+            self.request_full_refresh();
         }
-        self.look_for_topics(cluster);
-        self.watch_the_application(now_ms);
+        self.check_missing_topics(cluster);
+        self.check_poll_interval(now_ms);
         let mut until_ms = self.poll_member(now_ms, cluster);
         until_ms = until_ms.min(self.poll_commits(now_ms));
         if let Some(call) = self.calls.pop_front() {
@@ -183,53 +185,56 @@ impl Consumer {
         if let Some((broker, request)) = request {
             return Action::Call(Call::Fetch { broker, request });
         }
-        if let Source::Group { member: Some(member), .. } = &self.source {
-            outdated.extend(member.missing(cluster));
+        if let SubscriptionType::Group { member: Some(member), .. } = &self.subscription {
+            outdated.extend(member.missing_topics(cluster));
         }
-        self.want_topics(outdated);
-        if self.refreshing.is_old(now_ms) {
-            self.want_everything_again();
+        self.request_metadata(outdated);
+        if self.refresher.take_periodic_refresh(now_ms) {
+            self.request_full_refresh();
         }
-        if let Some(wanted) = self.refreshing.next(now_ms) {
+        if let Some(wanted) = self.refresher.next(now_ms) {
             return Action::Call(Call::Refresh(wanted));
         }
         let more = [
-            self.refreshing.wait_ms(),
+            self.refresher.wait_ms(),
             self.positions.resume_ms(now_ms),
             self.fetcher.resume_ms(now_ms),
-            self.silence_ms(),
+            self.poll_deadline_ms(),
         ];
         let until_ms = more.into_iter().flatten().fold(until_ms, u64::min);
         Action::Wait { until_ms: until_ms.max(now_ms + 1) }
     }
 
     /// Handles the outcome of a call.
-    pub fn answered(&mut self, now_ms: u64, outcome: Outcome) {
-        let again_ms = now_ms.saturating_add(self.settings.backoff.max_ms);
+    #[doc(alias = "answered")]
+    pub fn handle_response(&mut self, now_ms: u64, outcome: Outcome) {
+        let retry_ms = now_ms.saturating_add(self.settings.backoff.max_ms);
         let errors = match outcome {
             Outcome::Refreshed(outcome) => {
-                self.refreshing.answered(now_ms, outcome.is_ok());
-                self.missing.look_again();
-                let error =
-                    outcome.err().filter(|it| !is_passing(it) || self.refreshing.reports(it));
-                error.into_iter().for_each(|error| self.fetcher.tell(error.into()));
+                self.refresher.handle_response(now_ms, outcome.is_ok());
+                self.missing.schedule_check();
+                let error = outcome
+                    .err()
+                    .filter(|it| !is_transient(it) || self.refresher.record_failure(it));
+                error.into_iter().for_each(|error| self.fetcher.report_error(error.into()));
                 Vec::new()
             }
             Outcome::Fetched(broker, outcome) => {
-                let news = self.fetcher.answered(now_ms, broker, outcome, &mut self.positions);
-                let News { hints, outdated } = news;
+                let changes =
+                    self.fetcher.handle_response(now_ms, broker, outcome, &mut self.positions);
+                let MetadataChanges { hints, outdated } = changes;
                 self.hints.extend(hints);
-                self.want_topics(outdated);
+                self.request_metadata(outdated);
                 Vec::new()
             }
             Outcome::ListedOffsets(ticket, outcomes) => {
-                self.positions.found_listed(again_ms, ticket, outcomes)
+                self.positions.handle_list_offsets(retry_ms, ticket, outcomes)
             }
             Outcome::FetchedOffsets(ticket, outcomes) => {
-                self.positions.found_committed(again_ms, ticket, outcomes)
+                self.positions.handle_committed_offsets(retry_ms, ticket, outcomes)
             }
             Outcome::Committed(outcomes) => {
-                for (key, offset) in self.commits.answered(now_ms, outcomes) {
+                for (key, offset) in self.commits.handle_response(now_ms, outcomes) {
                     if let Some(assigned) = self.positions.get_mut(&TopicPartition::from(&key)) {
                         assigned.committed = Some(offset);
                     }
@@ -237,20 +242,21 @@ impl Consumer {
                 Vec::new()
             }
             Outcome::Group(member, outcome) => {
-                if member == self.member
-                    && let Source::Group { member: Some(member), .. } = &mut self.source
+                if member == self.member_serial
+                    && let SubscriptionType::Group { member: Some(member), .. } =
+                        &mut self.subscription
                 {
                     let group = self.settings.group.as_ref().map(|group| group.id.as_str());
-                    self.unserved = unserved(group.unwrap_or_default(), &outcome);
-                    member.answered(now_ms, outcome);
-                } else if self.farewell == Some(member) {
-                    self.farewell = None;
-                } else if let Some(parting) = &mut self.parting
-                    && parting.joining == Some(member)
+                    self.coordinator_error = coordinator_error(group.unwrap_or_default(), &outcome);
+                    member.handle_response(now_ms, outcome);
+                } else if self.leave_in_flight == Some(member) {
+                    self.leave_in_flight = None;
+                } else if let Some(leaving) = &mut self.leaving
+                    && leaving.joining == Some(member)
                 {
                     // Leave regardless of the outcome: the coordinator may know the member even if the response was
                     // lost.
-                    parting.joining = None;
+                    leaving.joining = None;
                 }
                 Vec::new()
             }
@@ -258,7 +264,7 @@ impl Consumer {
         for error in errors {
             // Report only fatal errors. The lookup is retried until it succeeds.
             if error.disposition() == Disposition::Fatal {
-                self.fetcher.tell(error);
+                self.fetcher.report_error(error);
             }
         }
     }
@@ -282,7 +288,7 @@ impl Consumer {
 
     /// Whether there may be something for the application.
     pub fn has_something(&self) -> bool {
-        self.ownership.has_news() || self.fetcher.has_something()
+        self.ownership.has_events() || self.fetcher.has_records_or_errors()
     }
 
     // ---- Shared by both sides ----
@@ -292,36 +298,36 @@ impl Consumer {
             let limit_ms = *until_ms.get_or_insert(now_ms.saturating_add(CLOSE_MS));
             // Confirm rebalance events on behalf of the closed application. A rebalancing group accepts no commits
             // until this member has done its part.
-            while self.ownership.next_news().is_some() {
-                self.ownership.heard();
+            while self.ownership.next_event().is_some() {
+                self.ownership.confirm_event();
                 // Pending commits must complete before the partitions move to other members.
-                self.letting_go = self.commits.now();
+                self.revocation_barrier = self.commits.barrier();
             }
             let member_ms = self.poll_member(now_ms, cluster);
             let commits_ms = self.poll_commits_now(now_ms);
-            let refresh = || self.refreshing.next(now_ms).map(Call::Refresh);
+            let refresh = || self.refresher.next(now_ms).map(Call::Refresh);
             if let Some(call) = self.calls.pop_front().or_else(refresh) {
                 return Action::Call(call);
             }
             if !self.commits.is_idle() && now_ms < limit_ms {
-                let refresh_ms = self.refreshing.wait_ms().unwrap_or(u64::MAX);
+                let refresh_ms = self.refresher.wait_ms().unwrap_or(u64::MAX);
                 let until_ms = member_ms.min(commits_ms).min(refresh_ms).min(limit_ms);
                 return Action::Wait { until_ms: until_ms.max(now_ms + 1) };
             }
             self.leave();
-            self.source = Source::Nowhere;
+            self.subscription = SubscriptionType::None;
             self.closing = Closing::Leaving;
         }
         if self.closing == Closing::Leaving
-            && let Some(parting) = self.parting.take_if(|parting| parting.joining.is_none())
+            && let Some(leaving) = self.leaving.take_if(|leaving| leaving.joining.is_none())
         {
             // The commits have completed or timed out, so leave now.
-            self.calls.extend(parting.farewell);
+            self.calls.extend(leaving.leave_request);
         }
         if let Some(call) = self.calls.pop_front() {
             return Action::Call(call);
         }
-        if self.closing == Closing::Leaving && self.farewell.is_some() {
+        if self.closing == Closing::Leaving && self.leave_in_flight.is_some() {
             return Action::Wait { until_ms: u64::MAX };
         }
         self.closing = Closing::Finished;
@@ -330,46 +336,49 @@ impl Consumer {
 
     /// Executes the member's steps, and returns the time at which to poll it again.
     fn poll_member(&mut self, now_ms: u64, cluster: &Cluster) -> u64 {
-        self.part();
-        if self.parting.is_some() {
+        self.maybe_send_leave();
+        if self.leaving.is_some() {
             return u64::MAX;
         }
-        if self.ownership.may_settle() && self.commits.is_settled(self.letting_go) {
-            self.take_up(now_ms);
+        if self.ownership.can_apply_target() && self.commits.is_complete(self.revocation_barrier) {
+            self.apply_assignment(now_ms);
         }
         // A fenced member rejoins only after its last commit has ended. It keeps its id, and a recreated group reuses
         // the same epochs. So a retry of that commit could be mistaken for one of the new membership.
-        while !self.refreshing.is_for_member() && !self.commits.has_lost_under_way() {
-            let Source::Group { topics, member: Some(member) } = &mut self.source else { break };
+        while !self.refresher.is_member_waiting() && !self.commits.has_lost_in_flight() {
+            let SubscriptionType::Group { topics, member: Some(member) } = &mut self.subscription
+            else {
+                break;
+            };
             match member.poll(now_ms, topics, cluster) {
                 Step::Send(call) => {
-                    self.calls.push_back(Call::Group { member: self.member, call });
+                    self.calls.push_back(Call::Group { member: self.member_serial, call });
                 }
-                Step::Own(target) => {
-                    if let Some(leaving) = self.ownership.aim(target) {
+                Step::Reconcile(target) => {
+                    if let Some(leaving) = self.ownership.set_target(target) {
                         for partition in leaving {
                             if let Some(assigned) = self.positions.get_mut(&partition) {
-                                assigned.leaving = true;
+                                assigned.pending_revocation = true;
                             }
                         }
                     } else {
-                        self.take_up(now_ms);
+                        self.apply_assignment(now_ms);
                     }
                 }
-                Step::Lose => {
-                    self.commits.lose();
-                    for partition in self.ownership.lose() {
+                Step::PartitionsLost => {
+                    self.commits.fail_lost();
+                    for partition in self.ownership.lose_all() {
                         self.positions.remove(&partition);
                     }
-                    member.owns(now_ms, &BTreeSet::new());
+                    member.set_owned(now_ms, &BTreeSet::new());
                 }
-                Step::Refresh(wanted) => self.refreshing.want_for_member(wanted),
+                Step::Refresh(wanted) => self.refresher.request_for_member(wanted),
                 Step::Unsupported => self.join_classic(),
                 Step::Failed(error) => {
                     let group = self.settings.group.as_ref().map(|group| group.id.as_str());
                     self.fetcher
-                        .tell(error.told_by_coordinator(group.unwrap_or_default(), cluster));
-                    self.go_without_member();
+                        .report_error(error.with_coordinator(group.unwrap_or_default(), cluster));
+                    self.leave_until_next_poll();
                 }
                 Step::Wait(until_ms) => return until_ms,
             }
@@ -378,18 +387,18 @@ impl Consumer {
     }
 
     /// Applies the new assignment once no revocation or commit blocks it.
-    fn take_up(&mut self, now_ms: u64) {
-        let (gone, come) = self.ownership.take_up();
+    fn apply_assignment(&mut self, now_ms: u64) {
+        let (gone, come) = self.ownership.apply_target();
         self.rebalances += u64::from(!gone.is_empty() || !come.is_empty());
-        self.commits.give_up(&gone);
+        self.commits.remove_revoked(&gone);
         for partition in gone {
             self.positions.remove(&partition);
         }
         for partition in come {
             self.add(partition, StartAt::Committed);
         }
-        if let Source::Group { member: Some(member), .. } = &mut self.source {
-            member.owns(now_ms, self.ownership.owned());
+        if let SubscriptionType::Group { member: Some(member), .. } = &mut self.subscription {
+            member.set_owned(now_ms, self.ownership.owned());
         }
     }
 
@@ -399,7 +408,7 @@ impl Consumer {
         };
         if self.settings.group.is_some() && self.auto_commit_ms <= now_ms {
             self.auto_commit_ms = now_ms.saturating_add(every_ms);
-            let offsets = self.dirty(|_| true);
+            let offsets = self.uncommitted_offsets(|_| true);
             if !offsets.is_empty() {
                 let _ = self.commits.push(offsets);
             }
@@ -409,14 +418,16 @@ impl Consumer {
     }
 
     fn poll_commits_now(&mut self, now_ms: u64) -> u64 {
-        let identity = match (&self.parting, &self.source) {
-            (Some(parting), _) => parting.identity.clone(),
+        let identity = match (&self.leaving, &self.subscription) {
+            (Some(leaving), _) => leaving.identity.clone(),
             // Commit only as a member. An empty group accepts commits from non-members, including one that it has
             // removed, which would rewind its offsets.
-            (None, Source::Group { member, .. }) => {
+            (None, SubscriptionType::Group { member, .. }) => {
                 member.as_ref().and_then(|member| member.identity())
             }
-            (None, Source::Nowhere | Source::Assigned) => Some(Identity::default()),
+            (None, SubscriptionType::None | SubscriptionType::Assigned) => {
+                Some(Identity::default())
+            }
         };
         let Some(identity) = identity else { return u64::MAX };
         if let Some(commit) = self.commits.next(now_ms, &identity) {
@@ -426,85 +437,89 @@ impl Consumer {
     }
 
     /// The offsets that have not been committed yet.
-    fn dirty(&self, which: impl Fn(&TopicPartition) -> bool) -> Offsets {
+    fn uncommitted_offsets(&self, which: impl Fn(&TopicPartition) -> bool) -> Offsets {
         let wanted = self.positions.iter().filter(|(partition, _)| which(partition));
         let dirty = wanted.filter_map(|(partition, assigned)| {
-            let place = assigned.committable()?;
+            let position = assigned.committable()?;
             let offset = CommittedOffset {
-                offset: place.offset,
-                leader_epoch: place.epoch,
+                offset: position.offset,
+                leader_epoch: position.epoch,
                 metadata: String::new(),
             };
-            (assigned.committed != Some(place.offset)).then(|| (partition.key(), offset))
+            (assigned.committed != Some(position.offset)).then(|| (partition.key(), offset))
         });
         dirty.collect()
     }
 
     /// Leaves the group if the application has not polled within `max.poll.interval.ms` (KIP-62).
-    fn watch_the_application(&mut self, now_ms: u64) {
-        if self.silence_ms().is_none_or(|silent_ms| silent_ms > now_ms) {
+    fn check_poll_interval(&mut self, now_ms: u64) {
+        if self.poll_deadline_ms().is_none_or(|silent_ms| silent_ms > now_ms) {
             return;
         }
-        self.go_without_member();
+        self.leave_until_next_poll();
     }
 
     /// Leaves the group and drops the assignment until the application polls again.
-    fn go_without_member(&mut self) {
-        self.say_farewell();
-        for partition in self.ownership.lose() {
+    fn leave_until_next_poll(&mut self) {
+        self.begin_leave();
+        for partition in self.ownership.lose_all() {
             self.positions.remove(&partition);
         }
     }
 
-    fn silence_ms(&self) -> Option<u64> {
-        let Source::Group { member: Some(_), .. } = self.source else { return None };
-        let silent_ms = self.away_since_ms?.saturating_add(self.settings.poll_interval_max_ms);
+    fn poll_deadline_ms(&self) -> Option<u64> {
+        let SubscriptionType::Group { member: Some(_), .. } = self.subscription else {
+            return None;
+        };
+        let silent_ms = self.last_poll_ms?.saturating_add(self.settings.poll_interval_max_ms);
         Some(silent_ms)
     }
 
     /// Leaves the group and drops all partitions.
     fn leave(&mut self) {
-        self.say_farewell();
+        self.begin_leave();
         self.ownership = Ownership::default();
-        self.given.clear();
+        self.delivered.clear();
         self.positions.clear();
     }
 
-    fn say_farewell(&mut self) {
-        let Source::Group { member, .. } = &mut self.source else { return };
+    fn begin_leave(&mut self) {
+        let SubscriptionType::Group { member, .. } = &mut self.subscription else { return };
         let Some(mut member) = member.take() else { return };
-        let joining = self.member;
-        self.member += 1;
-        if self.parting.is_some() {
+        let joining = self.member_serial;
+        self.member_serial += 1;
+        if self.leaving.is_some() {
             // The previous member has not left yet, so this one never joined.
             return;
         }
         let identity = member.identity();
         if identity.is_none() {
-            self.commits.lose();
+            self.commits.fail_lost();
         }
-        let farewell = member.leave();
+        let leave_request = member.leave();
         // Wait only for a joining heartbeat, which is answered at once. A classic JoinGroup may itself be waiting for
         // this leave request.
-        let is_heartbeat = matches!(farewell, Some(GroupCall::ConsumerHeartbeat(_)));
+        let is_heartbeat = matches!(leave_request, Some(GroupCall::ConsumerHeartbeat(_)));
         let joining = (identity.is_none() && is_heartbeat).then_some(joining);
-        let farewell = farewell.map(|call| {
-            let number = self.member;
-            self.farewell = Some(number);
-            self.member += 1;
+        let leave_request = leave_request.map(|call| {
+            let number = self.member_serial;
+            self.leave_in_flight = Some(number);
+            self.member_serial += 1;
             Call::Group { member: number, call }
         });
-        self.parting = Some(Parting { identity, after: self.commits.now(), farewell, joining });
-        self.part();
+        self.leaving =
+            Some(LeavingMember { identity, after: self.commits.barrier(), leave_request, joining });
+        self.maybe_send_leave();
     }
 
     /// Sends the previous member's leave request once its join and its commits have completed.
-    fn part(&mut self) {
+    fn maybe_send_leave(&mut self) {
         let commits = &self.commits;
-        let may_go =
-            |parting: &mut Parting| parting.joining.is_none() && commits.is_settled(parting.after);
-        if let Some(parting) = self.parting.take_if(may_go) {
-            self.calls.extend(parting.farewell);
+        let may_go = |leaving: &mut LeavingMember| {
+            leaving.joining.is_none() && commits.is_complete(leaving.after)
+        };
+        if let Some(leaving) = self.leaving.take_if(may_go) {
+            self.calls.extend(leaving.leave_request);
         }
     }
 
@@ -513,9 +528,9 @@ impl Consumer {
         if group.protocol == GroupProtocol::Classic {
             return self.join_classic();
         }
-        let id = member_id(self.settings.seed, self.member);
+        let id = member_id(self.settings.seed, self.member_serial);
         let new = ConsumerMember::new(group.clone(), &self.settings, &id);
-        if let Source::Group { member, .. } = &mut self.source {
+        if let SubscriptionType::Group { member, .. } = &mut self.subscription {
             *member = Some(Box::new(new));
         }
     }
@@ -523,32 +538,32 @@ impl Consumer {
     fn join_classic(&mut self) {
         let Some(group) = &self.settings.group else { return };
         let new = ClassicMember::new(group.clone(), &self.settings);
-        if let Source::Group { member, .. } = &mut self.source {
+        if let SubscriptionType::Group { member, .. } = &mut self.subscription {
             *member = Some(Box::new(new));
         }
     }
 
     fn add(&mut self, partition: TopicPartition, start: StartAt) {
-        match self.possible(&partition, start) {
+        match self.resolve_start(&partition, start) {
             Ok(start) => self.positions.add(partition, start),
             Err(error) => {
                 self.positions.add(partition.clone(), StartAt::Latest);
-                self.positions.get_lost(&partition);
-                self.fetcher.tell(error);
+                self.positions.require_seek(&partition);
+                self.fetcher.report_error(error);
             }
         }
     }
 
     /// Validates a start position. Without a group there are no committed offsets, so the reset policy applies instead.
-    fn possible(
+    fn resolve_start(
         &self,
         partition: &TopicPartition,
         start: StartAt,
     ) -> Result<StartAt, ConsumerError> {
         match start {
             StartAt::Committed if self.settings.group.is_none() => {
-                let place = self.settings.offset_reset.place();
-                place.ok_or_else(|| ConsumerError::NoOffset { partition: partition.clone() })
+                let position = self.settings.offset_reset.start_at();
+                position.ok_or_else(|| ConsumerError::NoOffset { partition: partition.clone() })
             }
             StartAt::Offset(offset) => check_offset(partition, offset).map(|()| start),
             _ => Ok(start),
@@ -556,36 +571,40 @@ impl Consumer {
     }
 
     /// Reports topics that cannot be read, so that the application does not wait for them silently.
-    fn look_for_topics(&mut self, cluster: &Cluster) {
-        let wanted = || match &self.source {
-            Source::Assigned => self.positions.iter().map(|(at, _)| at.topic.to_string()).collect(),
-            Source::Group { topics: Topics::Names(names), .. } => {
+    fn check_missing_topics(&mut self, cluster: &Cluster) {
+        let wanted = || match &self.subscription {
+            SubscriptionType::Assigned => {
+                self.positions.iter().map(|(at, _)| at.topic.to_string()).collect()
+            }
+            SubscriptionType::Group { topics: Topics::Names(names), .. } => {
                 names.iter().map(|name| name.to_string()).collect()
             }
-            Source::Nowhere | Source::Group { topics: Topics::Pattern(_), .. } => BTreeSet::new(),
+            SubscriptionType::None | SubscriptionType::Group { topics: Topics::Pattern(_), .. } => {
+                BTreeSet::new()
+            }
         };
-        let (refused, unasked) = self.missing.look(wanted, cluster);
-        refused.into_iter().for_each(|error| self.fetcher.tell(error));
-        self.want_topics(unasked);
+        let (refused, unasked) = self.missing.check(wanted, cluster);
+        refused.into_iter().for_each(|error| self.fetcher.report_error(error));
+        self.request_metadata(unasked);
     }
 
-    fn want_topics(&mut self, topics: BTreeSet<String>) {
+    fn request_metadata(&mut self, topics: BTreeSet<String>) {
         if !topics.is_empty() {
-            self.refreshing.want(MetadataRequestFor::Topics(topics.into_iter().collect()));
+            self.refresher.request(MetadataRequestFor::Topics(topics.into_iter().collect()));
         }
     }
 
     /// Refreshes the metadata of all consumed topics, to find new partitions and new topics that match a pattern.
-    fn want_everything_again(&mut self) {
-        match &self.source {
-            Source::Nowhere => {}
-            Source::Assigned => {
+    fn request_full_refresh(&mut self) {
+        match &self.subscription {
+            SubscriptionType::None => {}
+            SubscriptionType::Assigned => {
                 let topics = self.positions.iter().map(|(at, _)| at.topic.to_string()).collect();
-                self.want_topics(topics);
+                self.request_metadata(topics);
             }
-            Source::Group { topics, .. } => {
+            SubscriptionType::Group { topics, .. } => {
                 let wanted = topics.metadata();
-                self.refreshing.want(wanted);
+                self.refresher.request(wanted);
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Tests how a group member commits offsets when partitions are revoked or lost.
 
 use super::*;
-use crate::core::GroupAnswer;
+use crate::core::GroupResponse;
 use headwater_client::core::AdminError;
 use headwater_protocol::messages::consumer_group_heartbeat::{
     Assignment, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, TopicPartitions,
@@ -35,23 +35,23 @@ fn accepted(epoch: i32, given: Option<&[i32]>) -> ConsumerGroupHeartbeatResponse
 }
 
 /// A member at epoch 1 whose application has confirmed these partitions. Auto-commit is off.
-fn member_with(partitions: &[i32]) -> World {
+fn member_with(partitions: &[i32]) -> Harness {
     let settings = Settings { auto_commit_ms: None, poll_interval_max_ms: 20_000, ..settings() };
-    let mut world = World::new(settings);
-    world.cluster = named_cluster();
-    world.core.subscribe(0, Topics::Names([std::sync::Arc::from("t")].into())).unwrap();
-    world.beat(accepted(1, Some(partitions)));
-    world.hear();
-    world.beat(accepted(1, None));
-    world
+    let mut harness = Harness::new(settings);
+    harness.cluster = named_cluster();
+    harness.core.subscribe(0, Topics::Names([std::sync::Arc::from("t")].into())).unwrap();
+    harness.respond_to_heartbeat(accepted(1, Some(partitions)));
+    harness.confirm_rebalance();
+    harness.respond_to_heartbeat(accepted(1, None));
+    harness
 }
 
-impl World {
+impl Harness {
     fn heartbeat(&mut self) -> Option<(u64, ConsumerGroupHeartbeatRequest)> {
         self.pump();
         let is_heartbeat = |call: &Call| matches!(call, Call::Group { .. });
-        let at = self.under_way.iter().position(is_heartbeat)?;
-        match self.under_way.remove(at) {
+        let at = self.in_flight.iter().position(is_heartbeat)?;
+        match self.in_flight.remove(at) {
             Call::Group { member, call: GroupCall::ConsumerHeartbeat(request) } => {
                 Some((member, request))
             }
@@ -60,21 +60,24 @@ impl World {
     }
 
     /// Answers the next heartbeat with `answer`, and returns the request.
-    fn beat(&mut self, answer: ConsumerGroupHeartbeatResponse) -> ConsumerGroupHeartbeatRequest {
+    fn respond_to_heartbeat(
+        &mut self,
+        answer: ConsumerGroupHeartbeatResponse,
+    ) -> ConsumerGroupHeartbeatRequest {
         let (member, request) = self.heartbeat().unwrap();
-        let answer = GroupAnswer::ConsumerHeartbeat(answer);
-        self.core.answered(self.now_ms, Outcome::Group(member, Ok(answer)));
+        let answer = GroupResponse::ConsumerHeartbeat(answer);
+        self.core.handle_response(self.now_ms, Outcome::Group(member, Ok(answer)));
         self.pump();
         request
     }
 
     /// Polls as the application, and confirms the next rebalance event.
-    fn hear(&mut self) -> Rebalance {
-        self.core.come();
-        let Next::Rebalance(news) = self.core.take_next() else { panic!("no news") };
-        self.core.heard();
-        self.core.go(self.now_ms);
-        news
+    fn confirm_rebalance(&mut self) -> Rebalance {
+        self.core.begin_poll();
+        let Next::Rebalance(event) = self.core.take_next() else { panic!("no news") };
+        self.core.confirm_rebalance();
+        self.core.end_poll(self.now_ms);
+        event
     }
 
     fn commit(&mut self, offset: i64) -> CommitId {
@@ -87,8 +90,8 @@ impl World {
     /// Answers the commit in flight with `code`.
     fn committed(&mut self, code: ErrorCode) -> CommitOffsets {
         let is_commit = |call: &Call| matches!(call, Call::Commit(_));
-        let at = self.under_way.iter().position(is_commit).unwrap();
-        let Call::Commit(call) = self.under_way.remove(at) else { panic!() };
+        let at = self.in_flight.iter().position(is_commit).unwrap();
+        let Call::Commit(call) = self.in_flight.remove(at) else { panic!() };
         let outcome = || match code {
             ErrorCode::None => Ok(()),
             code => Err(AdminError::from(headwater_client::core::Refusal {
@@ -100,7 +103,7 @@ impl World {
             })),
         };
         let outcomes = call.offsets.keys().map(|key| (key.clone(), outcome())).collect();
-        self.core.answered(self.now_ms, Outcome::Committed(outcomes));
+        self.core.handle_response(self.now_ms, Outcome::Committed(outcomes));
         self.pump();
         call
     }
@@ -108,19 +111,20 @@ impl World {
 
 #[test]
 fn offsets_of_a_lost_membership_are_not_committed_by_the_next_one() {
-    let mut world = member_with(&[0]);
-    let first = world.commit(5);
-    let second = world.commit(6);
-    world.now_ms = 5_000;
+    let mut harness = member_with(&[0]);
+    let first = harness.commit(5);
+    let second = harness.commit(6);
+    harness.now_ms = 5_000;
     let error_code = ErrorCode::UnknownMemberId.code();
-    world.beat(ConsumerGroupHeartbeatResponse { error_code, ..Default::default() });
-    assert_eq!(world.committed(ErrorCode::StaleMemberEpoch).identity.epoch, 1);
-    assert_eq!(world.beat(accepted(2, None)).member_epoch, 0, "it joins again");
-    world.now_ms = 9_000;
-    world.pump();
-    assert!(!world.under_way.iter().any(|call| matches!(call, Call::Commit(_))));
+    harness
+        .respond_to_heartbeat(ConsumerGroupHeartbeatResponse { error_code, ..Default::default() });
+    assert_eq!(harness.committed(ErrorCode::StaleMemberEpoch).identity.epoch, 1);
+    assert_eq!(harness.respond_to_heartbeat(accepted(2, None)).member_epoch, 0, "it joins again");
+    harness.now_ms = 9_000;
+    harness.pump();
+    assert!(!harness.in_flight.iter().any(|call| matches!(call, Call::Commit(_))));
     let rebalanced = || Err(ConsumerError::Rebalanced);
-    assert_eq!(world.core.take_committed(), [(second, rebalanced()), (first, rebalanced())]);
+    assert_eq!(harness.core.take_committed(), [(second, rebalanced()), (first, rebalanced())]);
 }
 
 #[test]
@@ -128,139 +132,143 @@ fn a_fenced_member_joins_again_only_after_its_last_commit_has_ended() {
     use ErrorCode::{FencedMemberEpoch, GroupIdNotFound, UnknownMemberId};
     for code in [FencedMemberEpoch, UnknownMemberId, GroupIdNotFound] {
         for has_given_up in [false, true] {
-            let mut world = member_with(&[0]);
-            world.now_ms = 5_000;
+            let mut harness = member_with(&[0]);
+            harness.now_ms = 5_000;
             if has_given_up {
-                world.beat(accepted(1, Some(&[])));
-                world.commit(4);
-                world.hear();
-                world.commit(5);
-                world.committed(ErrorCode::None);
+                harness.respond_to_heartbeat(accepted(1, Some(&[])));
+                harness.commit(4);
+                harness.confirm_rebalance();
+                harness.commit(5);
+                harness.committed(ErrorCode::None);
             }
-            world.commit(6);
+            harness.commit(6);
             let error_code = code.code();
-            world.beat(ConsumerGroupHeartbeatResponse { error_code, ..Default::default() });
-            assert_eq!(world.core.reading(&at(0)), None, "the reading ends at once");
-            assert!(world.heartbeat().is_none(), "a new group would give it epoch 1 again");
-            world.committed(UnknownMemberId);
-            assert_eq!(world.beat(accepted(1, Some(&[0]))).member_epoch, 0);
+            harness.respond_to_heartbeat(ConsumerGroupHeartbeatResponse {
+                error_code,
+                ..Default::default()
+            });
+            assert_eq!(harness.core.reading(&at(0)), None, "the reading ends at once");
+            assert!(harness.heartbeat().is_none(), "a new group would give it epoch 1 again");
+            harness.committed(UnknownMemberId);
+            assert_eq!(harness.respond_to_heartbeat(accepted(1, Some(&[0]))).member_epoch, 0);
         }
     }
 }
 
 #[test]
 fn a_member_leaves_only_after_its_commits_complete() {
-    let mut world = member_with(&[0]);
-    world.commit(5);
-    world.commit(6);
-    world.core.unsubscribe();
-    assert!(world.heartbeat().is_none());
+    let mut harness = member_with(&[0]);
+    harness.commit(5);
+    harness.commit(6);
+    harness.core.unsubscribe();
+    assert!(harness.heartbeat().is_none());
     for _ in 0..2 {
-        assert_eq!(world.committed(ErrorCode::None).identity.epoch, 1);
+        assert_eq!(harness.committed(ErrorCode::None).identity.epoch, 1);
     }
-    assert_eq!(world.heartbeat().unwrap().1.member_epoch, -1);
+    assert_eq!(harness.heartbeat().unwrap().1.member_epoch, -1);
 }
 
 #[test]
 fn a_joining_member_leaves_only_after_its_first_heartbeat_completes() {
-    let answer = || GroupAnswer::ConsumerHeartbeat(accepted(1, None));
+    let answer = || GroupResponse::ConsumerHeartbeat(accepted(1, None));
     let lost = || CallError::NoBootstrap { reasons: String::new() };
     for (closes, outcome) in [(false, Ok(answer())), (true, Ok(answer())), (true, Err(lost()))] {
-        let mut world = World::new(settings());
-        world.cluster = named_cluster();
-        world.core.subscribe(0, Topics::Names([std::sync::Arc::from("t")].into())).unwrap();
-        let (member, joining) = world.heartbeat().unwrap();
+        let mut harness = Harness::new(settings());
+        harness.cluster = named_cluster();
+        harness.core.subscribe(0, Topics::Names([std::sync::Arc::from("t")].into())).unwrap();
+        let (member, joining) = harness.heartbeat().unwrap();
         assert_eq!(joining.member_epoch, 0);
         if closes {
-            world.core.close()
+            harness.core.close()
         } else {
-            world.core.unsubscribe()
+            harness.core.unsubscribe()
         }
-        assert!(world.heartbeat().is_none(), "it could come before the other one");
-        world.core.answered(0, Outcome::Group(member, outcome));
-        assert_eq!(world.heartbeat().unwrap().1.member_epoch, -1, "closes: {closes}");
+        assert!(harness.heartbeat().is_none(), "it could come before the other one");
+        harness.core.handle_response(0, Outcome::Group(member, outcome));
+        assert_eq!(harness.heartbeat().unwrap().1.member_epoch, -1, "closes: {closes}");
     }
 }
 
 #[test]
 fn later_commits_do_not_delay_a_revocation() {
-    let mut world = member_with(&[0, 1]);
-    world.commit(0);
-    world.commit(1);
-    world.now_ms = 5_000;
-    world.beat(accepted(2, Some(&[0])));
-    assert_eq!(world.hear(), Rebalance::Revoked(vec![at(1)]));
-    world.committed(ErrorCode::None);
-    assert!(world.heartbeat().is_none(), "what was committed before may be of that partition");
-    world.commit(2);
-    world.committed(ErrorCode::None);
-    let told = world.heartbeat().unwrap().1.topic_partitions.unwrap();
+    let mut harness = member_with(&[0, 1]);
+    harness.commit(0);
+    harness.commit(1);
+    harness.now_ms = 5_000;
+    harness.respond_to_heartbeat(accepted(2, Some(&[0])));
+    assert_eq!(harness.confirm_rebalance(), Rebalance::Revoked(vec![at(1)]));
+    harness.committed(ErrorCode::None);
+    assert!(harness.heartbeat().is_none(), "what was committed before may be of that partition");
+    harness.commit(2);
+    harness.committed(ErrorCode::None);
+    let told = harness.heartbeat().unwrap().1.topic_partitions.unwrap();
     assert_eq!(told[0].partitions, [0]);
 }
 
 #[test]
 fn a_read_generation_ends_when_the_application_confirms_the_revocation() {
-    let mut world = member_with(&[0, 1]);
-    let before = [world.core.reading(&at(0)), world.core.reading(&at(1))];
+    let mut harness = member_with(&[0, 1]);
+    let before = [harness.core.reading(&at(0)), harness.core.reading(&at(1))];
     assert!(before.iter().all(Option::is_some));
-    world.now_ms = 5_000;
-    world.beat(accepted(2, Some(&[0])));
-    assert_eq!(world.core.reading(&at(1)), before[1], "a seek still counts for the last commit");
-    assert_eq!(world.hear(), Rebalance::Revoked(vec![at(1)]));
-    assert_eq!(world.core.reading(&at(1)), None);
-    assert_eq!(world.core.reading(&at(0)), before[0], "the other one stays");
-    world.core.seek(&at(0), StartAt::Offset(9)).unwrap();
-    assert_ne!(world.core.reading(&at(0)), before[0]);
+    harness.now_ms = 5_000;
+    harness.respond_to_heartbeat(accepted(2, Some(&[0])));
+    assert_eq!(harness.core.reading(&at(1)), before[1], "a seek still counts for the last commit");
+    assert_eq!(harness.confirm_rebalance(), Rebalance::Revoked(vec![at(1)]));
+    assert_eq!(harness.core.reading(&at(1)), None);
+    assert_eq!(harness.core.reading(&at(0)), before[0], "the other one stays");
+    harness.core.seek(&at(0), StartAt::Offset(9)).unwrap();
+    assert_ne!(harness.core.reading(&at(0)), before[0]);
 }
 
 #[test]
 fn a_lost_and_reassigned_partition_gets_a_new_read_generation() {
-    let mut world = member_with(&[0]);
-    let before = world.core.reading(&at(0));
-    world.now_ms = 5_000;
+    let mut harness = member_with(&[0]);
+    let before = harness.core.reading(&at(0));
+    harness.now_ms = 5_000;
     let error_code = ErrorCode::UnknownMemberId.code();
-    world.beat(ConsumerGroupHeartbeatResponse { error_code, ..Default::default() });
-    assert_eq!(world.core.reading(&at(0)), None);
-    world.beat(accepted(2, Some(&[0])));
-    let after = world.core.reading(&at(0));
+    harness
+        .respond_to_heartbeat(ConsumerGroupHeartbeatResponse { error_code, ..Default::default() });
+    assert_eq!(harness.core.reading(&at(0)), None);
+    harness.respond_to_heartbeat(accepted(2, Some(&[0])));
+    let after = harness.core.reading(&at(0));
     assert!(after.is_some() && after != before, "{before:?} {after:?}");
 }
 
 #[test]
 fn a_commit_after_the_partitions_were_lost_is_refused() {
-    let mut world = member_with(&[0]);
-    world.now_ms = 20_000;
-    world.pump();
-    let id = world.core.commit().unwrap();
-    assert_eq!(world.core.take_committed(), [(id, Err(ConsumerError::Rebalanced))]);
-    assert_eq!(world.hear(), Rebalance::Lost(vec![at(0)]));
-    world.core.commit().unwrap();
+    let mut harness = member_with(&[0]);
+    harness.now_ms = 20_000;
+    harness.pump();
+    let id = harness.core.commit().unwrap();
+    assert_eq!(harness.core.take_committed(), [(id, Err(ConsumerError::Rebalanced))]);
+    assert_eq!(harness.confirm_rebalance(), Rebalance::Lost(vec![at(0)]));
+    harness.core.commit().unwrap();
 }
 
 #[test]
 fn an_ack_from_an_earlier_membership_does_not_rewind_offsets() {
-    let mut world = member_with(&[0]);
-    assert_eq!(world.core.hold(&at(0), 3), None, "nobody knows yet where the group is");
-    assert_eq!(world.core.hold(&at(1), 3), None, "it is another member's");
-    world.core.seek(&at(0), StartAt::Offset(9)).unwrap();
-    assert_eq!(world.core.hold(&at(0), 8), None, "it was read before");
-    assert!(world.core.hold(&at(0), 9).is_some());
+    let mut harness = member_with(&[0]);
+    assert_eq!(harness.core.hold(&at(0), 3), None, "nobody knows yet where the group is");
+    assert_eq!(harness.core.hold(&at(1), 3), None, "it is another member's");
+    harness.core.seek(&at(0), StartAt::Offset(9)).unwrap();
+    assert_eq!(harness.core.hold(&at(0), 8), None, "it was read before");
+    assert!(harness.core.hold(&at(0), 9).is_some());
 }
 
 #[test]
 fn a_removed_member_does_not_commit_as_a_non_member() {
-    let mut world = member_with(&[0]);
-    world.now_ms = 20_000;
-    world.pump();
+    let mut harness = member_with(&[0]);
+    harness.now_ms = 20_000;
+    harness.pump();
     let offset = || [(at(0), CommittedOffset { offset: 5, ..Default::default() })].into();
-    let id = world.core.commit_offsets(offset()).unwrap();
-    assert_eq!(world.core.take_committed(), [(id, Err(ConsumerError::Rebalanced))]);
-    assert_eq!(world.hear(), Rebalance::Lost(vec![at(0)]));
+    let id = harness.core.commit_offsets(offset()).unwrap();
+    assert_eq!(harness.core.take_committed(), [(id, Err(ConsumerError::Rebalanced))]);
+    assert_eq!(harness.confirm_rebalance(), Rebalance::Lost(vec![at(0)]));
     // Later commits wait until the consumer has rejoined.
-    world.core.commit_offsets(offset()).unwrap();
-    world.now_ms = 40_001;
-    world.pump();
-    assert!(!world.under_way.iter().any(|call| matches!(call, Call::Commit(_))));
+    harness.core.commit_offsets(offset()).unwrap();
+    harness.now_ms = 40_001;
+    harness.pump();
+    assert!(!harness.in_flight.iter().any(|call| matches!(call, Call::Commit(_))));
 }
 
 #[test]
@@ -268,20 +276,20 @@ fn a_commit_waits_until_the_member_has_joined() {
     for protocol in [GroupProtocol::Consumer, GroupProtocol::Classic] {
         let mut settings = settings();
         settings.group.as_mut().unwrap().protocol = protocol;
-        let mut world = World::new(settings);
-        world.cluster = named_cluster();
-        world.core.subscribe(0, Topics::Names([std::sync::Arc::from("t")].into())).unwrap();
-        world.commit(5);
-        assert!(world.under_way.iter().any(|call| matches!(call, Call::Group { .. })));
+        let mut harness = Harness::new(settings);
+        harness.cluster = named_cluster();
+        harness.core.subscribe(0, Topics::Names([std::sync::Arc::from("t")].into())).unwrap();
+        harness.commit(5);
+        assert!(harness.in_flight.iter().any(|call| matches!(call, Call::Group { .. })));
         assert!(
-            !world.under_way.iter().any(|call| matches!(call, Call::Commit(_))),
+            !harness.in_flight.iter().any(|call| matches!(call, Call::Commit(_))),
             "{protocol:?}"
         );
         // The commit is not sent either if the consumer leaves before it has joined.
-        world.core.unsubscribe();
-        world.pump();
+        harness.core.unsubscribe();
+        harness.pump();
         assert!(
-            !world.under_way.iter().any(|call| matches!(call, Call::Commit(_))),
+            !harness.in_flight.iter().any(|call| matches!(call, Call::Commit(_))),
             "{protocol:?}"
         );
     }

@@ -77,7 +77,7 @@ struct Broker {
 }
 
 impl Broker {
-    fn answer(&mut self, request: &FetchRequest) -> FetchResponse {
+    fn respond(&mut self, request: &FetchRequest) -> FetchResponse {
         if request.session_epoch == 0 {
             *self = Self { error: self.error, ..Self::default() };
         } else if request.session_epoch != self.epoch {
@@ -109,29 +109,29 @@ impl Broker {
     }
 }
 
-struct World {
+struct Harness {
     now_ms: u64,
     core: Consumer,
     cluster: Cluster,
     brokers: BTreeMap<BrokerId, Broker>,
-    under_way: Vec<Call>,
+    in_flight: Vec<Call>,
     committed: BTreeMap<i32, i64>,
-    /// The offset up to which the application has received each partition. `done` is how far it has processed it.
-    got: BTreeMap<i32, i64>,
-    done: BTreeMap<i32, i64>,
+    /// The offset up to which the application has received each partition. `processed` is how far it has processed it.
+    delivered: BTreeMap<i32, i64>,
+    processed: BTreeMap<i32, i64>,
 }
 
-impl World {
+impl Harness {
     fn new(settings: Settings) -> Self {
         Self {
             now_ms: 0,
             core: Consumer::new(settings, 0),
             cluster: cluster(),
             brokers: BTreeMap::new(),
-            under_way: Vec::new(),
+            in_flight: Vec::new(),
             committed: BTreeMap::new(),
-            got: BTreeMap::new(),
-            done: BTreeMap::new(),
+            delivered: BTreeMap::new(),
+            processed: BTreeMap::new(),
         }
     }
 
@@ -139,7 +139,7 @@ impl World {
     fn pump(&mut self) -> u64 {
         for _ in 0..1_000 {
             match self.core.poll(self.now_ms, &self.cluster) {
-                Action::Call(call) => self.under_way.push(call),
+                Action::Call(call) => self.in_flight.push(call),
                 Action::Learn(_) => {}
                 Action::Wait { until_ms } => return until_ms,
                 Action::Finished => return u64::MAX,
@@ -150,10 +150,10 @@ impl World {
 
     /// Completes a call. The broker executes it, and the response arrives or is lost.
     fn end(&mut self, which: usize, arrives: bool) {
-        if self.under_way.is_empty() {
+        if self.in_flight.is_empty() {
             return;
         }
-        let call = self.under_way.remove(which % self.under_way.len());
+        let call = self.in_flight.remove(which % self.in_flight.len());
         let lost = |api| CallError::Connection {
             broker: Default::default(),
             api,
@@ -163,7 +163,7 @@ impl World {
             Call::Refresh(_) if arrives => Outcome::Refreshed(Ok(())),
             Call::Refresh(_) => Outcome::Refreshed(Err(lost(ApiKey::Metadata))),
             Call::Fetch { broker, request } => {
-                let answer = self.brokers.entry(broker).or_default().answer(&request);
+                let answer = self.brokers.entry(broker).or_default().respond(&request);
                 let answer = if arrives { Ok(answer) } else { Err(lost(ApiKey::Fetch)) };
                 Outcome::Fetched(broker, answer)
             }
@@ -202,13 +202,13 @@ impl World {
             }
             Call::Group { .. } => panic!("nobody joined a group"),
         };
-        self.core.answered(self.now_ms, outcome);
+        self.core.handle_response(self.now_ms, outcome);
     }
 
     /// Polls as the application: marks earlier records as processed, and takes up to `count` more.
     fn take(&mut self, count: usize) {
-        self.core.come();
-        self.done = self.got.clone();
+        self.core.begin_poll();
+        self.processed = self.delivered.clone();
         match self.core.take_next() {
             Next::Records(broker, mut fetched) => {
                 for record in fetched.take(count).unwrap() {
@@ -216,31 +216,31 @@ impl World {
                 }
                 self.core.read(broker, fetched);
             }
-            Next::Rebalance(news) => panic!("{news:?} without a group"),
+            Next::Rebalance(event) => panic!("{event:?} without a group"),
             // The consumer reports a cluster that has never responded, and retries.
             Next::Error(error) => assert_eq!(error.disposition(), Disposition::Retriable),
             Next::Nothing => {}
         }
-        self.core.go(self.now_ms);
+        self.core.end_poll(self.now_ms);
     }
 
     /// Like `take` for one record, using the fast path if possible.
     fn take_one(&mut self) {
         match self.core.read_on(self.now_ms) {
             Some(record) => {
-                self.done = self.got.clone();
+                self.processed = self.delivered.clone();
                 self.get(&record);
             }
             None => self.take(1),
         }
         let next = self.core.assignment();
-        for (&partition, got) in &self.got {
+        for (&partition, got) in &self.delivered {
             assert_eq!(next[&at(partition)], Some(*got));
         }
     }
 
     fn get(&mut self, record: &Record) {
-        let next = self.got.entry(record.partition()).or_insert(0);
+        let next = self.delivered.entry(record.partition()).or_insert(0);
         assert_eq!(record.offset(), *next, "in order, each once");
         assert_eq!(record.value(), Some(next.to_string().as_bytes()));
         *next += 1;
@@ -263,37 +263,37 @@ proptest! {
     fn each_record_arrives_once_and_is_not_committed_before_it_is_processed(
         steps in prop::collection::vec((0..8u8, any::<usize>()), 1..400),
     ) {
-        let mut world = World::new(settings());
-        world.core.assign((0..PARTITIONS).map(|partition| (at(partition), StartAt::Committed)));
+        let mut harness = Harness::new(settings());
+        harness.core.assign((0..PARTITIONS).map(|partition| (at(partition), StartAt::Committed)));
         for (step, number) in steps {
-            world.pump();
+            harness.pump();
             match step {
-                0..=2 => world.end(number, true),
-                3 => world.end(number, false),
-                4 => world.take(1 + number % 9),
-                5 => (0..number % 9).for_each(|_| world.take_one()),
-                6 => world.now_ms += (number % 300) as u64,
+                0..=2 => harness.end(number, true),
+                3 => harness.end(number, false),
+                4 => harness.take(1 + number % 9),
+                5 => (0..number % 9).for_each(|_| harness.take_one()),
+                6 => harness.now_ms += (number % 300) as u64,
                 _ => {
-                    world.core.commit().unwrap();
+                    harness.core.commit().unwrap();
                 }
             }
-            for (partition, committed) in &world.committed {
-                let done = world.done.get(partition).copied().unwrap_or(0);
+            for (partition, committed) in &harness.committed {
+                let done = harness.processed.get(partition).copied().unwrap_or(0);
                 prop_assert!(*committed <= done, "{committed} committed, {done} done");
             }
         }
         // Once the faults stop, all records must arrive.
         for _ in 0..2_000 {
-            if world.got.values().sum::<i64>() == LOG_END * i64::from(PARTITIONS) {
+            if harness.delivered.values().sum::<i64>() == LOG_END * i64::from(PARTITIONS) {
                 break;
             }
-            world.pump();
+            harness.pump();
             // The fake broker answers a fetch at the log end at once, so advance the clock by hand.
-            world.now_ms += 5;
-            world.end(0, true);
-            world.take(5);
+            harness.now_ms += 5;
+            harness.end(0, true);
+            harness.take(5);
         }
-        let ends: Vec<_> = world.got.values().copied().collect();
+        let ends: Vec<_> = harness.delivered.values().copied().collect();
         prop_assert_eq!(ends, vec![LOG_END; PARTITIONS as usize]);
     }
 }
@@ -306,100 +306,100 @@ fn a_cluster_that_never_responded_is_reported_soon() {
     };
     let begins: [&dyn Fn(&mut Consumer); 2] = [&assign, &subscribe];
     for begin in begins {
-        let mut world = World::new(settings());
-        world.cluster = Cluster::default();
-        begin(&mut world.core);
+        let mut harness = Harness::new(settings());
+        harness.cluster = Cluster::default();
+        begin(&mut harness.core);
         // The first failure is not reported, because a stopping broker may have caused it.
         for is_reported in [false, true, true] {
-            world.pump();
+            harness.pump();
             let is_refresh = |call: &Call| matches!(call, Call::Refresh(_));
-            let refresh = world.under_way.iter().position(is_refresh).expect("it is looked for");
-            world.end(refresh, false);
-            let next = world.core.take_next();
+            let refresh = harness.in_flight.iter().position(is_refresh).expect("it is looked for");
+            harness.end(refresh, false);
+            let next = harness.core.take_next();
             assert_eq!(matches!(next, Next::Error(ConsumerError::Call(_))), is_reported);
-            world.now_ms += settings().backoff.max_ms;
+            harness.now_ms += settings().backoff.max_ms;
         }
     }
 }
 
 #[test]
 fn paused_partitions_keep_their_records_and_do_not_block_others() {
-    let mut world = World::new(settings());
-    world.core.assign((0..PARTITIONS).map(|partition| (at(partition), StartAt::Offset(0))));
-    world.pump();
-    world.end(0, true);
-    world.core.pause(&at(0), true).unwrap();
+    let mut harness = Harness::new(settings());
+    harness.core.assign((0..PARTITIONS).map(|partition| (at(partition), StartAt::Offset(0))));
+    harness.pump();
+    harness.end(0, true);
+    harness.core.pause(&at(0), true).unwrap();
     for _ in 0..100 {
-        world.pump();
-        world.end(0, true);
-        world.take(100);
+        harness.pump();
+        harness.end(0, true);
+        harness.take(100);
     }
-    assert_eq!(world.got.get(&0), None);
-    assert_eq!(world.got.get(&2), Some(&LOG_END));
-    world.core.pause(&at(0), false).unwrap();
+    assert_eq!(harness.delivered.get(&0), None);
+    assert_eq!(harness.delivered.get(&2), Some(&LOG_END));
+    harness.core.pause(&at(0), false).unwrap();
     for _ in 0..100 {
-        world.pump();
-        world.end(0, true);
-        world.take(100);
+        harness.pump();
+        harness.end(0, true);
+        harness.take(100);
     }
-    assert_eq!(world.got.get(&0), Some(&LOG_END));
+    assert_eq!(harness.delivered.get(&0), Some(&LOG_END));
     assert_eq!(
-        world.core.pause(&at(9), true),
+        harness.core.pause(&at(9), true),
         Err(ConsumerError::NotAssigned { partition: at(9) })
     );
 }
 
 #[test]
 fn records_fetched_before_a_seek_are_thrown_away() {
-    let mut world = World::new(settings());
-    world.core.assign([(at(0), StartAt::Offset(0))]);
-    world.pump();
-    world.end(0, true);
-    world.core.seek(&at(0), StartAt::Offset(30)).unwrap();
-    world.got.insert(0, 30);
+    let mut harness = Harness::new(settings());
+    harness.core.assign([(at(0), StartAt::Offset(0))]);
+    harness.pump();
+    harness.end(0, true);
+    harness.core.seek(&at(0), StartAt::Offset(30)).unwrap();
+    harness.delivered.insert(0, 30);
     for _ in 0..20 {
-        world.pump();
-        world.end(0, true);
-        world.take(100);
+        harness.pump();
+        harness.end(0, true);
+        harness.take(100);
     }
-    assert_eq!(world.got.get(&0), Some(&LOG_END));
-    assert_eq!(world.core.assignment()[&at(0)], Some(LOG_END));
-    assert_eq!(world.core.lag(&at(0)), Some(0));
+    assert_eq!(harness.delivered.get(&0), Some(&LOG_END));
+    assert_eq!(harness.core.assignment()[&at(0)], Some(LOG_END));
+    assert_eq!(harness.core.lag(&at(0)), Some(0));
 }
 
 #[test]
 fn a_fetch_that_failed_in_the_broker_is_tried_again() {
-    let mut world = World::new(settings());
-    world.core.assign([(at(0), StartAt::Offset(0))]);
+    let mut harness = Harness::new(settings());
+    harness.core.assign([(at(0), StartAt::Offset(0))]);
     for broker in [1, 2] {
         let error = Some(ErrorCode::UnknownServerError);
-        world.brokers.insert(BrokerId(broker), Broker { error, ..Broker::default() });
+        harness.brokers.insert(BrokerId(broker), Broker { error, ..Broker::default() });
     }
-    world.pump();
-    world.end(0, true);
-    assert!(world.brokers.values().any(|broker| broker.error.is_none()), "the error was told");
-    world.core.come();
-    assert!(matches!(world.core.take_next(), Next::Nothing), "the application need not know");
+    harness.pump();
+    harness.end(0, true);
+    assert!(harness.brokers.values().any(|broker| broker.error.is_none()), "the error was told");
+    harness.core.begin_poll();
+    assert!(matches!(harness.core.take_next(), Next::Nothing), "the application need not know");
     for _ in 0..20 {
-        world.now_ms += 1_000;
-        world.pump();
-        world.end(0, true);
-        world.take(100);
+        harness.now_ms += 1_000;
+        harness.pump();
+        harness.end(0, true);
+        harness.take(100);
     }
-    assert_eq!(world.got.get(&0), Some(&LOG_END));
+    assert_eq!(harness.delivered.get(&0), Some(&LOG_END));
 }
 
 #[test]
 fn prefetching_is_bounded() {
     let prefetch_bytes = 4 * super::super::limits::FETCH_BYTES_MIN;
-    let mut world = World::new(Settings { prefetch_bytes, ..settings() });
-    world.core.assign([(at(0), StartAt::Offset(0))]);
+    let mut harness = Harness::new(Settings { prefetch_bytes, ..settings() });
+    harness.core.assign([(at(0), StartAt::Offset(0))]);
     // The application never polls, and each batch is half the prefetch limit.
     let big = vec![b'x'; prefetch_bytes / 2];
     let mut fetches = 0;
     for offset in 0..10 {
-        world.pump();
-        let Some(Call::Fetch { broker, .. }) = world.under_way.pop() else { break };
+        harness.pump();
+        let Some(Call::Fetch { broker, .. }) = harness.in_flight.pop() else { break };
         fetches += 1;
         let options = BatchOptions { base_offset: Offset(offset), ..Default::default() };
         let mut builder = BatchBuilder::new(options);
@@ -416,25 +416,25 @@ fn prefetching_is_bounded() {
         };
         let response =
             FetchResponse { session_id: 9, responses: vec![topic], ..Default::default() };
-        world.core.answered(0, Outcome::Fetched(broker, Ok(response)));
+        harness.core.handle_response(0, Outcome::Fetched(broker, Ok(response)));
     }
     assert_eq!(fetches, 1, "half of the bound is enough to go on with");
 }
 
 #[test]
 fn a_stalled_application_loses_its_partitions_and_rejoins_at_the_next_poll() {
-    use crate::core::GroupAnswer;
+    use crate::core::GroupResponse;
     use headwater_protocol::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatResponse;
-    let mut world =
-        World::new(Settings { poll_interval_max_ms: 1_000, auto_commit_ms: None, ..settings() });
+    let mut harness =
+        Harness::new(Settings { poll_interval_max_ms: 1_000, auto_commit_ms: None, ..settings() });
     let topics = Topics::Names([std::sync::Arc::from("t")].into());
-    world.core.subscribe(0, topics).unwrap();
-    world.pump();
+    harness.core.subscribe(0, topics).unwrap();
+    harness.pump();
     let epoch = |call: &Call| match call {
         Call::Group { call: GroupCall::ConsumerHeartbeat(request), .. } => request.member_epoch,
         other => panic!("{other:?}"),
     };
-    let joining = world.under_way.pop().unwrap();
+    let joining = harness.in_flight.pop().unwrap();
     assert_eq!(epoch(&joining), 0);
     let Call::Group { member, .. } = joining else { panic!() };
     let accepted = ConsumerGroupHeartbeatResponse {
@@ -442,66 +442,66 @@ fn a_stalled_application_loses_its_partitions_and_rejoins_at_the_next_poll() {
         heartbeat_interval_ms: 5_000,
         ..Default::default()
     };
-    let accepted = GroupAnswer::ConsumerHeartbeat(accepted);
-    world.core.answered(0, Outcome::Group(member, Ok(accepted)));
-    world.now_ms = world.pump();
-    assert_eq!(world.now_ms, 1_000);
-    world.pump();
-    assert_eq!(epoch(&world.under_way.pop().unwrap()), -1, "it leaves");
-    world.core.come();
-    world.pump();
-    assert_eq!(epoch(&world.under_way.pop().unwrap()), 0, "and joins anew");
+    let accepted = GroupResponse::ConsumerHeartbeat(accepted);
+    harness.core.handle_response(0, Outcome::Group(member, Ok(accepted)));
+    harness.now_ms = harness.pump();
+    assert_eq!(harness.now_ms, 1_000);
+    harness.pump();
+    assert_eq!(epoch(&harness.in_flight.pop().unwrap()), -1, "it leaves");
+    harness.core.begin_poll();
+    harness.pump();
+    assert_eq!(epoch(&harness.in_flight.pop().unwrap()), 0, "and joins anew");
 }
 
 #[test]
 fn closing_commits_processed_records_and_does_not_wait_forever() {
-    let mut world = World::new(settings());
-    world.core.assign([(at(0), StartAt::Offset(0))]);
+    let mut harness = Harness::new(settings());
+    harness.core.assign([(at(0), StartAt::Offset(0))]);
     for _ in 0..5 {
-        world.pump();
-        world.end(0, true);
-        world.take(10);
+        harness.pump();
+        harness.end(0, true);
+        harness.take(10);
     }
-    world.core.settle();
-    world.core.close();
-    world.pump();
+    harness.core.mark_processed();
+    harness.core.close();
+    harness.pump();
     let is_commit = |call: &Call| matches!(call, Call::Commit(_));
-    let commit = world.under_way.iter().position(is_commit).unwrap();
-    assert!(!matches!(world.core.poll(world.now_ms, &world.cluster), Action::Finished));
-    world.end(commit, true);
-    assert_eq!(world.committed.get(&0), world.got.get(&0));
-    assert!(matches!(world.core.poll(world.now_ms, &world.cluster), Action::Finished));
-    assert!(matches!(world.core.take_next(), Next::Error(ConsumerError::Closed)));
+    let commit = harness.in_flight.iter().position(is_commit).unwrap();
+    assert!(!matches!(harness.core.poll(harness.now_ms, &harness.cluster), Action::Finished));
+    harness.end(commit, true);
+    assert_eq!(harness.committed.get(&0), harness.delivered.get(&0));
+    assert!(matches!(harness.core.poll(harness.now_ms, &harness.cluster), Action::Finished));
+    assert!(matches!(harness.core.take_next(), Next::Error(ConsumerError::Closed)));
 
-    let mut world = World::new(settings());
-    world.core.commit_offsets([(at(0), CommittedOffset::default())].into()).unwrap();
-    world.core.close();
-    world.now_ms = world.pump();
-    assert_eq!(world.now_ms, CLOSE_MS);
-    assert!(matches!(world.core.poll(world.now_ms, &world.cluster), Action::Finished));
+    let mut harness = Harness::new(settings());
+    harness.core.commit_offsets([(at(0), CommittedOffset::default())].into()).unwrap();
+    harness.core.close();
+    harness.now_ms = harness.pump();
+    assert_eq!(harness.now_ms, CLOSE_MS);
+    assert!(matches!(harness.core.poll(harness.now_ms, &harness.cluster), Action::Finished));
 }
 
 #[test]
 fn a_rejected_join_is_reported_and_retried_at_the_next_poll() {
-    use crate::core::GroupAnswer;
+    use crate::core::GroupResponse;
     use headwater_protocol::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatResponse;
-    let mut world = World::new(settings());
-    world.core.subscribe(0, Topics::Names([std::sync::Arc::from("t")].into())).unwrap();
+    let mut harness = Harness::new(settings());
+    harness.core.subscribe(0, Topics::Names([std::sync::Arc::from("t")].into())).unwrap();
     for _ in 0..3 {
-        world.core.come();
-        world.pump();
-        let joining = world.under_way.pop().unwrap();
+        harness.core.begin_poll();
+        harness.pump();
+        let joining = harness.in_flight.pop().unwrap();
         let Call::Group { member, call: GroupCall::ConsumerHeartbeat(_) } = joining else {
             panic!("{joining:?}")
         };
         let error_code = ErrorCode::GroupMaxSizeReached.code();
         let refused = ConsumerGroupHeartbeatResponse { error_code, ..Default::default() };
-        let refused = GroupAnswer::ConsumerHeartbeat(refused);
-        world.core.answered(0, Outcome::Group(member, Ok(refused)));
-        world.pump();
-        assert!(matches!(world.core.take_next(), Next::Error(ConsumerError::Refused(_))));
-        world.core.go(0);
-        assert!(matches!(world.core.take_next(), Next::Nothing), "told once");
+        let refused = GroupResponse::ConsumerHeartbeat(refused);
+        harness.core.handle_response(0, Outcome::Group(member, Ok(refused)));
+        harness.pump();
+        assert!(matches!(harness.core.take_next(), Next::Error(ConsumerError::Refused(_))));
+        harness.core.end_poll(0);
+        assert!(matches!(harness.core.take_next(), Next::Nothing), "told once");
     }
 }
 
@@ -511,40 +511,40 @@ fn processed_records_are_committed_on_assign_and_unsubscribe() {
     let unsubscribe = |core: &mut Consumer| core.unsubscribe();
     let turns: [&dyn Fn(&mut Consumer); 2] = [&assign, &unsubscribe];
     for turn in turns {
-        let mut world = World::new(settings());
-        world.core.assign([(at(0), StartAt::Offset(0))]);
-        while world.got.get(&0).is_none_or(|next| *next < 10) {
-            world.pump();
-            world.end(0, true);
-            world.take(5);
+        let mut harness = Harness::new(settings());
+        harness.core.assign([(at(0), StartAt::Offset(0))]);
+        while harness.delivered.get(&0).is_none_or(|next| *next < 10) {
+            harness.pump();
+            harness.end(0, true);
+            harness.take(5);
         }
-        world.core.settle();
-        turn(&mut world.core);
-        world.pump();
+        harness.core.mark_processed();
+        turn(&mut harness.core);
+        harness.pump();
         let is_commit = |call: &Call| matches!(call, Call::Commit(_));
-        let commit = world.under_way.iter().position(is_commit).expect("a commit");
-        world.end(commit, true);
-        assert_eq!(world.committed.get(&0), world.got.get(&0));
+        let commit = harness.in_flight.iter().position(is_commit).expect("a commit");
+        harness.end(commit, true);
+        assert_eq!(harness.committed.get(&0), harness.delivered.get(&0));
     }
 }
 
 #[test]
 fn polling_without_subscription_or_assignment_fails_at_once() {
-    let mut world = World::new(settings());
-    let reads_nothing = |world: &mut World| {
-        matches!(world.core.take_next(), Next::Error(ConsumerError::NothingToRead))
+    let mut harness = Harness::new(settings());
+    let reads_nothing = |harness: &mut Harness| {
+        matches!(harness.core.take_next(), Next::Error(ConsumerError::NothingToRead))
     };
-    assert!(reads_nothing(&mut world));
-    world.core.assign([]);
-    assert!(reads_nothing(&mut world));
-    world.core.assign([(at(0), StartAt::Offset(0))]);
-    assert!(!reads_nothing(&mut world));
-    world.core.subscribe(0, Topics::Names(BTreeSet::new())).unwrap();
-    assert!(reads_nothing(&mut world));
-    world.core.subscribe(0, Topics::Names([std::sync::Arc::from("t")].into())).unwrap();
-    assert!(!reads_nothing(&mut world));
-    world.core.unsubscribe();
-    assert!(reads_nothing(&mut world));
+    assert!(reads_nothing(&mut harness));
+    harness.core.assign([]);
+    assert!(reads_nothing(&mut harness));
+    harness.core.assign([(at(0), StartAt::Offset(0))]);
+    assert!(!reads_nothing(&mut harness));
+    harness.core.subscribe(0, Topics::Names(BTreeSet::new())).unwrap();
+    assert!(reads_nothing(&mut harness));
+    harness.core.subscribe(0, Topics::Names([std::sync::Arc::from("t")].into())).unwrap();
+    assert!(!reads_nothing(&mut harness));
+    harness.core.unsubscribe();
+    assert!(reads_nothing(&mut harness));
 }
 
 #[test]
@@ -562,26 +562,26 @@ fn unreadable_topics_are_reported() {
     };
     let begins: [&dyn Fn(&mut Consumer); 2] = [&assign, &subscribe];
     for begin in begins {
-        let mut world = World::new(settings());
-        begin(&mut world.core);
+        let mut harness = Harness::new(settings());
+        begin(&mut harness.core);
         // Answers the next metadata request with this error code for the topic.
-        let answer = |world: &mut World, code| {
-            world.pump();
+        let answer = |harness: &mut Harness, code| {
+            harness.pump();
             let is_refresh = |call: &Call| matches!(call, Call::Refresh(_));
-            let at = world.under_way.iter().position(is_refresh).expect("it is asked about");
-            world.cluster = said(&world.cluster, code);
-            world.end(at, true);
-            world.now_ms += settings().metadata_age_max_ms;
-            world.core.come();
-            world.pump();
+            let at = harness.in_flight.iter().position(is_refresh).expect("it is asked about");
+            harness.cluster = said(&harness.cluster, code);
+            harness.end(at, true);
+            harness.now_ms += settings().metadata_age_max_ms;
+            harness.core.begin_poll();
+            harness.pump();
         };
         for expected in [&["u"][..], &[]] {
-            answer(&mut world, ErrorCode::UnknownTopicOrPartition);
-            assert_eq!(world.core.take_unknown_topics(), expected, "once");
-            assert!(matches!(world.core.take_next(), Next::Nothing), "it may come yet");
+            answer(&mut harness, ErrorCode::UnknownTopicOrPartition);
+            assert_eq!(harness.core.take_unknown_topics(), expected, "once");
+            assert!(matches!(harness.core.take_next(), Next::Nothing), "it may come yet");
         }
-        answer(&mut world, ErrorCode::TopicAuthorizationFailed);
-        let Next::Error(error) = world.core.take_next() else { panic!("nobody is told") };
+        answer(&mut harness, ErrorCode::TopicAuthorizationFailed);
+        let Next::Error(error) = harness.core.take_next() else { panic!("nobody is told") };
         assert!(error.to_string().starts_with("topic u: "), "{error}");
         assert_eq!(error.disposition(), Disposition::Fatal);
     }
@@ -592,13 +592,13 @@ mod fetching;
 
 #[test]
 fn a_negative_offset_is_refused_and_changes_nothing() {
-    let mut world = World::new(settings());
-    world.core.assign([(at(0), StartAt::Offset(3)), (at(1), StartAt::Offset(-1))]);
+    let mut harness = Harness::new(settings());
+    harness.core.assign([(at(0), StartAt::Offset(3)), (at(1), StartAt::Offset(-1))]);
     let refused = |partition, offset| ConsumerError::NegativeOffset { partition, offset };
-    assert_eq!(world.core.seek(&at(0), StartAt::Offset(-2)), Err(refused(at(0), -2)));
+    assert_eq!(harness.core.seek(&at(0), StartAt::Offset(-2)), Err(refused(at(0), -2)));
     let offset = CommittedOffset { offset: -7, ..Default::default() };
-    let committed = world.core.commit_offsets([(at(0), offset)].into());
+    let committed = harness.core.commit_offsets([(at(0), offset)].into());
     assert_eq!(committed, Err(refused(at(0), -7)));
-    assert_eq!(world.core.assignment()[&at(0)], Some(3));
-    assert!(matches!(world.core.take_next(), Next::Error(error) if error == refused(at(1), -1)));
+    assert_eq!(harness.core.assignment()[&at(0)], Some(3));
+    assert!(matches!(harness.core.take_next(), Next::Error(error) if error == refused(at(1), -1)));
 }

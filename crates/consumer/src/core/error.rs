@@ -190,7 +190,7 @@ impl ConsumerError {
     }
 
     /// Adds the coordinator's id and address to a rejection that names no broker.
-    pub(super) fn told_by_coordinator(mut self, group: &str, cluster: &Cluster) -> Self {
+    pub(super) fn with_coordinator(mut self, group: &str, cluster: &Cluster) -> Self {
         let coordinator = cluster.coordinator(group).and_then(|id| cluster.broker(id));
         if let Self::Refused(refusal) = &mut self
             && let Some(known) = coordinator

@@ -6,7 +6,7 @@
 
 use super::limits::BATCH_BYTES_MAX;
 use super::partition::TopicPartition;
-use super::record::{Origin, Record};
+use super::record::{BatchData, Record};
 use bytes::Bytes;
 use headwater_protocol::messages::fetch::AbortedTransaction;
 use headwater_protocol::records::{
@@ -27,20 +27,20 @@ pub struct Fetched {
     /// The leader epoch of the last batch that was opened; -1 if there is none.
     epoch: i32,
     batches: VecDeque<ReceivedBatch>,
-    reading: Option<Reading>,
+    open_batch: Option<OpenBatch>,
     /// The error that follows the remaining readable batches.
-    damage: Option<BatchError>,
+    decode_error: Option<BatchError>,
     /// `None` with `read_uncommitted`, which also delivers aborted records.
-    aborted: Option<Aborted>,
+    aborted: Option<AbortedTransactions>,
     /// The fetched size in bytes.
     bytes: usize,
     /// Whether the last [`Fetched::take`] gave records.
-    has_given: bool,
+    has_delivered: bool,
 }
 
 /// The batch that is being read.
 #[derive(Debug)]
-struct Reading {
+struct OpenBatch {
     records: Records,
     /// The offset after the batch's last record.
     end: i64,
@@ -48,7 +48,7 @@ struct Reading {
 
 #[derive(Debug)]
 enum Records {
-    Current(RecordCursor, Arc<Origin>),
+    Current(RecordCursor, Arc<BatchData>),
     /// Records in message format v0 or v1.
     Legacy(std::vec::IntoIter<records::Record>),
 }
@@ -64,9 +64,9 @@ impl Records {
 
 /// Tracks which producers are inside an aborted transaction at the current offset.
 #[derive(Debug)]
-struct Aborted {
+struct AbortedTransactions {
     /// Aborted transactions that have not been reached yet, in descending order of first offset.
-    coming: Vec<AbortedTransaction>,
+    upcoming: Vec<AbortedTransaction>,
     producers: BTreeSet<i64>,
 }
 
@@ -107,7 +107,7 @@ impl Fetched {
         let end = end_of(last)?;
         let aborted = aborted.map(|mut coming| {
             coming.sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
-            Aborted { coming, producers: BTreeSet::new() }
+            AbortedTransactions { upcoming: coming, producers: BTreeSet::new() }
         });
         let fetched = Self {
             source,
@@ -115,11 +115,11 @@ impl Fetched {
             next: from,
             epoch: -1,
             batches: batches.into(),
-            reading: None,
-            damage,
+            open_batch: None,
+            decode_error: damage,
             aborted,
             bytes,
-            has_given: false,
+            has_delivered: false,
         };
         Ok(Some((fetched, end)))
     }
@@ -138,7 +138,7 @@ impl Fetched {
         if let Some(first) = fetched.batches.front().filter(|it| it.magic() == MAGIC).cloned() {
             let first = first.validate()?;
             let offsets = first.header().base_offset.0..first.header().end_offset().0;
-            if offsets.contains(&offset) && fetched.is_passed_over(&first)? {
+            if offsets.contains(&offset) && fetched.is_skipped(&first)? {
                 return Ok(AtOffset::Hidden);
             }
         }
@@ -163,12 +163,12 @@ impl Fetched {
 
     /// Whether everything was read.
     pub fn is_exhausted(&self) -> bool {
-        self.reading.is_none() && self.batches.is_empty() && self.damage.is_none()
+        self.open_batch.is_none() && self.batches.is_empty() && self.decode_error.is_none()
     }
 
     /// Whether the last [`Fetched::take`] gave records.
-    pub(super) fn has_given(&self) -> bool {
-        self.has_given
+    pub(super) fn has_delivered(&self) -> bool {
+        self.has_delivered
     }
 
     /// The fetched size in bytes, including records that were already read.
@@ -186,8 +186,8 @@ impl Fetched {
         if let Err(error) = self.take_into(&mut taken, count) {
             self.stop_at(error);
         }
-        self.has_given = !taken.is_empty();
-        match &self.damage {
+        self.has_delivered = !taken.is_empty();
+        match &self.decode_error {
             Some(error) if taken.is_empty() => Err(error.clone()),
             _ => Ok(taken),
         }
@@ -195,14 +195,14 @@ impl Fetched {
 
     /// Stores the error, and discards all unread records.
     fn stop_at(&mut self, damage: BatchError) {
-        (self.reading, self.damage) = (None, Some(damage));
+        (self.open_batch, self.decode_error) = (None, Some(damage));
         self.batches.clear();
     }
 
     /// The fast path: the next record of the open batch, without allocating or checking other batches. Returns `None`
     /// at the batch's last record or without an open batch; [`Fetched::take`] handles those cases.
     pub(super) fn take_inner(&mut self) -> Option<Record> {
-        let Records::Current(cursor, origin) = &mut self.reading.as_mut()?.records else {
+        let Records::Current(cursor, origin) = &mut self.open_batch.as_mut()?.records else {
             return None;
         };
         while cursor.left() > 1 {
@@ -223,10 +223,10 @@ impl Fetched {
 
     fn take_into(&mut self, taken: &mut Vec<Record>, count: usize) -> Result<(), BatchError> {
         while taken.len() < count {
-            if self.reading.is_none() && !self.begin_batch()? {
+            if self.open_batch.is_none() && !self.begin_batch()? {
                 break;
             }
-            let Some(reading) = &mut self.reading else { break };
+            let Some(reading) = &mut self.open_batch else { break };
             match &mut reading.records {
                 Records::Current(cursor, origin) => {
                     taken.reserve(cursor.left().min(count - taken.len()));
@@ -254,7 +254,7 @@ impl Fetched {
             }
             if reading.records.is_done() {
                 self.next = self.next.max(reading.end);
-                self.reading = None;
+                self.open_batch = None;
             }
         }
         Ok(())
@@ -268,23 +268,23 @@ impl Fetched {
                 None
             } else if batch.magic() == MAGIC {
                 let batch = batch.clone().validate()?;
-                if self.is_passed_over(&batch)? {
+                if self.is_skipped(&batch)? {
                     None
                 } else {
                     let records = batch.records(BATCH_BYTES_MAX)?;
                     let bytes = records.bytes().clone();
-                    let origin = Arc::new(Origin { source: self.source.clone(), bytes });
+                    let origin = Arc::new(BatchData { source: self.source.clone(), bytes });
                     let records = Records::Current(RecordCursor::new(records), origin);
-                    Some(Reading { records, end: end.offset })
+                    Some(OpenBatch { records, end: end.offset })
                 }
             } else {
                 let records = batch.legacy_records(BATCH_BYTES_MAX)?.into_iter();
-                Some(Reading { records: Records::Legacy(records), end: end.offset })
+                Some(OpenBatch { records: Records::Legacy(records), end: end.offset })
             };
             self.epoch = end.epoch;
             self.batches.pop_front();
             if reading.is_some() {
-                self.reading = reading;
+                self.open_batch = reading;
                 return Ok(true);
             }
             self.next = self.next.max(end.offset);
@@ -293,10 +293,10 @@ impl Fetched {
     }
 
     /// Whether a batch is hidden from the application: it holds control records, or belongs to an aborted transaction.
-    fn is_passed_over(&mut self, batch: &ValidBatch) -> Result<bool, BatchError> {
+    fn is_skipped(&mut self, batch: &ValidBatch) -> Result<bool, BatchError> {
         let header = batch.header();
         if let Some(aborted) = &mut self.aborted {
-            aborted.reach(header);
+            aborted.advance_to(header);
             if header.attributes.is_control() && is_abort(batch)? {
                 aborted.producers.remove(&header.producer_id.0);
             }
@@ -310,14 +310,14 @@ impl Fetched {
     }
 }
 
-impl Aborted {
+impl AbortedTransactions {
     /// Marks the aborted transactions that begin in or before this batch as active.
-    fn reach(&mut self, header: &BatchHeader) {
-        while let Some(next) = self.coming.last()
+    fn advance_to(&mut self, header: &BatchHeader) {
+        while let Some(next) = self.upcoming.last()
             && next.first_offset <= header.last_offset().0
         {
             self.producers.insert(next.producer_id);
-            self.coming.pop();
+            self.upcoming.pop();
         }
     }
 }

@@ -7,8 +7,8 @@ use super::error::ConsumerError;
 use super::fetched::Fetched;
 use super::limits::{ERRORS_MAX, FETCH_BYTES_MIN, REPLICA_MS};
 use super::partition::TopicPartition;
-use super::positions::{Fetching, Place, Positions};
-use super::session::{Session, Wish};
+use super::positions::{FetchState, Position, Positions};
+use super::session::{FetchParams, Session};
 use super::settings::{Isolation, Settings, StartAt};
 use headwater_client::core::{
     Backoff, Broker, BrokerAddress, CallError, Cluster, Disposition, LeaderHint, Refusal, Subject,
@@ -21,9 +21,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The fetch state of one broker.
 #[derive(Debug)]
-struct Source {
+struct BrokerFetchState {
     session: Session,
-    under_way: bool,
+    in_flight: bool,
     /// Whether the broker fetches by topic id. Kafka 2.8 to 3.0 has topic ids but fetches by name, so its responses
     /// confirm no id.
     fetches_by_id: bool,
@@ -34,7 +34,7 @@ struct Source {
 
 /// Metadata changes that a fetch response revealed.
 #[derive(Debug, Default)]
-pub(super) struct News {
+pub(super) struct MetadataChanges {
     /// Hints about new leaders (KIP-951).
     pub hints: Vec<LeaderHint>,
     /// Topics that need a metadata refresh.
@@ -45,9 +45,9 @@ pub(super) struct News {
 #[derive(Debug)]
 pub(super) struct Fetcher {
     settings: Settings,
-    sources: BTreeMap<BrokerId, Source>,
+    brokers: BTreeMap<BrokerId, BrokerFetchState>,
     /// Records that wait for the application, with the broker they came from, oldest first.
-    waiting: VecDeque<(BrokerId, Box<Fetched>)>,
+    buffered: VecDeque<(BrokerId, Box<Fetched>)>,
     errors: VecDeque<ConsumerError>,
     /// Recreated topics that the shell has yet to log.
     pub(super) recreated: BTreeSet<String>,
@@ -57,8 +57,8 @@ impl Fetcher {
     pub(super) fn new(settings: Settings) -> Self {
         Self {
             settings,
-            sources: BTreeMap::new(),
-            waiting: VecDeque::new(),
+            brokers: BTreeMap::new(),
+            buffered: VecDeque::new(),
             errors: VecDeque::new(),
             recreated: BTreeSet::new(),
         }
@@ -73,54 +73,55 @@ impl Fetcher {
         cluster: &Cluster,
         outdated: &mut BTreeSet<String>,
     ) -> Option<(BrokerId, FetchRequest)> {
-        self.make_room(positions);
-        let mut wishes: BTreeMap<BrokerId, BTreeMap<TopicPartition, Wish>> = BTreeMap::new();
+        self.trim_buffer(positions);
+        let mut partition_params: BTreeMap<BrokerId, BTreeMap<TopicPartition, FetchParams>> =
+            BTreeMap::new();
         for (source, assigned) in positions.iter() {
-            let Fetching::At(place) = assigned.fetching else { continue };
-            if assigned.paused || assigned.leaving || assigned.resume_ms > now_ms {
+            let FetchState::At(position) = assigned.fetch_state else { continue };
+            if assigned.paused || assigned.pending_revocation || assigned.resume_ms > now_ms {
                 continue;
             }
             let Some((leader, epoch)) = cluster.leader(&source.topic, source.partition) else {
                 outdated.insert(source.topic.to_string());
                 continue;
             };
-            let replica = assigned.replica.filter(|(broker, until_ms)| {
+            let replica = assigned.preferred_replica.filter(|(broker, until_ms)| {
                 *until_ms > now_ms && cluster.broker(*broker).is_some()
             });
             let broker = replica.map_or(leader, |(broker, _)| broker);
-            if !self.may_ask(broker, now_ms) {
+            if !self.can_fetch(broker, now_ms) {
                 continue;
             }
-            let wish = Wish {
+            let params = FetchParams {
                 topic_id: cluster.topic(&source.topic).map_or(TopicId::ZERO, |topic| topic.id),
-                offset: place.offset,
+                offset: position.offset,
                 leader_epoch: epoch.0,
-                last_epoch: place.epoch,
+                last_epoch: position.epoch,
                 bytes_max: self.settings.partition_fetch_bytes,
                 generation: assigned.generation,
-                asks_follower: broker != leader,
+                from_follower: broker != leader,
             };
-            wishes.entry(broker).or_default().insert(source.clone(), wish);
+            partition_params.entry(broker).or_default().insert(source.clone(), params);
         }
-        let share = self.share(cluster);
-        let (broker, wishes) = wishes
+        let share = self.prefetch_bytes_per_broker(cluster);
+        let (broker, partition_params) = partition_params
             .into_iter()
-            .find(|(broker, _)| self.waiting_bytes(*broker, positions) < share.div_ceil(2))?;
+            .find(|(broker, _)| self.buffered_bytes(*broker, positions) < share.div_ceil(2))?;
         let settings = &self.settings;
         let seed = settings.seed;
-        let source = self.sources.entry(broker).or_insert_with(|| Source {
+        let source = self.brokers.entry(broker).or_insert_with(|| BrokerFetchState {
             session: Session::default(),
-            under_way: false,
+            in_flight: false,
             fetches_by_id: false,
             resume_ms: 0,
             backoff: Backoff::new(settings.backoff, seed),
         });
-        source.under_way = true;
+        source.in_flight = true;
         // Omit the rack while a divergence is suspected. Apache Kafka's leader skips the divergence check when it
         // returns a preferred read replica, and without a rack it returns none.
         let may_diverge = |at| positions.get(at).is_some_and(|assigned| assigned.may_diverge);
-        let rack = settings.rack.as_deref().filter(|_| !wishes.keys().any(may_diverge));
-        let session = source.session.request(wishes);
+        let rack = settings.rack.as_deref().filter(|_| !partition_params.keys().any(may_diverge));
+        let session = source.session.request(partition_params);
         let share = i32::try_from(share).unwrap_or(i32::MAX);
         let request = FetchRequest {
             max_wait_ms: settings.fetch_max_wait_ms,
@@ -138,36 +139,36 @@ impl Fetcher {
     }
 
     /// Handles the outcome of a request from [`Fetcher::next_request`].
-    pub(super) fn answered(
+    pub(super) fn handle_response(
         &mut self,
         now_ms: u64,
         broker: BrokerId,
         outcome: Result<FetchResponse, CallError>,
         positions: &mut Positions,
-    ) -> News {
-        let mut news = News::default();
-        let Some(source) = self.sources.get_mut(&broker) else { return news };
-        source.under_way = false;
+    ) -> MetadataChanges {
+        let mut changes = MetadataChanges::default();
+        let Some(source) = self.brokers.get_mut(&broker) else { return changes };
+        source.in_flight = false;
         let response = match outcome {
             Ok(response) => response,
             Err(error) => {
-                source.session.failed(None);
+                source.session.handle_error(None);
                 positions.forget_replica(broker);
                 source.resume_ms = now_ms.saturating_add(source.backoff.failed());
                 // Its partitions may have another leader by now.
                 let topics = positions.iter().map(|(at, _)| at.topic.to_string());
-                news.outdated.extend(topics);
-                if !is_passing(&error) {
-                    self.tell(error.into());
+                changes.outdated.extend(topics);
+                if !is_transient(&error) {
+                    self.report_error(error.into());
                 }
-                return news;
+                return changes;
             }
         };
         let throttle = u64::try_from(response.throttle_time_ms).unwrap_or(0);
         source.resume_ms = now_ms.saturating_add(throttle);
         if response.error_code != ErrorCode::None.code() {
             let code = ErrorCode::from_code(response.error_code);
-            source.session.failed(code);
+            source.session.handle_error(code);
             let known = matches!(
                 code,
                 Some(
@@ -179,38 +180,48 @@ impl Fetcher {
             if !known {
                 positions.forget_replica(broker);
                 source.resume_ms = now_ms.saturating_add(source.backoff.failed());
-                self.tell(refused(broker, Subject::Broker(broker), response.error_code).into());
+                self.report_error(
+                    refused(broker, Subject::Broker(broker), response.error_code).into(),
+                );
             }
-            return news;
+            return changes;
         }
         source.backoff.succeeded();
-        source.session.answered(response.session_id);
+        source.session.handle_response(response.session_id);
         let mut answers = Vec::new();
         for topic in response.responses {
             source.fetches_by_id = !topic.topic_id.is_zero();
             for data in topic.partitions {
-                let wish = source.session.wish(&topic.topic, topic.topic_id, data.partition_index);
+                let params =
+                    source.session.params(&topic.topic, topic.topic_id, data.partition_index);
                 // Ignore a partition that was not requested.
-                if let Some((at, wish)) = wish {
-                    answers.push((at, wish, data));
+                if let Some((at, params)) = params {
+                    answers.push((at, params, data));
                 }
             }
         }
-        for (at, wish, data) in answers {
-            news.hints.extend(hint(&at, &data, &response.node_endpoints));
-            self.take_partition(now_ms, broker, (&at, wish), data, positions, &mut news);
+        for (at, params, data) in answers {
+            changes.hints.extend(hint(&at, &data, &response.node_endpoints));
+            self.handle_partition_data(
+                now_ms,
+                broker,
+                (&at, params),
+                data,
+                positions,
+                &mut changes,
+            );
         }
         // A response omits unchanged partitions, so it implicitly confirms their topic ids too.
-        let source = self.sources.get(&broker).filter(|it| it.fetches_by_id);
-        for (at, wish) in source.into_iter().flat_map(|it| it.session.wishes()) {
-            if let Some(assigned) = positions.current(at, wish.generation)
+        let source = self.brokers.get(&broker).filter(|it| it.fetches_by_id);
+        for (at, params) in source.into_iter().flat_map(|it| it.session.partitions()) {
+            if let Some(assigned) = positions.current(at, params.generation)
                 && assigned.refused.is_none()
-                && !wish.topic_id.is_zero()
+                && !params.topic_id.is_zero()
             {
-                assigned.topic_id.get_or_insert(wish.topic_id);
+                assigned.topic_id.get_or_insert(params.topic_id);
             }
         }
-        news
+        changes
     }
 
     /// The next error to report to the application.
@@ -219,20 +230,20 @@ impl Fetcher {
     }
 
     /// Queues an error for the application. If the queue is full, the error is dropped, because it will recur.
-    pub(super) fn tell(&mut self, error: ConsumerError) {
+    pub(super) fn report_error(&mut self, error: ConsumerError) {
         if self.errors.len() < ERRORS_MAX && !self.errors.contains(&error) {
             self.errors.push_back(error);
         }
     }
 
-    /// Like `tell`, but first removes the queued errors that this one supersedes.
-    pub(super) fn tell_instead(
+    /// Like `report_error`, but first removes the queued errors that this one supersedes.
+    pub(super) fn replace_error(
         &mut self,
         error: ConsumerError,
         is_outdated: impl Fn(&ConsumerError) -> bool,
     ) {
         self.errors.retain(|told| !is_outdated(told));
-        self.tell(error);
+        self.report_error(error);
     }
 
     /// Removes and returns the oldest records that can be delivered now.
@@ -240,8 +251,9 @@ impl Fetcher {
         &mut self,
         positions: &Positions,
     ) -> Option<(BrokerId, Box<Fetched>)> {
-        let at = self.waiting.iter().position(|(_, fetched)| is_wanted(fetched, positions))?;
-        self.waiting.remove(at)
+        let at =
+            self.buffered.iter().position(|(_, fetched)| is_deliverable(fetched, positions))?;
+        self.buffered.remove(at)
     }
 
     /// Like `next_fetched`, but leaves the records queued. Also returns `None` if an error must be reported first.
@@ -249,120 +261,123 @@ impl Fetcher {
         if !self.errors.is_empty() {
             return None;
         }
-        let mut waiting = self.waiting.iter_mut();
+        let mut waiting = self.buffered.iter_mut();
         waiting
-            .find(|(_, fetched)| is_wanted(fetched, positions))
+            .find(|(_, fetched)| is_deliverable(fetched, positions))
             .map(|(_, fetched)| &mut **fetched)
     }
 
     /// Puts partly read records back at the front of the queue.
-    pub(super) fn give_back(&mut self, broker: BrokerId, fetched: Box<Fetched>) {
-        self.waiting.push_front((broker, fetched));
+    pub(super) fn put_back(&mut self, broker: BrokerId, fetched: Box<Fetched>) {
+        self.buffered.push_front((broker, fetched));
     }
 
     /// Whether records, or an error, may wait for the application.
-    pub(super) fn has_something(&self) -> bool {
-        !self.waiting.is_empty() || !self.errors.is_empty()
+    pub(super) fn has_records_or_errors(&self) -> bool {
+        !self.buffered.is_empty() || !self.errors.is_empty()
     }
 
     /// The earliest time at which a broker's backoff or throttle ends.
     pub(super) fn resume_ms(&self, now_ms: u64) -> Option<u64> {
-        let resting = self.sources.values().filter(|source| !source.under_way);
+        let resting = self.brokers.values().filter(|source| !source.in_flight);
         resting.map(|source| source.resume_ms).filter(|&at| at > now_ms).min()
     }
 
-    fn may_ask(&self, broker: BrokerId, now_ms: u64) -> bool {
-        let source = self.sources.get(&broker);
-        source.is_none_or(|source| !source.under_way && source.resume_ms <= now_ms)
+    fn can_fetch(&self, broker: BrokerId, now_ms: u64) -> bool {
+        let source = self.brokers.get(&broker);
+        source.is_none_or(|source| !source.in_flight && source.resume_ms <= now_ms)
     }
 
     /// One broker's share of the prefetch limit, in bytes. The limit is divided up front, because any pending long poll
     /// may be answered at any moment.
-    fn share(&self, cluster: &Cluster) -> usize {
-        let brokers = self.sources.len().clamp(1, cluster.brokers().len().max(1));
+    fn prefetch_bytes_per_broker(&self, cluster: &Cluster) -> usize {
+        let brokers = self.brokers.len().clamp(1, cluster.brokers().len().max(1));
         (self.settings.prefetch_bytes / brokers).max(FETCH_BYTES_MIN)
     }
 
     /// The buffered bytes from this broker that can be delivered now. Polling does not drain the others, so they must
     /// not block further fetches.
-    fn waiting_bytes(&self, broker: BrokerId, positions: &Positions) -> usize {
-        let of_broker = self.waiting.iter().filter(|(from, _)| *from == broker);
-        let wanted = of_broker.filter(|(_, fetched)| is_wanted(fetched, positions));
+    fn buffered_bytes(&self, broker: BrokerId, positions: &Positions) -> usize {
+        let of_broker = self.buffered.iter().filter(|(from, _)| *from == broker);
+        let wanted = of_broker.filter(|(_, fetched)| is_deliverable(fetched, positions));
         wanted.map(|(_, fetched)| fetched.bytes()).sum()
     }
 
     /// Discards buffered records that a seek or a revocation has made obsolete. Records of paused partitions are kept
     /// up to a separate limit; the excess is dropped and fetched again later.
-    fn make_room(&mut self, positions: &mut Positions) {
+    fn trim_buffer(&mut self, positions: &mut Positions) {
         let mut paused_bytes = 0;
-        self.waiting.retain(|(_, fetched)| {
+        self.buffered.retain(|(_, fetched)| {
             let Some(assigned) = positions.current(fetched.source(), fetched.generation) else {
                 return false;
             };
             if !assigned.paused {
                 return true;
             }
-            let place = Place { offset: fetched.next_offset(), epoch: fetched.epoch() };
+            let position = Position { offset: fetched.next_offset(), epoch: fetched.epoch() };
             let is_behind_a_gap =
-                matches!(assigned.fetching, Fetching::At(next) if next.offset <= place.offset);
+                matches!(assigned.fetch_state, FetchState::At(next) if next.offset <= position.offset);
             if !is_behind_a_gap && paused_bytes + fetched.bytes() <= self.settings.prefetch_bytes {
                 paused_bytes += fetched.bytes();
                 return true;
             }
             if !is_behind_a_gap {
-                assigned.fetching = Fetching::At(place);
+                assigned.fetch_state = FetchState::At(position);
             }
             false
         });
     }
 
-    fn take_partition(
+    fn handle_partition_data(
         &mut self,
         now_ms: u64,
         broker: BrokerId,
-        (at, wish): (&TopicPartition, Wish),
+        (at, params): (&TopicPartition, FetchParams),
         data: PartitionData,
         positions: &mut Positions,
-        news: &mut News,
+        changes: &mut MetadataChanges,
     ) {
-        let Some(assigned) = positions.current(at, wish.generation) else { return };
-        if !matches!(assigned.fetching, Fetching::At(place) if place.offset == wish.offset) {
+        let Some(assigned) = positions.current(at, params.generation) else { return };
+        if !matches!(assigned.fetch_state, FetchState::At(position) if position.offset == params.offset)
+        {
             // The partition has moved to another broker, whose response arrived first.
             return;
         }
-        let again_ms = now_ms.saturating_add(self.settings.backoff.initial_ms);
+        let retry_ms = now_ms.saturating_add(self.settings.backoff.initial_ms);
         let rest_ms = now_ms.saturating_add(self.settings.backoff.max_ms);
         // Reset or stop the partition only after the application has processed all fetched records. Otherwise they
         // would be skipped and then committed. Until then, repeat the fetch after a backoff.
-        let is_done_so_far = assigned.processed.is_some_and(|done| done.offset >= wish.offset);
+        let is_done_so_far = assigned.processed.is_some_and(|done| done.offset >= params.offset);
         let code = ErrorCode::from_code(data.error_code);
         let is_recreated = matches!(code, Some(ErrorCode::None | ErrorCode::OffsetOutOfRange))
-            && assigned.topic_id.is_some_and(|id| id != wish.topic_id && !wish.topic_id.is_zero());
-        if is_recreated && wish.offset == 0 {
+            && assigned
+                .topic_id
+                .is_some_and(|id| id != params.topic_id && !params.topic_id.is_zero());
+        if is_recreated && params.offset == 0 {
             // Offset 0 means the same in every topic.
-            assigned.topic_id = Some(wish.topic_id);
+            assigned.topic_id = Some(params.topic_id);
         } else if is_recreated && !is_done_so_far {
             assigned.resume_ms = rest_ms;
             return;
         } else if is_recreated {
             positions.forget_topic(at);
             let error =
-                ConsumerError::TopicRecreated { partition: at.clone(), offset: wish.offset };
+                ConsumerError::TopicRecreated { partition: at.clone(), offset: params.offset };
             match positions.reset(at, error) {
-                Some(error) => self.tell(error),
+                Some(error) => self.report_error(error),
                 None => _ = self.recreated.insert(at.topic.to_string()),
             }
             return;
         }
         if code != Some(ErrorCode::None) {
             if code == Some(ErrorCode::OffsetOutOfRange) {
-                if assigned.replica.take().is_some() || wish.asks_follower {
+                if assigned.preferred_replica.take().is_some() || params.from_follower {
                     // A follower may be lagging, so check with the leader.
                     return;
                 }
-                if assigned.doubts_leader(wish.leader_epoch, now_ms) {
+                if assigned.awaits_newer_leader(params.leader_epoch, now_ms) {
                     assigned.resume_ms = rest_ms;
-                    news.outdated.insert(at.topic.to_string());
+                    changes.outdated.insert(at.topic.to_string());
                     return;
                 }
                 if !is_done_so_far {
@@ -371,16 +386,16 @@ impl Fetcher {
                 }
                 let log_start = data.log_start_offset;
                 let partition = at.clone();
-                let offset = wish.offset;
+                let offset = params.offset;
                 let error = ConsumerError::OffsetOutOfRange { partition, offset, log_start };
                 if let Some(error) = positions.reset(at, error) {
-                    self.tell(error);
+                    self.report_error(error);
                 }
                 return;
             }
-            assigned.resume_ms = again_ms;
-            assigned.replica = None;
-            let refusal = refused(broker, at_subject(at), data.error_code);
+            assigned.resume_ms = retry_ms;
+            assigned.preferred_replica = None;
+            let refusal = refused(broker, partition_subject(at), data.error_code);
             assigned.refused = Some(refusal.clone());
             let error = ConsumerError::Refused(refusal);
             if error.disposition() == Disposition::Retriable
@@ -389,12 +404,12 @@ impl Fetcher {
                 // Java retries this too: only one request has failed, not the partition.
                 || code == Some(ErrorCode::UnknownServerError)
             {
-                news.outdated.insert(at.topic.to_string());
+                changes.outdated.insert(at.topic.to_string());
             } else {
                 // Report the error for as long as it persists, but with the maximum backoff in between.
                 assigned.resume_ms = rest_ms;
                 if is_done_so_far {
-                    self.tell(error);
+                    self.report_error(error);
                 }
             }
             return;
@@ -402,8 +417,8 @@ impl Fetcher {
         assigned.refused = None;
         assigned.may_diverge = data.diverging_epoch.epoch >= 0;
         if assigned.may_diverge {
-            assigned.replica = None;
-            if wish.asks_follower {
+            assigned.preferred_replica = None;
+            if params.from_follower {
                 // Only the leader can confirm a divergence. A lagging follower of Apache Kafka returns the same
                 // response.
                 return;
@@ -414,25 +429,25 @@ impl Fetcher {
             }
             let end = data.diverging_epoch.end_offset;
             let partition = at.clone();
-            let error = ConsumerError::Truncated { partition, offset: wish.offset, end };
+            let error = ConsumerError::Truncated { partition, offset: params.offset, end };
             match positions.reset(at, error) {
-                Some(error) => self.tell(error),
+                Some(error) => self.report_error(error),
                 // Resume at the point of divergence, because the log up to there matches the records that were read.
-                None => positions.follow_log(at, StartAt::Offset(end)),
+                None => positions.reposition(at, StartAt::Offset(end)),
             }
             return;
         }
         if data.preferred_read_replica >= 0 {
             let named = BrokerId(data.preferred_read_replica);
             if assigned
-                .replica
+                .preferred_replica
                 .is_some_and(|(broker, until_ms)| broker == named && until_ms > now_ms)
             {
                 // This fetch still went to the leader, because the preferred replica is not in the metadata.
-                news.outdated.insert(at.topic.to_string());
-                assigned.resume_ms = again_ms;
+                changes.outdated.insert(at.topic.to_string());
+                assigned.resume_ms = retry_ms;
             }
-            assigned.replica = Some((named, now_ms.saturating_add(REPLICA_MS)));
+            assigned.preferred_replica = Some((named, now_ms.saturating_add(REPLICA_MS)));
         }
         assigned.end = Some(match self.settings.isolation {
             Isolation::ReadCommitted => data.last_stable_offset,
@@ -446,37 +461,39 @@ impl Fetcher {
             Isolation::ReadCommitted => Some(data.aborted_transactions.unwrap_or_default()),
             Isolation::ReadUncommitted => None,
         };
-        match Fetched::new(at.clone(), wish.generation, wish.offset, records, aborted) {
+        match Fetched::new(at.clone(), params.generation, params.offset, records, aborted) {
             Ok(None) => {}
             Ok(Some((fetched, end))) => {
-                let place = Place { offset: end.offset.max(wish.offset), epoch: end.epoch };
-                assigned.fetching = Fetching::At(place);
-                self.waiting.push_back((broker, Box::new(fetched)));
+                let position = Position { offset: end.offset.max(params.offset), epoch: end.epoch };
+                assigned.fetch_state = FetchState::At(position);
+                self.buffered.push_back((broker, Box::new(fetched)));
             }
             Err(_) if !is_done_so_far => assigned.resume_ms = rest_ms,
             Err(cause) => {
-                positions.get_lost(at);
-                let (partition, offset) = (at.clone(), wish.offset);
-                self.tell(ConsumerError::Damaged { partition, offset, cause });
+                positions.require_seek(at);
+                let (partition, offset) = (at.clone(), params.offset);
+                self.report_error(ConsumerError::Damaged { partition, offset, cause });
             }
         }
     }
 }
 
 /// Whether these records can be delivered now.
-fn is_wanted(fetched: &Fetched, positions: &Positions) -> bool {
+fn is_deliverable(fetched: &Fetched, positions: &Positions) -> bool {
     positions.get(fetched.source()).is_some_and(|assigned| {
-        assigned.generation == fetched.generation && !assigned.paused && !assigned.leaving
+        assigned.generation == fetched.generation
+            && !assigned.paused
+            && !assigned.pending_revocation
     })
 }
 
 /// Whether the error is transient, so that it need not be reported to the application.
-pub(super) fn is_passing(error: &CallError) -> bool {
+pub(super) fn is_transient(error: &CallError) -> bool {
     // The partitions of a removed broker get new leaders, which a metadata refresh will show.
     error.disposition() == Disposition::Retriable || matches!(error, CallError::Unroutable(_))
 }
 
-fn at_subject(at: &TopicPartition) -> Subject {
+fn partition_subject(at: &TopicPartition) -> Subject {
     Subject::Partition { topic: at.topic.to_string(), partition: at.partition }
 }
 

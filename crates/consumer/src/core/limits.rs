@@ -35,4 +35,4 @@ pub(super) const SHARE_LOCK_MS: u64 = 30_000;
 pub(super) const SHARE_WAIT_MIN_MS: u64 = 10;
 
 /// How long a share consumer skips a broker without records while another has some, in milliseconds.
-pub(super) const SHARE_REST_MS: u64 = 50;
+pub(super) const SHARE_EMPTY_BACKOFF_MS: u64 = 50;

@@ -15,13 +15,13 @@ mod group;
 mod interceptor;
 pub mod limits;
 pub mod membership;
-mod missing;
+mod metadata_refresher;
+mod missing_topics;
 mod offsets;
 mod ownership;
 mod partition;
 mod positions;
 mod record;
-mod refreshing;
 mod session;
 mod settings;
 pub(crate) mod share;
@@ -34,7 +34,7 @@ pub use error::ConsumerError;
 #[cfg(feature = "net")]
 pub(crate) use fetched::AtOffset;
 pub use fetched::Fetched;
-pub use group::{Assignor, Farewell, GroupAnswer, GroupCall, Pattern, Topics};
+pub use group::{Assignor, Farewell, GroupCall, GroupResponse, Pattern, Topics};
 pub use interceptor::ConsumerInterceptor;
 pub use offsets::{CommitOffsets, CommittedOffset, FetchOffsets, Identity};
 pub use ownership::Rebalance;
@@ -42,3 +42,6 @@ pub use partition::TopicPartition;
 pub use record::{Batch, Record, RecordHeader};
 pub use settings::{GroupProtocol, GroupSettings, Isolation, OffsetReset, Settings, StartAt};
 pub use unreadable::Unreadable;
+
+// Former names, which released programs use.
+pub use self::GroupResponse as GroupAnswer;

@@ -24,11 +24,11 @@ pub(super) struct Ownership {
     owned: BTreeSet<TopicPartition>,
     /// The next assignment, until it is applied.
     target: Option<BTreeSet<TopicPartition>>,
-    news: VecDeque<Rebalance>,
+    events: VecDeque<Rebalance>,
     /// The event that the application is handling.
-    told: Option<Rebalance>,
+    current_event: Option<Rebalance>,
     /// Whether the application has yet to confirm a revocation.
-    telling: bool,
+    revocation_pending: bool,
 }
 
 impl Ownership {
@@ -37,69 +37,75 @@ impl Ownership {
     }
 
     /// Sets the target assignment. Returns the partitions that must be revoked first, or `None` if
-    /// [`Ownership::take_up`] may follow at once.
-    pub(super) fn aim(&mut self, target: BTreeSet<TopicPartition>) -> Option<Vec<TopicPartition>> {
+    /// [`Ownership::apply_target`] may follow at once.
+    pub(super) fn set_target(
+        &mut self,
+        target: BTreeSet<TopicPartition>,
+    ) -> Option<Vec<TopicPartition>> {
         let leaving: Vec<_> = self.owned.difference(&target).cloned().collect();
         self.target = Some(target);
         if leaving.is_empty() {
             return None;
         }
-        self.news.push_back(Rebalance::Revoked(leaving.clone()));
-        self.telling = true;
+        self.events.push_back(Rebalance::Revoked(leaving.clone()));
+        self.revocation_pending = true;
         Some(leaving)
     }
 
     /// Whether the application has released the revoked partitions, so that the target waits only for commits.
-    pub(super) fn may_settle(&self) -> bool {
-        self.target.is_some() && !self.telling
+    pub(super) fn can_apply_target(&self) -> bool {
+        self.target.is_some() && !self.revocation_pending
     }
 
     /// Applies the target assignment. Returns the removed and the added partitions.
-    pub(super) fn take_up(&mut self) -> (Vec<TopicPartition>, Vec<TopicPartition>) {
+    pub(super) fn apply_target(&mut self) -> (Vec<TopicPartition>, Vec<TopicPartition>) {
         let Some(target) = self.target.take() else { return (Vec::new(), Vec::new()) };
         let gone = self.owned.difference(&target).cloned().collect();
         let come: Vec<_> = target.difference(&self.owned).cloned().collect();
         if !come.is_empty() {
-            self.news.push_back(Rebalance::Assigned(come.clone()));
+            self.events.push_back(Rebalance::Assigned(come.clone()));
         }
         self.owned = target;
         (gone, come)
     }
 
     /// Marks all partitions as lost, and returns them.
-    pub(super) fn lose(&mut self) -> Vec<TopicPartition> {
+    pub(super) fn lose_all(&mut self) -> Vec<TopicPartition> {
         self.target = None;
-        self.telling = false;
+        self.revocation_pending = false;
         let owned: Vec<_> = std::mem::take(&mut self.owned).into_iter().collect();
         // A revocation is obsolete now, even if the application is handling it.
-        self.news.retain(|news| !matches!(news, Rebalance::Revoked(_)));
-        self.told.take_if(|told| matches!(told, Rebalance::Revoked(_)));
+        self.events.retain(|event| !matches!(event, Rebalance::Revoked(_)));
+        self.current_event.take_if(|told| matches!(told, Rebalance::Revoked(_)));
         if !owned.is_empty() {
-            self.news.push_back(Rebalance::Lost(owned.clone()));
+            self.events.push_back(Rebalance::Lost(owned.clone()));
         }
         owned
     }
 
-    pub(super) fn has_news(&self) -> bool {
-        self.told.is_some() || !self.news.is_empty()
+    pub(super) fn has_events(&self) -> bool {
+        self.current_event.is_some() || !self.events.is_empty()
     }
 
     /// Whether partitions were lost and the application has not confirmed that yet.
     pub(super) fn has_lost(&self) -> bool {
-        self.told.iter().chain(&self.news).any(|news| matches!(news, Rebalance::Lost(_)))
+        self.current_event
+            .iter()
+            .chain(&self.events)
+            .any(|event| matches!(event, Rebalance::Lost(_)))
     }
 
-    /// The next event for the application. It is returned again until [`Ownership::heard`].
-    pub(super) fn next_news(&mut self) -> Option<Rebalance> {
-        self.told = self.told.take().or_else(|| self.news.pop_front());
-        self.told.clone()
+    /// The next event for the application. It is returned again until [`Ownership::confirm_event`].
+    pub(super) fn next_event(&mut self) -> Option<Rebalance> {
+        self.current_event = self.current_event.take().or_else(|| self.events.pop_front());
+        self.current_event.clone()
     }
 
-    /// Confirms the last event from [`Ownership::next_news`]. Returns the released partitions if it was a revocation.
-    pub(super) fn heard(&mut self) -> Option<Vec<TopicPartition>> {
-        match self.told.take()? {
+    /// Confirms the last event from [`Ownership::next_event`]. Returns the released partitions if it was a revocation.
+    pub(super) fn confirm_event(&mut self) -> Option<Vec<TopicPartition>> {
+        match self.current_event.take()? {
             Rebalance::Revoked(leaving) => {
-                self.telling = false;
+                self.revocation_pending = false;
                 Some(leaving)
             }
             Rebalance::Assigned(_) | Rebalance::Lost(_) => None,
@@ -122,50 +128,50 @@ mod tests {
     #[test]
     fn a_revocation_is_reported_before_it_takes_effect() {
         let mut ownership = Ownership::default();
-        assert_eq!(ownership.aim(set(&[0, 1])), None);
-        assert_eq!(ownership.take_up(), (list(&[]), list(&[0, 1])));
-        assert_eq!(ownership.next_news(), Some(Rebalance::Assigned(list(&[0, 1]))));
-        assert_eq!(ownership.heard(), None);
-        assert_eq!(ownership.aim(set(&[1, 2])), Some(list(&[0])));
-        assert!(!ownership.may_settle());
-        assert_eq!(ownership.next_news(), Some(Rebalance::Revoked(list(&[0]))));
+        assert_eq!(ownership.set_target(set(&[0, 1])), None);
+        assert_eq!(ownership.apply_target(), (list(&[]), list(&[0, 1])));
+        assert_eq!(ownership.next_event(), Some(Rebalance::Assigned(list(&[0, 1]))));
+        assert_eq!(ownership.confirm_event(), None);
+        assert_eq!(ownership.set_target(set(&[1, 2])), Some(list(&[0])));
+        assert!(!ownership.can_apply_target());
+        assert_eq!(ownership.next_event(), Some(Rebalance::Revoked(list(&[0]))));
         assert_eq!(ownership.owned(), &set(&[0, 1]), "not yet");
-        assert_eq!(ownership.heard(), Some(list(&[0])));
-        assert!(ownership.may_settle());
-        assert_eq!(ownership.take_up(), (list(&[0]), list(&[2])));
+        assert_eq!(ownership.confirm_event(), Some(list(&[0])));
+        assert!(ownership.can_apply_target());
+        assert_eq!(ownership.apply_target(), (list(&[0]), list(&[2])));
         assert_eq!(ownership.owned(), &set(&[1, 2]));
     }
 
     #[test]
     fn a_loss_replaces_a_queued_revocation() {
         let mut ownership = Ownership::default();
-        ownership.aim(set(&[0, 1]));
-        ownership.take_up();
-        ownership.next_news();
-        ownership.heard();
-        ownership.aim(set(&[0]));
-        assert_eq!(ownership.lose(), list(&[0, 1]));
-        assert_eq!(ownership.next_news(), Some(Rebalance::Lost(list(&[0, 1]))));
-        assert_eq!(ownership.heard(), None);
-        assert!(!ownership.has_news() && !ownership.may_settle());
-        assert_eq!(ownership.lose(), list(&[]), "nothing twice");
-        assert!(!ownership.has_news());
+        ownership.set_target(set(&[0, 1]));
+        ownership.apply_target();
+        ownership.next_event();
+        ownership.confirm_event();
+        ownership.set_target(set(&[0]));
+        assert_eq!(ownership.lose_all(), list(&[0, 1]));
+        assert_eq!(ownership.next_event(), Some(Rebalance::Lost(list(&[0, 1]))));
+        assert_eq!(ownership.confirm_event(), None);
+        assert!(!ownership.has_events() && !ownership.can_apply_target());
+        assert_eq!(ownership.lose_all(), list(&[]), "nothing twice");
+        assert!(!ownership.has_events());
     }
 
     #[test]
     fn a_loss_is_reported_even_while_the_application_handles_a_revocation() {
         let mut ownership = Ownership::default();
-        ownership.aim(set(&[0, 1]));
-        ownership.take_up();
-        ownership.next_news();
-        ownership.heard();
-        ownership.aim(set(&[0]));
-        assert_eq!(ownership.next_news(), Some(Rebalance::Revoked(list(&[1]))));
-        ownership.lose();
-        assert_eq!(ownership.heard(), None, "there is nothing left to give up");
+        ownership.set_target(set(&[0, 1]));
+        ownership.apply_target();
+        ownership.next_event();
+        ownership.confirm_event();
+        ownership.set_target(set(&[0]));
+        assert_eq!(ownership.next_event(), Some(Rebalance::Revoked(list(&[1]))));
+        ownership.lose_all();
+        assert_eq!(ownership.confirm_event(), None, "there is nothing left to give up");
         assert!(ownership.has_lost());
-        assert_eq!(ownership.next_news(), Some(Rebalance::Lost(list(&[0, 1]))));
-        ownership.heard();
-        assert!(!ownership.has_lost() && !ownership.has_news());
+        assert_eq!(ownership.next_event(), Some(Rebalance::Lost(list(&[0, 1]))));
+        ownership.confirm_event();
+        assert!(!ownership.has_lost() && !ownership.has_events());
     }
 }

@@ -19,14 +19,14 @@ const NEWER_LEADER_WAIT_MS: u64 = 30_000;
 
 /// An offset, and the leader epoch of the preceding record (-1 if it is unknown).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct Position {
     /// The offset of the next record.
     pub offset: i64,
     /// The leader epoch of the record before it, or -1.
     pub epoch: i32,
 }
 
-impl Place {
+impl Position {
     /// An offset with an unknown leader epoch.
     pub fn at(offset: i64) -> Self {
         Self { offset, epoch: LeaderEpoch::NONE.0 }
@@ -35,20 +35,20 @@ impl Place {
 
 /// A partition's fetch position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fetching {
+pub(super) enum FetchState {
     /// The offset must be looked up first. `asked` is the ticket of the lookup in flight.
-    From { start: StartAt, asked: Option<u64> },
+    Initializing { start: StartAt, lookup: Option<u64> },
     /// The next fetch begins here.
-    At(Place),
+    At(Position),
     /// There is no valid position until the application seeks.
-    Nowhere,
+    AwaitingSeek,
 }
 
 /// One partition of the consumer.
 #[derive(Clone, Debug)]
-pub(super) struct Assigned {
+pub(super) struct PartitionState {
     pub generation: u64,
-    pub fetching: Fetching,
+    pub fetch_state: FetchState,
     /// The id of the topic that the position belongs to. Only a fetch confirms it, because metadata may be stale.
     pub topic_id: Option<TopicId>,
     /// The id that the metadata gives for the topic's name.
@@ -57,23 +57,23 @@ pub(super) struct Assigned {
     /// seek.
     pub first: Option<i64>,
     /// The next position to deliver, once it is known.
-    pub next: Option<Place>,
+    pub next: Option<Position>,
     /// The position up to which the application has processed records, and which may be committed.
-    pub processed: Option<Place>,
+    pub processed: Option<Position>,
     /// The last known committed offset.
     pub committed: Option<i64>,
     /// Where to begin if the pending lookup finds no committed offset, instead of `auto.offset.reset`.
     pub fallback: Option<i64>,
     /// The epoch of a position that an older leader reported as out of range, and the time of the first such report.
-    doubted: Option<(i32, u64)>,
+    out_of_range_since: Option<(i32, u64)>,
     /// The application wants no records for now.
     pub paused: bool,
     /// The partition is being revoked, so no more records are delivered.
-    pub leaving: bool,
+    pub pending_revocation: bool,
     /// No fetch or lookup is sent before this time.
     pub resume_ms: u64,
     /// The preferred read replica, and when that preference expires.
-    pub replica: Option<(BrokerId, u64)>,
+    pub preferred_replica: Option<(BrokerId, u64)>,
     /// The last response reported a diverging epoch, so the leader must serve the next fetch itself.
     pub may_diverge: bool,
     /// The high watermark or last stable offset from the last response.
@@ -103,7 +103,7 @@ pub(super) struct Positions {
     reset: OffsetReset,
     /// See [`Settings::began_ms`](super::settings::Settings::began_ms).
     pub(super) began_ms: i64,
-    partitions: BTreeMap<TopicPartition, Assigned>,
+    partitions: BTreeMap<TopicPartition, PartitionState>,
     /// Counts generations and lookups.
     number: u64,
 }
@@ -113,22 +113,22 @@ impl Positions {
         Self { reset, began_ms: 0, partitions: BTreeMap::new(), number: 0 }
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&TopicPartition, &Assigned)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&TopicPartition, &PartitionState)> {
         self.partitions.iter()
     }
 
-    pub(super) fn get(&self, source: &TopicPartition) -> Option<&Assigned> {
+    pub(super) fn get(&self, source: &TopicPartition) -> Option<&PartitionState> {
         self.partitions.get(source)
     }
 
-    pub(super) fn get_mut(&mut self, source: &TopicPartition) -> Option<&mut Assigned> {
+    pub(super) fn get_mut(&mut self, source: &TopicPartition) -> Option<&mut PartitionState> {
         self.partitions.get_mut(source)
     }
 
     /// Sends the partitions that prefer this broker back to their leaders.
     pub(super) fn forget_replica(&mut self, broker: BrokerId) {
         for assigned in self.partitions.values_mut() {
-            assigned.replica.take_if(|(replica, _)| *replica == broker);
+            assigned.preferred_replica.take_if(|(replica, _)| *replica == broker);
         }
     }
 
@@ -137,15 +137,15 @@ impl Positions {
         &mut self,
         source: &TopicPartition,
         generation: u64,
-    ) -> Option<&mut Assigned> {
+    ) -> Option<&mut PartitionState> {
         self.partitions.get_mut(source).filter(|assigned| assigned.generation == generation)
     }
 
     pub(super) fn add(&mut self, source: TopicPartition, start: StartAt) {
         let generation = self.next_number();
-        let assigned = Assigned {
+        let assigned = PartitionState {
             generation,
-            fetching: Fetching::Nowhere,
+            fetch_state: FetchState::AwaitingSeek,
             topic_id: None,
             current_topic_id: None,
             first: None,
@@ -153,11 +153,11 @@ impl Positions {
             processed: None,
             committed: None,
             fallback: None,
-            doubted: None,
+            out_of_range_since: None,
             paused: false,
-            leaving: false,
+            pending_revocation: false,
             resume_ms: 0,
-            replica: None,
+            preferred_replica: None,
             may_diverge: false,
             end: None,
             refused: None,
@@ -165,7 +165,7 @@ impl Positions {
             held_since: generation,
         };
         self.partitions.insert(source.clone(), assigned);
-        self.go_to(&source, start);
+        self.seek(&source, start);
     }
 
     pub(super) fn clear(&mut self) {
@@ -177,12 +177,12 @@ impl Positions {
     }
 
     /// Seeks at the application's request. Returns false if the partition is not assigned.
-    pub(super) fn go_to(&mut self, source: &TopicPartition, start: StartAt) -> bool {
+    pub(super) fn seek(&mut self, source: &TopicPartition, start: StartAt) -> bool {
         if let Some(assigned) = self.partitions.get_mut(source) {
             assigned.first = None;
             assigned.topic_id = None;
         }
-        self.follow_log(source, start);
+        self.reposition(source, start);
         let Some(assigned) = self.partitions.get_mut(source) else { return false };
         assigned.held.clear();
         assigned.held_since = assigned.generation;
@@ -190,16 +190,16 @@ impl Positions {
     }
 
     /// Moves the position because the log has changed. Records in progress stay held, so they are not committed.
-    pub(super) fn follow_log(&mut self, source: &TopicPartition, start: StartAt) {
+    pub(super) fn reposition(&mut self, source: &TopicPartition, start: StartAt) {
         let generation = self.next_number();
         let Some(assigned) = self.partitions.get_mut(source) else { return };
         assigned.generation = generation;
         assigned.resume_ms = 0;
         assigned.fallback = None;
         match start {
-            StartAt::Offset(offset) => assigned.begin(Place::at(offset.max(0))),
+            StartAt::Offset(offset) => assigned.start_at(Position::at(offset.max(0))),
             start => {
-                assigned.fetching = Fetching::From { start, asked: None };
+                assigned.fetch_state = FetchState::Initializing { start, lookup: None };
                 assigned.next = None;
                 assigned.processed = None;
             }
@@ -208,17 +208,17 @@ impl Positions {
 
     /// Rewinds to a delivered but unprocessed record, unless the position was moved since `generation`. Processed and
     /// held records are unaffected. Returns the new generation.
-    pub(super) fn go_back(
+    pub(super) fn rewind(
         &mut self,
         source: &TopicPartition,
         generation: u64,
-        place: Place,
+        position: Position,
     ) -> Option<u64> {
         let new = self.next_number();
         let assigned = self.current(source, generation)?;
         assigned.generation = new;
-        assigned.fetching = Fetching::At(place);
-        assigned.next = Some(place);
+        assigned.fetch_state = FetchState::At(position);
+        assigned.next = Some(position);
         Some(new)
     }
 
@@ -228,13 +228,13 @@ impl Positions {
         source: &TopicPartition,
         error: ConsumerError,
     ) -> Option<ConsumerError> {
-        match self.reset.place() {
+        match self.reset.start_at() {
             Some(start) => {
-                self.follow_log(source, start);
+                self.reposition(source, start);
                 None
             }
             None => {
-                self.get_lost(source);
+                self.require_seek(source);
                 Some(error)
             }
         }
@@ -242,7 +242,7 @@ impl Positions {
 
     /// Records the current topic ids. A commit identifies its topic by name, so a deleted topic's offsets would
     /// otherwise apply to a recreated one.
-    pub(super) fn note_topic_ids(&mut self, cluster: &Cluster) {
+    pub(super) fn record_topic_ids(&mut self, cluster: &Cluster) {
         for (source, assigned) in &mut self.partitions {
             let id = cluster.topic(&source.topic).map(|topic| topic.id);
             assigned.current_topic_id = id.filter(|id| !id.is_zero());
@@ -251,18 +251,18 @@ impl Positions {
 
     /// Forgets all offsets of a deleted topic, so that none is committed for its successor.
     pub(super) fn forget_topic(&mut self, source: &TopicPartition) {
-        self.go_to(source, StartAt::Earliest);
+        self.seek(source, StartAt::Earliest);
         if let Some(assigned) = self.partitions.get_mut(source) {
             (assigned.committed, assigned.end, assigned.refused) = (None, None, None);
         }
     }
 
     /// Nothing more is read of the partition until the application seeks.
-    pub(super) fn get_lost(&mut self, source: &TopicPartition) {
+    pub(super) fn require_seek(&mut self, source: &TopicPartition) {
         let generation = self.next_number();
         if let Some(assigned) = self.partitions.get_mut(source) {
             assigned.generation = generation;
-            assigned.fetching = Fetching::Nowhere;
+            assigned.fetch_state = FetchState::AwaitingSeek;
         }
     }
 
@@ -272,10 +272,12 @@ impl Positions {
         let mut lookups = Lookups { ticket, ..Default::default() };
         let today_ms = self.began_ms.saturating_add_unsigned(now_ms);
         for (source, assigned) in &mut self.partitions {
-            let Fetching::From { start, asked: asked @ None } = &mut assigned.fetching else {
+            let FetchState::Initializing { start, lookup: asked @ None } =
+                &mut assigned.fetch_state
+            else {
                 continue;
             };
-            if assigned.resume_ms > now_ms || assigned.leaving {
+            if assigned.resume_ms > now_ms || assigned.pending_revocation {
                 continue;
             }
             let spec = match *start {
@@ -301,30 +303,30 @@ impl Positions {
     }
 
     /// Applies the committed offsets that [`Positions::lookups`] requested.
-    pub(super) fn found_committed(
+    pub(super) fn handle_committed_offsets(
         &mut self,
-        again_ms: u64,
+        retry_ms: u64,
         ticket: u64,
         outcomes: BTreeMap<PartitionKey, Result<Option<CommittedOffset>, AdminError>>,
     ) -> Vec<ConsumerError> {
         let mut errors = Vec::new();
         for (key, outcome) in outcomes {
             let source = TopicPartition::from(&key);
-            let Some(assigned) = self.asked(&source, ticket) else { continue };
+            let Some(assigned) = self.awaiting_lookup(&source, ticket) else { continue };
             match outcome {
                 Ok(Some(found)) => {
-                    assigned.begin(Place { offset: found.offset, epoch: found.leader_epoch });
+                    assigned.start_at(Position { offset: found.offset, epoch: found.leader_epoch });
                     assigned.committed = Some(found.offset);
                 }
                 Ok(None) => match assigned.fallback.take() {
-                    Some(offset) => assigned.begin(Place::at(offset)),
+                    Some(offset) => assigned.start_at(Position::at(offset)),
                     None => {
                         let error = ConsumerError::NoOffset { partition: source.clone() };
                         errors.extend(self.reset(&source, error));
                     }
                 },
                 Err(error) => {
-                    assigned.ask_again(again_ms);
+                    assigned.retry_lookup(retry_ms);
                     errors.push(error.into());
                 }
             }
@@ -333,24 +335,27 @@ impl Positions {
     }
 
     /// Applies the ListOffsets results that [`Positions::lookups`] requested.
-    pub(super) fn found_listed(
+    pub(super) fn handle_list_offsets(
         &mut self,
-        again_ms: u64,
+        retry_ms: u64,
         ticket: u64,
         outcomes: BTreeMap<PartitionKey, Result<ListedOffset, AdminError>>,
     ) -> Vec<ConsumerError> {
         let mut errors = Vec::new();
         for (key, outcome) in outcomes {
             let source = TopicPartition::from(&key);
-            let Some(assigned) = self.asked(&source, ticket) else { continue };
+            let Some(assigned) = self.awaiting_lookup(&source, ticket) else { continue };
             match outcome {
                 // Ignore the returned epoch: it belongs to the record at that offset, not to the preceding one.
-                Ok(ListedOffset { offset: Some(offset), .. }) => assigned.begin(Place::at(offset)),
+                Ok(ListedOffset { offset: Some(offset), .. }) => {
+                    assigned.start_at(Position::at(offset))
+                }
                 Ok(ListedOffset { offset: None, .. }) => {
-                    assigned.fetching = Fetching::From { start: StartAt::Latest, asked: None };
+                    assigned.fetch_state =
+                        FetchState::Initializing { start: StartAt::Latest, lookup: None };
                 }
                 Err(error) => {
-                    assigned.ask_again(again_ms);
+                    assigned.retry_lookup(retry_ms);
                     errors.push(error.into());
                 }
             }
@@ -364,9 +369,13 @@ impl Positions {
         waiting.filter(|&resume_ms| resume_ms > now_ms).min()
     }
 
-    fn asked(&mut self, source: &TopicPartition, ticket: u64) -> Option<&mut Assigned> {
+    fn awaiting_lookup(
+        &mut self,
+        source: &TopicPartition,
+        ticket: u64,
+    ) -> Option<&mut PartitionState> {
         self.partitions.get_mut(source).filter(|assigned| {
-            matches!(assigned.fetching, Fetching::From { asked: Some(asked), .. } if asked == ticket)
+            matches!(assigned.fetch_state, FetchState::Initializing { lookup: Some(asked), .. } if asked == ticket)
         })
     }
 
@@ -376,39 +385,39 @@ impl Positions {
     }
 }
 
-impl Assigned {
-    fn begin(&mut self, place: Place) {
-        self.fetching = Fetching::At(place);
-        self.first = Some(self.first.map_or(place.offset, |first| first.min(place.offset)));
-        self.next = Some(place);
-        self.processed = Some(place);
+impl PartitionState {
+    fn start_at(&mut self, position: Position) {
+        self.fetch_state = FetchState::At(position);
+        self.first = Some(self.first.map_or(position.offset, |first| first.min(position.offset)));
+        self.next = Some(position);
+        self.processed = Some(position);
     }
 
     /// The leader of `leader_epoch` says that the position is out of range. Returns whether to wait for a newer leader
     /// instead of a reset: a deposed leader lacks the records of later epochs, which another member may have committed.
-    pub(super) fn doubts_leader(&mut self, leader_epoch: i32, now_ms: u64) -> bool {
-        let Fetching::At(Place { epoch, .. }) = self.fetching else { return false };
+    pub(super) fn awaits_newer_leader(&mut self, leader_epoch: i32, now_ms: u64) -> bool {
+        let FetchState::At(Position { epoch, .. }) = self.fetch_state else { return false };
         if !(0..epoch).contains(&leader_epoch) {
             return false;
         }
-        self.doubted.take_if(|(doubted, _)| *doubted != epoch);
-        let (_, since_ms) = *self.doubted.get_or_insert((epoch, now_ms));
+        self.out_of_range_since.take_if(|(doubted, _)| *doubted != epoch);
+        let (_, since_ms) = *self.out_of_range_since.get_or_insert((epoch, now_ms));
         now_ms.saturating_sub(since_ms) < NEWER_LEADER_WAIT_MS
     }
 
-    fn ask_again(&mut self, again_ms: u64) {
-        if let Fetching::From { asked, .. } = &mut self.fetching {
+    fn retry_lookup(&mut self, retry_ms: u64) {
+        if let FetchState::Initializing { lookup: asked, .. } = &mut self.fetch_state {
             *asked = None;
         }
-        self.resume_ms = again_ms;
+        self.resume_ms = retry_ms;
     }
 
     /// The position that may be committed. It stops at the first record that is still being processed.
-    pub(super) fn committable(&self) -> Option<Place> {
+    pub(super) fn committable(&self) -> Option<Position> {
         let is_recreated = self.topic_id.zip(self.current_topic_id).is_some_and(|(a, b)| a != b);
         let processed = self.processed.filter(|_| !is_recreated)?;
         match self.held.first() {
-            Some(&held) if held < processed.offset => Some(Place::at(held)),
+            Some(&held) if held < processed.offset => Some(Position::at(held)),
             _ => Some(processed),
         }
     }
@@ -433,12 +442,12 @@ mod tests {
         positions.add(source(), StartAt::Earliest);
         let first = positions.lookups(0).unwrap();
         assert_eq!(positions.lookups(0), None, "asked once");
-        positions.go_to(&source(), StartAt::Latest);
+        positions.seek(&source(), StartAt::Latest);
         let second = positions.lookups(0).unwrap();
-        positions.found_listed(0, first.ticket, listed(Some(3)));
+        positions.handle_list_offsets(0, first.ticket, listed(Some(3)));
         assert_eq!(positions.get(&source()).unwrap().next, None);
-        positions.found_listed(0, second.ticket, listed(Some(9)));
-        assert_eq!(positions.get(&source()).unwrap().next, Some(Place::at(9)));
+        positions.handle_list_offsets(0, second.ticket, listed(Some(9)));
+        assert_eq!(positions.get(&source()).unwrap().next, Some(Position::at(9)));
     }
 
     #[test]
@@ -447,7 +456,7 @@ mod tests {
         positions.add(source(), StartAt::Timestamp(5));
         let asked = positions.lookups(0).unwrap();
         assert_eq!(asked.listed[&source().key()], OffsetSpec::Timestamp(5));
-        positions.found_listed(0, asked.ticket, listed(None));
+        positions.handle_list_offsets(0, asked.ticket, listed(None));
         assert_eq!(positions.lookups(0).unwrap().listed[&source().key()], OffsetSpec::Latest);
     }
 
@@ -458,7 +467,7 @@ mod tests {
         positions.began_ms = 1_700_000_000_000;
         positions.add(source(), StartAt::Committed);
         let asked = positions.lookups(0).unwrap();
-        positions.found_committed(0, asked.ticket, [(source().key(), Ok(None))].into());
+        positions.handle_committed_offsets(0, asked.ticket, [(source().key(), Ok(None))].into());
         let asked = positions.lookups(5_000).unwrap();
         let young = OffsetSpec::Timestamp(1_700_000_005_000 - 3_600_000);
         assert_eq!(asked.listed[&source().key()], young);
@@ -471,17 +480,17 @@ mod tests {
         positions.add(source(), StartAt::Committed);
         let asked = positions.lookups(0).unwrap();
         assert_eq!(asked.committed, [source().key()]);
-        assert_eq!(positions.found_committed(0, asked.ticket, nothing()), []);
+        assert_eq!(positions.handle_committed_offsets(0, asked.ticket, nothing()), []);
         assert_eq!(positions.lookups(0).unwrap().listed[&source().key()], OffsetSpec::Earliest);
 
         let mut positions = Positions::new(OffsetReset::None);
         positions.add(source(), StartAt::Committed);
         let asked = positions.lookups(0).unwrap();
-        let errors = positions.found_committed(0, asked.ticket, nothing());
+        let errors = positions.handle_committed_offsets(0, asked.ticket, nothing());
         assert_eq!(errors, [ConsumerError::NoOffset { partition: source() }]);
         assert_eq!(positions.lookups(0), None, "only a seek helps now");
-        positions.go_to(&source(), StartAt::Offset(7));
-        assert_eq!(positions.get(&source()).unwrap().fetching, Fetching::At(Place::at(7)));
+        positions.seek(&source(), StartAt::Offset(7));
+        assert_eq!(positions.get(&source()).unwrap().fetch_state, FetchState::At(Position::at(7)));
     }
 
     #[test]
@@ -489,15 +498,15 @@ mod tests {
         let mut positions = Positions::new(OffsetReset::Earliest);
         positions.add(source(), StartAt::Offset(0));
         let assigned = positions.get_mut(&source()).unwrap();
-        assigned.begin(Place { offset: 26, epoch: 1 });
+        assigned.start_at(Position { offset: 26, epoch: 1 });
         assert_eq!(
-            [-1, 0, 1, 2].map(|epoch| assigned.doubts_leader(epoch, 5)),
+            [-1, 0, 1, 2].map(|epoch| assigned.awaits_newer_leader(epoch, 5)),
             [false, true, false, false]
         );
-        assert!(assigned.doubts_leader(0, NEWER_LEADER_WAIT_MS + 4));
-        assert!(!assigned.doubts_leader(0, NEWER_LEADER_WAIT_MS + 5));
-        assigned.begin(Place { offset: 40, epoch: 2 });
-        assert!(assigned.doubts_leader(1, NEWER_LEADER_WAIT_MS + 5), "another election");
+        assert!(assigned.awaits_newer_leader(0, NEWER_LEADER_WAIT_MS + 4));
+        assert!(!assigned.awaits_newer_leader(0, NEWER_LEADER_WAIT_MS + 5));
+        assigned.start_at(Position { offset: 40, epoch: 2 });
+        assert!(assigned.awaits_newer_leader(1, NEWER_LEADER_WAIT_MS + 5), "another election");
     }
 
     #[test]
@@ -505,12 +514,12 @@ mod tests {
         let mut positions = Positions::new(OffsetReset::None);
         positions.add(source(), StartAt::Offset(0));
         let assigned = positions.get_mut(&source()).unwrap();
-        assigned.processed = Some(Place { offset: 10, epoch: 2 });
+        assigned.processed = Some(Position { offset: 10, epoch: 2 });
         assigned.held.extend([4, 7]);
-        assert_eq!(assigned.committable(), Some(Place::at(4)));
+        assert_eq!(assigned.committable(), Some(Position::at(4)));
         assigned.held.remove(&4);
-        assert_eq!(assigned.committable(), Some(Place::at(7)));
+        assert_eq!(assigned.committable(), Some(Position::at(7)));
         assigned.held.remove(&7);
-        assert_eq!(assigned.committable(), Some(Place { offset: 10, epoch: 2 }));
+        assert_eq!(assigned.committable(), Some(Position { offset: 10, epoch: 2 }));
     }
 }

@@ -1,6 +1,6 @@
 //! The records that the application gets. Each knows its partition and offset, and shares its batch's memory.
 //!
-//! All records of a batch share one [`Origin`], so that a record costs one reference and a few
+//! All records of a batch share one [`BatchData`], so that a record costs one reference and a few
 //! numbers, however many parts it has.
 
 use super::limits::BATCH_BYTES_MAX;
@@ -17,13 +17,13 @@ pub use headwater_protocol::records::RecordHeader;
 
 /// What the records of one batch have in common.
 #[derive(Debug)]
-pub(super) struct Origin {
+pub(super) struct BatchData {
     pub source: TopicPartition,
     /// The batch's records, uncompressed.
     pub bytes: Bytes,
 }
 
-/// A part of [`Origin::bytes`].
+/// A part of [`BatchData::bytes`].
 #[derive(Clone, Copy)]
 struct Span {
     start: u32,
@@ -61,7 +61,7 @@ impl Span {
 /// long.
 #[derive(Clone)]
 pub struct Record {
-    origin: Arc<Origin>,
+    batch: Arc<BatchData>,
     offset: i64,
     timestamp: i64,
     key: Span,
@@ -73,11 +73,11 @@ pub struct Record {
 impl Record {
     /// A record that points into the origin's bytes.
     #[inline]
-    pub(super) fn new(origin: &Arc<Origin>, view: &RecordView<'_>) -> Self {
+    pub(super) fn new(batch: &Arc<BatchData>, view: &RecordView<'_>) -> Self {
         let (count, headers) = view.raw_headers();
-        let span = |part| Span::of(&origin.bytes, part);
+        let span = |part| Span::of(&batch.bytes, part);
         Self {
-            origin: Arc::clone(origin),
+            batch: Arc::clone(batch),
             offset: view.offset.0,
             timestamp: view.timestamp,
             key: span(view.key),
@@ -97,9 +97,9 @@ impl Record {
             Span { start, length: part.len() as u32 }
         };
         let (key, value) = (add(&record.key), add(&record.value));
-        let origin = Origin { source: source.clone(), bytes: bytes.freeze() };
+        let batch = BatchData { source: source.clone(), bytes: bytes.freeze() };
         Self {
-            origin: Arc::new(origin),
+            batch: Arc::new(batch),
             offset: record.offset.0,
             timestamp: record.timestamp,
             key,
@@ -111,17 +111,17 @@ impl Record {
 
     /// The topic's name.
     pub fn topic(&self) -> &str {
-        &self.origin.source.topic
+        &self.batch.source.topic
     }
 
     /// The partition in the topic.
     pub fn partition(&self) -> i32 {
-        self.origin.source.partition
+        self.batch.source.partition
     }
 
     /// Topic and partition.
     pub fn source(&self) -> &TopicPartition {
-        &self.origin.source
+        &self.batch.source
     }
 
     /// The record's offset.
@@ -138,19 +138,19 @@ impl Record {
     /// The record's key.
     #[inline]
     pub fn key(&self) -> Option<&[u8]> {
-        self.key.read(&self.origin.bytes)
+        self.key.read(&self.batch.bytes)
     }
 
     /// The record's value; `None` marks a deletion in compacted topics.
     #[inline]
     pub fn value(&self) -> Option<&[u8]> {
-        self.value.read(&self.origin.bytes)
+        self.value.read(&self.batch.bytes)
     }
 
     /// Its headers, in the producer's order.
     #[inline]
     pub fn headers(&self) -> impl Iterator<Item = RecordHeader<'_>> {
-        let bytes = self.headers.read(&self.origin.bytes).unwrap_or_default();
+        let bytes = self.headers.read(&self.batch.bytes).unwrap_or_default();
         read_headers(self.headers_count as usize, bytes)
     }
 
@@ -186,8 +186,8 @@ impl Record {
     /// The key and the value as owned `Bytes`, without copying them.
     pub fn into_parts(self) -> (Option<Bytes>, Option<Bytes>) {
         let part = |span: Span| {
-            let part = span.read(&self.origin.bytes)?;
-            Some(self.origin.bytes.slice_ref(part))
+            let part = span.read(&self.batch.bytes)?;
+            Some(self.batch.bytes.slice_ref(part))
         };
         (part(self.key), part(self.value))
     }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// The fetch parameters of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Wish {
+pub(super) struct FetchParams {
     /// The topic's id; zero where the cluster has none.
     pub topic_id: TopicId,
     /// Offset of the first record wanted.
@@ -25,11 +25,11 @@ pub(super) struct Wish {
     /// The position's generation. It is not sent to the broker.
     pub generation: u64,
     /// Whether the fetch goes to a follower as the preferred read replica. It is not sent to the broker.
-    pub asks_follower: bool,
+    pub from_follower: bool,
 }
 
-impl Wish {
-    fn is_known_as(&self, other: &Self) -> bool {
+impl FetchParams {
+    fn eq_ignoring_generation(&self, other: &Self) -> bool {
         let generation = self.generation;
         Self { generation, ..*other } == *self
     }
@@ -51,31 +51,36 @@ pub(super) struct Session {
     id: i32,
     /// Counts the requests from 1 on; 0 asks for a new session.
     epoch: i32,
-    wishes: BTreeMap<TopicPartition, Wish>,
+    partitions: BTreeMap<TopicPartition, FetchParams>,
     names: BTreeMap<TopicId, Arc<str>>,
     /// Rotates the partition order after each response without a session. The broker reads partitions in request order
     /// until the response is full, so a fixed order could starve the later ones.
-    turn: usize,
+    rotation: usize,
 }
 
 impl Session {
     /// Builds the next request, and assumes from now on that the broker has these fetch parameters.
-    pub(super) fn request(&mut self, wishes: BTreeMap<TopicPartition, Wish>) -> SessionRequest {
+    pub(super) fn request(
+        &mut self,
+        partition_params: BTreeMap<TopicPartition, FetchParams>,
+    ) -> SessionRequest {
         let before =
-            if self.epoch == 0 { BTreeMap::new() } else { std::mem::take(&mut self.wishes) };
+            if self.epoch == 0 { BTreeMap::new() } else { std::mem::take(&mut self.partitions) };
         let mut request =
             SessionRequest { session_id: self.id, session_epoch: self.epoch, ..Default::default() };
-        let first = self.turn.checked_rem(wishes.len()).unwrap_or(0);
-        for (source, wish) in wishes.iter().skip(first).chain(wishes.iter().take(first)) {
-            if before.get(source).is_some_and(|known| wish.is_known_as(known)) {
+        let first = self.rotation.checked_rem(partition_params.len()).unwrap_or(0);
+        for (source, params) in
+            partition_params.iter().skip(first).chain(partition_params.iter().take(first))
+        {
+            if before.get(source).is_some_and(|known| params.eq_ignoring_generation(known)) {
                 continue;
             }
             let partition = FetchPartition {
                 partition: source.partition,
-                current_leader_epoch: wish.leader_epoch,
-                fetch_offset: wish.offset,
-                last_fetched_epoch: wish.last_epoch,
-                partition_max_bytes: wish.bytes_max,
+                current_leader_epoch: params.leader_epoch,
+                fetch_offset: params.offset,
+                last_fetched_epoch: params.last_epoch,
+                partition_max_bytes: params.bytes_max,
                 ..Default::default()
             };
             match request.topics.last_mut() {
@@ -83,7 +88,7 @@ impl Session {
                 Some(topic) if *topic.topic == *source.topic => topic.partitions.push(partition),
                 _ => request.topics.push(FetchTopic {
                     topic: Str::from(&*source.topic),
-                    topic_id: wish.topic_id,
+                    topic_id: params.topic_id,
                     partitions: vec![partition],
                     ..Default::default()
                 }),
@@ -91,7 +96,8 @@ impl Session {
         }
         for (source, known) in &before {
             // A recreated topic has a new id, so the old topic's partition is removed from the session too.
-            if wishes.get(source).is_some_and(|wish| wish.topic_id == known.topic_id) {
+            if partition_params.get(source).is_some_and(|params| params.topic_id == known.topic_id)
+            {
                 continue;
             }
             match request.forgotten.last_mut() {
@@ -106,18 +112,20 @@ impl Session {
                 }),
             }
         }
-        self.names =
-            wishes.iter().map(|(at, wish)| (wish.topic_id, Arc::clone(&at.topic))).collect();
-        self.wishes = wishes;
+        self.names = partition_params
+            .iter()
+            .map(|(at, params)| (params.topic_id, Arc::clone(&at.topic)))
+            .collect();
+        self.partitions = partition_params;
         request
     }
 
     /// The broker answered the last request without an error.
-    pub(super) fn answered(&mut self, session_id: i32) {
+    pub(super) fn handle_response(&mut self, session_id: i32) {
         if session_id == 0 {
             // The broker created no session, so each request lists all partitions.
             (self.id, self.epoch) = (0, 0);
-            self.turn = self.turn.wrapping_add(1);
+            self.rotation = self.rotation.wrapping_add(1);
         } else {
             self.id = session_id;
             self.epoch = if self.epoch == i32::MAX { 1 } else { self.epoch + 1 };
@@ -126,7 +134,7 @@ impl Session {
 
     /// The last request was rejected or got no response. The next one starts a new session, replacing the old one if
     /// that still exists.
-    pub(super) fn failed(&mut self, code: Option<ErrorCode>) {
+    pub(super) fn handle_error(&mut self, code: Option<ErrorCode>) {
         if code == Some(ErrorCode::FetchSessionIdNotFound) {
             self.id = 0;
         }
@@ -134,21 +142,21 @@ impl Session {
     }
 
     /// All partitions of the session.
-    pub(super) fn wishes(&self) -> &BTreeMap<TopicPartition, Wish> {
-        &self.wishes
+    pub(super) fn partitions(&self) -> &BTreeMap<TopicPartition, FetchParams> {
+        &self.partitions
     }
 
     /// The fetch parameters of a partition in a response, looked up by topic name or id.
-    pub(super) fn wish(
+    pub(super) fn params(
         &self,
         topic: &str,
         id: TopicId,
         partition: i32,
-    ) -> Option<(TopicPartition, Wish)> {
+    ) -> Option<(TopicPartition, FetchParams)> {
         let topic =
             if topic.is_empty() { Arc::clone(self.names.get(&id)?) } else { Arc::from(topic) };
         let source = TopicPartition { topic, partition };
-        self.wishes.get_key_value(&source).map(|(source, wish)| (source.clone(), *wish))
+        self.partitions.get_key_value(&source).map(|(source, params)| (source.clone(), *params))
     }
 }
 
@@ -157,20 +165,20 @@ mod tests {
     use super::*;
     use headwater_types::Uuid;
 
-    fn wish(offset: i64) -> Wish {
-        Wish {
+    fn params_at(offset: i64) -> FetchParams {
+        FetchParams {
             topic_id: Uuid([1; 16]),
             offset,
             leader_epoch: 0,
             last_epoch: -1,
             bytes_max: 1,
             generation: 0,
-            asks_follower: false,
+            from_follower: false,
         }
     }
 
-    fn wishes(offsets: &[(i32, i64)]) -> BTreeMap<TopicPartition, Wish> {
-        let at = |&(partition, offset)| (TopicPartition::new("t", partition), wish(offset));
+    fn partitions_at(offsets: &[(i32, i64)]) -> BTreeMap<TopicPartition, FetchParams> {
+        let at = |&(partition, offset)| (TopicPartition::new("t", partition), params_at(offset));
         offsets.iter().map(at).collect()
     }
 
@@ -182,14 +190,14 @@ mod tests {
     #[test]
     fn an_incremental_fetch_lists_only_changed_partitions() {
         let mut session = Session::default();
-        let first = session.request(wishes(&[(0, 5), (1, 5), (2, 5)]));
+        let first = session.request(partitions_at(&[(0, 5), (1, 5), (2, 5)]));
         assert_eq!((first.session_id, first.session_epoch, named(&first)), (0, 0, vec![0, 1, 2]));
-        session.answered(77);
-        let next = session.request(wishes(&[(0, 5), (1, 6)]));
+        session.handle_response(77);
+        let next = session.request(partitions_at(&[(0, 5), (1, 6)]));
         assert_eq!((next.session_id, next.session_epoch, named(&next)), (77, 1, vec![1]));
         assert_eq!(next.forgotten[0].partitions, [2]);
-        session.answered(77);
-        let idle = session.request(wishes(&[(0, 5), (1, 6)]));
+        session.handle_response(77);
+        let idle = session.request(partitions_at(&[(0, 5), (1, 6)]));
         assert_eq!((idle.session_epoch, named(&idle), idle.forgotten.len()), (2, vec![], 0));
     }
 
@@ -201,11 +209,11 @@ mod tests {
             (Some(ErrorCode::FetchSessionIdNotFound), 0),
         ] {
             let mut session = Session::default();
-            session.request(wishes(&[(0, 5), (1, 5)]));
-            session.answered(77);
-            session.request(wishes(&[(0, 6), (1, 5)]));
-            session.failed(code);
-            let request = session.request(wishes(&[(0, 6), (1, 5)]));
+            session.request(partitions_at(&[(0, 5), (1, 5)]));
+            session.handle_response(77);
+            session.request(partitions_at(&[(0, 6), (1, 5)]));
+            session.handle_error(code);
+            let request = session.request(partitions_at(&[(0, 6), (1, 5)]));
             assert_eq!((request.session_id, request.session_epoch), (id, 0), "{code:?}");
             assert_eq!(named(&request), [0, 1]);
             assert!(request.forgotten.is_empty());
@@ -217,20 +225,20 @@ mod tests {
         let mut session = Session::default();
         // The first partition rotates, because a response may have no room for the others.
         for order in [[0, 1, 2], [1, 2, 0], [2, 0, 1], [0, 1, 2]] {
-            let request = session.request(wishes(&[(0, 5), (1, 5), (2, 5)]));
+            let request = session.request(partitions_at(&[(0, 5), (1, 5), (2, 5)]));
             assert_eq!((request.session_id, request.session_epoch), (0, 0));
             assert_eq!(named(&request), order);
-            session.answered(0);
+            session.handle_response(0);
         }
     }
 
     #[test]
     fn answers_name_partitions_by_id_or_name() {
         let mut session = Session::default();
-        session.request(wishes(&[(0, 5)]));
-        assert!(session.wish("t", Uuid::ZERO, 0).is_some());
-        assert!(session.wish("", Uuid([1; 16]), 0).is_some());
-        assert!(session.wish("", Uuid([2; 16]), 0).is_none());
-        assert!(session.wish("t", Uuid::ZERO, 1).is_none());
+        session.request(partitions_at(&[(0, 5)]));
+        assert!(session.params("t", Uuid::ZERO, 0).is_some());
+        assert!(session.params("", Uuid([1; 16]), 0).is_some());
+        assert!(session.params("", Uuid([2; 16]), 0).is_none());
+        assert!(session.params("t", Uuid::ZERO, 1).is_none());
     }
 }

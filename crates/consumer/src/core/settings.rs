@@ -40,7 +40,7 @@ pub enum OffsetReset {
 }
 
 impl OffsetReset {
-    pub(super) fn place(self) -> Option<StartAt> {
+    pub(super) fn start_at(self) -> Option<StartAt> {
         match self {
             Self::Earliest => Some(StartAt::Earliest),
             Self::Latest => Some(StartAt::Latest),

@@ -223,9 +223,9 @@ impl Checkpoint {
         }
         let (leader, request) =
             (Destination::Leader { topic, partition }, self.request(at, now.topic, isolation));
-        let answer = client.call(&leader, &request).await.map_err(AdminError::from)?;
-        check(ApiKey::Fetch, &subject, answer.error_code)?;
-        let data = answer.responses.into_iter().flat_map(|topic| topic.partitions).next();
+        let response = client.call(&leader, &request).await.map_err(AdminError::from)?;
+        check(ApiKey::Fetch, &subject, response.error_code)?;
+        let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
         // A broker that throttles the client leaves the partition out.
         let unavailable = || check(ApiKey::Fetch, &subject, ErrorCode::OffsetNotAvailable.code());
         let Some(data) = data else { return unavailable().map(|()| Verdict::Unknown) };

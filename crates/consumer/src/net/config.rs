@@ -37,7 +37,7 @@ pub struct ConsumerConfig {
     /// Fetch and group settings.
     pub settings: Settings,
     /// Group settings that were given before `group.id`.
-    pub(super) nameless: Option<GroupSettings>,
+    pub(super) pending_group: Option<GroupSettings>,
 }
 
 /// Reads the text of a `consumer.properties`, as [`ConsumerConfig::from_properties`].
@@ -72,7 +72,7 @@ impl ConsumerConfig {
                 ..ClientConfig::new(parse_bootstrap(bootstrap)?)
             },
             settings: Settings::default(),
-            nameless: None,
+            pending_group: None,
         })
     }
 
@@ -102,18 +102,18 @@ impl ConsumerConfig {
         match &mut self.settings.group {
             Some(group) => group.id = id,
             none => {
-                let said = self.nameless.take().unwrap_or_else(|| GroupSettings::new(""));
+                let said = self.pending_group.take().unwrap_or_else(|| GroupSettings::new(""));
                 *none = Some(GroupSettings { id, ..said });
             }
         }
         self
     }
 
-    /// The group's settings. Until `group.id` is set, they are kept in `nameless`.
+    /// The group's settings. Until `group.id` is set, they are kept in `pending_group`.
     pub(super) fn group_settings(&mut self) -> &mut GroupSettings {
         match &mut self.settings.group {
             Some(group) => group,
-            None => self.nameless.get_or_insert_with(|| GroupSettings::new("")),
+            None => self.pending_group.get_or_insert_with(|| GroupSettings::new("")),
         }
     }
 

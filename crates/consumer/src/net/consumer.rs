@@ -50,7 +50,7 @@ pub struct Consumer {
     handle: ConsumerHandle,
     listener: Option<Listener>,
     /// The assigned partitions, as last reported to the listener.
-    heard: BTreeSet<TopicPartition>,
+    reported_assignment: BTreeSet<TopicPartition>,
     /// Whether the core believes that the application waits for records.
     waiting: bool,
     records_max: usize,
@@ -72,7 +72,7 @@ impl Consumer {
     /// # Errors
     /// As [`Consumer::new`].
     pub fn with_security(config: ConsumerConfig, security: Security) -> Result<Self, ConfigError> {
-        Self::start(config, security, Callbacks::AreQuick)
+        Self::start(config, security, Callbacks::NonBlocking)
     }
 
     /// Creates a consumer from client properties, including those of [`Security`].
@@ -100,7 +100,7 @@ impl Consumer {
 
     /// A consumer that shares an existing client's metadata. Must be called within a tokio runtime.
     pub fn on(client: Client, settings: Settings) -> Self {
-        Self::start_on(client, settings, Callbacks::AreQuick)
+        Self::start_on(client, settings, Callbacks::NonBlocking)
     }
 
     fn start_on(client: Client, mut settings: Settings, callbacks: Callbacks) -> Self {
@@ -121,7 +121,7 @@ impl Consumer {
         Self {
             handle: ConsumerHandle { shared },
             listener: None,
-            heard: BTreeSet::new(),
+            reported_assignment: BTreeSet::new(),
             waiting: false,
             records_max,
             isolation,
@@ -170,7 +170,7 @@ impl Consumer {
     ) {
         let partitions: Vec<_> =
             partitions.into_iter().map(|(partition, start)| (partition.into(), start)).collect();
-        self.let_go();
+        self.revoke_all();
         self.handle.change(|core| core.assign(partitions));
     }
 
@@ -178,7 +178,7 @@ impl Consumer {
     pub fn assign_more(&mut self, partitions: impl IntoIterator<Item = (TopicPartition, StartAt)>) {
         let partitions: Vec<_> = partitions.into_iter().collect();
         if !self.handle.shared.state.lock().core.is_assigned() {
-            self.let_go();
+            self.revoke_all();
         }
         self.handle.change(|core| core.assign_more(partitions));
     }
@@ -191,7 +191,7 @@ impl Consumer {
     /// Releases all partitions and leaves the group. Records that were read count as processed, and are committed first
     /// if auto-commit is on.
     pub fn unsubscribe(&mut self) {
-        self.let_go();
+        self.revoke_all();
         self.handle.change(|core| core.unsubscribe());
     }
 
@@ -209,7 +209,7 @@ impl Consumer {
     /// [`ConsumerError::NothingToRead`] without a subscription or assignment. A missing topic is not an error for a
     /// group member, which logs a warning and waits for it.
     pub async fn poll_batch(&mut self) -> Result<Batch, ConsumerError> {
-        let waiting = Waiting(self);
+        let waiting = PollGuard(self);
         let records_max = waiting.0.records_max;
         poll_fn(|cx| waiting.0.poll_records(cx, records_max)).await
     }
@@ -222,7 +222,7 @@ impl Consumer {
     /// # Errors
     /// As [`Consumer::poll_batch`].
     pub async fn poll_until_revoked(&mut self) -> Result<Option<Batch>, ConsumerError> {
-        let waiting = Waiting(self);
+        let waiting = PollGuard(self);
         let records_max = waiting.0.records_max;
         poll_fn(|cx| waiting.0.poll_next(cx, records_max, OnRevoke::Stop)).await
     }
@@ -248,8 +248,8 @@ impl Consumer {
 
     /// Seeks back after an aborted transaction. Does nothing if the partitions were lost since the last records,
     /// because they then resume at the committed offsets.
-    pub fn seek_unless_lost(&self, places: impl IntoIterator<Item = (TopicPartition, StartAt)>) {
-        self.handle.change(|core| core.seek_unless_lost(places));
+    pub fn seek_unless_lost(&self, positions: impl IntoIterator<Item = (TopicPartition, StartAt)>) {
+        self.handle.change(|core| core.seek_unless_lost(positions));
     }
 
     /// Seeks to the committed offsets after a transaction whose outcome is unknown. The coordinator returns them once
@@ -265,8 +265,9 @@ impl Consumer {
     }
 
     /// Whether the consumer has a group and `enable.auto.commit`.
-    pub fn commits_by_itself(&self) -> bool {
-        self.handle.shared.state.lock().core.commits_by_itself()
+    #[doc(alias = "commits_by_itself")]
+    pub fn is_auto_commit_enabled(&self) -> bool {
+        self.handle.shared.state.lock().core.is_auto_commit_enabled()
     }
 
     /// Returns the next record, and marks the previous one as processed.
@@ -276,7 +277,7 @@ impl Consumer {
     /// # Errors
     /// As [`Consumer::poll_batch`].
     pub async fn poll_one(&mut self) -> Result<Record, ConsumerError> {
-        let waiting = Waiting(self);
+        let waiting = PollGuard(self);
         poll_fn(|cx| waiting.0.poll_record(cx)).await
     }
 
@@ -320,7 +321,7 @@ impl Consumer {
     /// result, or call [`Committing::in_background`]. Commits are applied in the order in which they were started.
     pub fn commit(&mut self) -> Committing {
         self.handle.begin_commit(|core| {
-            core.settle();
+            core.mark_processed();
             core.commit()
         })
     }
@@ -415,9 +416,9 @@ impl Consumer {
     /// # Errors
     /// The final commit failed. The consumer still leaves the group.
     pub async fn close(mut self) -> Result<(), ConsumerError> {
-        let commits = self.handle.shared.state.lock().core.commits_by_itself();
+        let commits = self.handle.shared.state.lock().core.is_auto_commit_enabled();
         let committing = commits.then(|| self.commit());
-        self.let_go();
+        self.revoke_all();
         self.handle.change(|core| core.close());
         let outcome = match committing {
             Some(committing) => committing.await,
@@ -436,13 +437,13 @@ impl Consumer {
     }
 
     /// Marks the delivered records as processed, and notifies the listener that all partitions are revoked.
-    fn let_go(&mut self) {
-        self.settle();
-        let heard: Vec<_> = std::mem::take(&mut self.heard).into_iter().collect();
+    fn revoke_all(&mut self) {
+        self.mark_processed();
+        let heard: Vec<_> = std::mem::take(&mut self.reported_assignment).into_iter().collect();
         if !heard.is_empty()
             && let Some(listener) = &mut self.listener
         {
-            listener.hear(&self.handle, &Rebalance::Revoked(heard));
+            listener.notify(&self.handle, &Rebalance::Revoked(heard));
         }
     }
 
@@ -456,7 +457,7 @@ impl Consumer {
             let now_ms = self.handle.shared.client.now_ms();
             if let Some(record) = self.handle.shared.state.lock().core.read_on(now_ms) {
                 self.waiting = false;
-                self.handle.shared.figures.records.add(1);
+                self.handle.shared.metrics.records.add(1);
                 return Poll::Ready(Ok(record));
             }
         }
@@ -473,7 +474,7 @@ impl Consumer {
         cx: &mut Context<'_>,
         count: usize,
     ) -> Poll<Result<Batch, ConsumerError>> {
-        let batch = ready!(self.poll_next(cx, count, OnRevoke::GoOn))?;
+        let batch = ready!(self.poll_next(cx, count, OnRevoke::Continue))?;
         // Only `OnRevoke::Stop` gives no batch.
         Poll::Ready(batch.ok_or(ConsumerError::Rebalanced))
     }
@@ -486,7 +487,7 @@ impl Consumer {
     ) -> Poll<Result<Option<Batch>, ConsumerError>> {
         if !self.waiting {
             self.waiting = true;
-            if self.handle.shared.state.lock().core.come() {
+            if self.handle.shared.state.lock().core.begin_poll() {
                 self.handle.shared.changed.notify_one();
             }
         }
@@ -511,23 +512,23 @@ impl Consumer {
                         Ok(mut records) => {
                             // An exhausted fetch frees prefetch space, so the task is woken to fetch more.
                             let exhausted = fetched.is_exhausted();
-                            let figures = &self.handle.shared.figures;
-                            figures.records.add(records.len());
-                            figures.bytes.add(if exhausted { fetched.bytes() } else { 0 });
+                            let metrics = &self.handle.shared.metrics;
+                            metrics.records.add(records.len());
+                            metrics.bytes.add(if exhausted { fetched.bytes() } else { 0 });
                             self.handle.shared.intercept(&mut records);
                             self.handle.shared.state.lock().core.read(broker, fetched);
                             if exhausted {
                                 self.handle.shared.changed.notify_one();
                             }
                             if !records.is_empty() {
-                                self.go();
+                                self.end_poll();
                                 return Poll::Ready(Ok(Some(Batch::new(source, records))));
                             }
                         }
                         Err(cause) => {
                             let offset = fetched.next_offset();
                             self.handle.change(|core| core.damaged(&source));
-                            self.go();
+                            self.end_poll();
                             let partition = source;
                             let error = ConsumerError::Damaged { partition, offset, cause };
                             return Poll::Ready(Err(error));
@@ -537,15 +538,15 @@ impl Consumer {
                 Next::Rebalance(Rebalance::Revoked(_) | Rebalance::Lost(_))
                     if on_revoke == OnRevoke::Stop =>
                 {
-                    self.go();
+                    self.end_poll();
                     return Poll::Ready(Ok(None));
                 }
                 Next::Rebalance(rebalance) => {
-                    self.hear(&rebalance);
-                    self.handle.change(|core| core.heard());
+                    self.notify_listener(&rebalance);
+                    self.handle.change(|core| core.confirm_rebalance());
                 }
                 Next::Error(error) => {
-                    self.go();
+                    self.end_poll();
                     return Poll::Ready(Err(error));
                 }
                 // Unreachable: this case returned above.
@@ -554,28 +555,30 @@ impl Consumer {
         }
     }
 
-    fn hear(&mut self, rebalance: &Rebalance) {
+    fn notify_listener(&mut self, rebalance: &Rebalance) {
         match rebalance {
-            Rebalance::Assigned(partitions) => self.heard.extend(partitions.iter().cloned()),
+            Rebalance::Assigned(partitions) => {
+                self.reported_assignment.extend(partitions.iter().cloned())
+            }
             Rebalance::Revoked(partitions) | Rebalance::Lost(partitions) => {
-                self.heard.retain(|partition| !partitions.contains(partition));
+                self.reported_assignment.retain(|partition| !partitions.contains(partition));
             }
         }
         if let Some(listener) = &mut self.listener {
-            listener.hear(&self.handle, rebalance);
+            listener.notify(&self.handle, rebalance);
         }
     }
 
     /// Marks all delivered records as processed, except those with an outstanding ack.
-    pub(super) fn settle(&self) {
-        self.handle.shared.state.lock().core.settle();
+    pub(super) fn mark_processed(&self) {
+        self.handle.shared.state.lock().core.mark_processed();
     }
 
     /// The application does not wait for records any more.
-    pub(super) fn go(&mut self) {
+    pub(super) fn end_poll(&mut self) {
         if std::mem::take(&mut self.waiting) {
             let now_ms = self.handle.shared.client.now_ms();
-            self.handle.shared.state.lock().core.go(now_ms);
+            self.handle.shared.state.lock().core.end_poll(now_ms);
         }
     }
 }
@@ -584,17 +587,17 @@ impl Consumer {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum OnRevoke {
     /// It notifies the listener, and releases them.
-    GoOn,
+    Continue,
     /// It returns, and leaves the event to a later poll.
     Stop,
 }
 
 /// The application waits for records until this is dropped.
-struct Waiting<'a>(&'a mut Consumer);
+struct PollGuard<'a>(&'a mut Consumer);
 
-impl Drop for Waiting<'_> {
+impl Drop for PollGuard<'_> {
     fn drop(&mut self) {
-        self.0.go();
+        self.0.end_poll();
     }
 }
 

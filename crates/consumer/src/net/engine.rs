@@ -3,14 +3,14 @@
 //! This one task polls all calls in flight, so a response makes only one hop between the connection and the
 //! application. The core's lock is never held across an await.
 
-use super::meter::Figures;
-use crate::calls::{Lanes, carry_out};
+use super::meter::ConsumerMetrics;
+use crate::calls::{Connections, execute};
 use crate::core::{
     self, Action, Call, CommitId, CommittedOffset, ConsumerError, ConsumerInterceptor, Outcome,
     Record, Settings, TopicPartition,
 };
 use headwater_client::Client;
-use headwater_client::calls::UnderWay;
+use headwater_client::calls::InFlightCalls;
 use headwater_client::core::AdminError;
 use headwater_client::core::admin::PartitionKey;
 use headwater_protocol::wire::Records;
@@ -30,7 +30,7 @@ const FEW_RECORDS_BYTES: usize = 4 << 10;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Callbacks {
     /// They belong to an asynchronous program, and are quick.
-    AreQuick,
+    NonBlocking,
     /// They belong to a blocking program, which need not know about the runtime. The runtime is the multi-threaded
     /// kind.
     MayBlock,
@@ -44,7 +44,7 @@ pub(super) struct Shared {
     pub(super) client: Client,
     interceptors: Vec<Arc<dyn ConsumerInterceptor>>,
     callbacks: Callbacks,
-    pub(super) figures: Figures,
+    pub(super) metrics: ConsumerMetrics,
     group: Option<String>,
 }
 
@@ -81,7 +81,7 @@ impl Shared {
             client,
             interceptors,
             callbacks,
-            figures: Figures::default(),
+            metrics: ConsumerMetrics::default(),
             group,
         }
     }
@@ -92,9 +92,9 @@ impl Shared {
     }
 
     /// Runs an application callback.
-    pub(super) fn call_out(&self, callback: impl FnOnce()) {
+    pub(super) fn run_callback(&self, callback: impl FnOnce()) {
         match self.callbacks {
-            Callbacks::AreQuick => callback(),
+            Callbacks::NonBlocking => callback(),
             // Without `block_in_place`, a callback with its own runtime, such as a database client, would panic inside
             // ours.
             Callbacks::MayBlock => tokio::task::block_in_place(callback),
@@ -108,18 +108,18 @@ impl Shared {
     /// Shows records to the interceptors before the application gets them.
     pub(super) fn intercept(&self, records: &mut Vec<Record>) {
         if self.is_intercepted() {
-            self.call_out(|| self.interceptors.iter().for_each(|one| one.on_consume(records)));
+            self.run_callback(|| self.interceptors.iter().for_each(|one| one.on_consume(records)));
         }
     }
 
     /// Counts a successful commit, and passes the stored offsets to the interceptors.
-    fn note_commit(
+    fn record_commit(
         &self,
         mut offsets: BTreeMap<PartitionKey, CommittedOffset>,
         outcomes: &BTreeMap<PartitionKey, Result<(), AdminError>>,
     ) {
         if outcomes.values().any(Result::is_ok) {
-            self.figures.commits.add(1);
+            self.metrics.commits.add(1);
         }
         offsets.retain(|partition, _| matches!(outcomes.get(partition), Some(Ok(()))));
         if offsets.is_empty() || !self.is_intercepted() {
@@ -127,11 +127,11 @@ impl Shared {
         }
         let offsets = offsets.into_iter().map(|(key, offset)| (TopicPartition::from(&key), offset));
         let offsets = offsets.collect();
-        self.call_out(|| self.interceptors.iter().for_each(|one| one.on_commit(&offsets)));
+        self.run_callback(|| self.interceptors.iter().for_each(|one| one.on_commit(&offsets)));
     }
 
     /// Delivers commit results and wakes the waiting callers. Returns whether a poll or a commit was waiting.
-    fn tell(&self) -> bool {
+    fn notify_waiters(&self) -> bool {
         let mut waited = false;
         let mut state = self.state.lock();
         for (id, outcome) in state.core.take_committed() {
@@ -162,9 +162,9 @@ impl Shared {
 }
 
 /// Wakes all waiters however the task ends, so that none waits forever.
-struct LastRites(Arc<Shared>);
+struct CloseGuard(Arc<Shared>);
 
-impl Drop for LastRites {
+impl Drop for CloseGuard {
     fn drop(&mut self) {
         let mut state = self.0.state.lock();
         state.finished = true;
@@ -180,16 +180,16 @@ impl Drop for LastRites {
 
 /// Runs until the consumer was closed and has left its group.
 pub(super) async fn run(shared: Arc<Shared>) {
-    let last = LastRites(shared);
+    let last = CloseGuard(shared);
     let shared = &last.0;
     let client = &shared.client;
-    let lanes = Lanes {
+    let connections = Connections {
         plain: client.clone(),
         fetching: client.with_own_connections(),
         group: client.with_own_connections(),
         group_id: shared.group.as_deref().map(Arc::from),
     };
-    let mut under_way = UnderWay::default();
+    let mut in_flight = InFlightCalls::default();
     // The offsets of the one commit in flight, kept only for the interceptors.
     let mut committing = BTreeMap::new();
     loop {
@@ -200,7 +200,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
                 Action::Call(call) => {
                     match &call {
                         Call::Fetch { broker, .. } => {
-                            shared.figures.fetches.add(1);
+                            shared.metrics.fetches.add(1);
                             tracing::trace!(%broker, "asking for records");
                         }
                         call => tracing::trace!(?call, "asking"),
@@ -210,35 +210,35 @@ pub(super) async fn run(shared: Arc<Shared>) {
                     {
                         committing = call.offsets.clone();
                     }
-                    under_way.push(carry_out(lanes.clone(), call));
+                    in_flight.push(execute(connections.clone(), call));
                 }
                 Action::Learn(hint) => client.update_cluster(|cluster| cluster.after_hint(&hint)),
                 Action::Wait { until_ms } => break until_ms,
                 Action::Finished => {
-                    shared.tell();
+                    shared.notify_waiters();
                     return;
                 }
             }
         };
-        if shared.tell() {
-            give_way(false).await;
+        if shared.notify_waiters() {
+            yield_to_application(false).await;
         }
         let outcome = tokio::select! {
             // No branch starves, because the core is polled after each of them.
             biased;
-            outcome = poll_fn(|cx| under_way.poll_next(cx)) => Some(outcome),
+            outcome = poll_fn(|cx| in_flight.poll_next(cx)) => Some(outcome),
             () = shared.changed.notified() => None,
             () = tokio::time::sleep_until(client.at(until_ms)) => None,
         };
         if let Some(outcome) = outcome {
-            note(&outcome);
+            log_outcome(&outcome);
             if let Outcome::Committed(outcomes) = &outcome {
-                shared.note_commit(std::mem::take(&mut committing), outcomes);
+                shared.record_commit(std::mem::take(&mut committing), outcomes);
             }
             let few = has_few_records(&outcome);
-            shared.state.lock().core.answered(client.now_ms(), outcome);
-            if shared.tell() {
-                give_way(few).await;
+            shared.state.lock().core.handle_response(client.now_ms(), outcome);
+            if shared.notify_waiters() {
+                yield_to_application(few).await;
             }
         }
     }
@@ -253,7 +253,7 @@ fn has_few_records(outcome: &Outcome) -> bool {
 }
 
 /// Lets the application, which was just woken, run and take its records.
-async fn give_way(has_few_records: bool) {
+async fn yield_to_application(has_few_records: bool) {
     if Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread {
         // With one thread, either this task or the application runs. At the log end, yield, because the application's
         // latency matters more. Otherwise send the next fetch first, so that the broker works while the application
@@ -278,7 +278,7 @@ async fn give_way(has_few_records: bool) {
 }
 
 /// Logs an outcome. Errors that the core cannot recover from also reach the application.
-fn note(outcome: &Outcome) {
+fn log_outcome(outcome: &Outcome) {
     match outcome {
         Outcome::Refreshed(Err(error)) => tracing::warn!(%error, "no metadata"),
         Outcome::Fetched(broker, Err(error)) => {

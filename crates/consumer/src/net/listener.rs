@@ -66,9 +66,9 @@ impl Listener {
         Self(Mutex::new(Box::new(listener)))
     }
 
-    pub(super) fn hear(&mut self, consumer: &ConsumerHandle, rebalance: &Rebalance) {
+    pub(super) fn notify(&mut self, consumer: &ConsumerHandle, rebalance: &Rebalance) {
         let listener = self.0.get_mut();
-        consumer.shared.call_out(|| match rebalance {
+        consumer.shared.run_callback(|| match rebalance {
             Rebalance::Assigned(partitions) => listener.assigned(consumer, partitions),
             Rebalance::Revoked(partitions) => listener.revoked(consumer, partitions),
             Rebalance::Lost(partitions) => listener.lost(consumer, partitions),

@@ -10,7 +10,7 @@ const COORDINATION: &str = "consumer-coordinator-metrics";
 
 /// Counters that only grow.
 #[derive(Debug, Default)]
-pub(super) struct Figures {
+pub(super) struct ConsumerMetrics {
     pub records: Counter,
     pub bytes: Counter,
     pub fetches: Counter,
@@ -42,7 +42,7 @@ impl Meter {
     /// [`metrics`](headwater_client::metrics) for how to export them.
     pub fn metrics(&self) -> Metrics {
         let shared = &self.shared;
-        let figures = &shared.figures;
+        let metrics = &shared.metrics;
         let (lags, assigned, rebalances) = {
             let core = &shared.state.lock().core;
             let assigned = core.assignment();
@@ -61,12 +61,12 @@ impl Meter {
             value,
         };
         let of_client = [
-            (FETCHING, "records-consumed-total", "Records handed out.", figures.records.get()),
-            (FETCHING, "bytes-consumed-total", "Bytes they came in.", figures.bytes.get()),
-            (FETCHING, "fetch-total", "Requests for records.", figures.fetches.get()),
+            (FETCHING, "records-consumed-total", "Records handed out.", metrics.records.get()),
+            (FETCHING, "bytes-consumed-total", "Bytes they came in.", metrics.bytes.get()),
+            (FETCHING, "fetch-total", "Requests for records.", metrics.fetches.get()),
             (FETCHING, "records-lag-max", "The largest lag of a partition.", lag_max),
             (COORDINATION, "assigned-partitions", "Partitions that are read.", assigned as f64),
-            (COORDINATION, "commit-total", "Commits that were stored.", figures.commits.get()),
+            (COORDINATION, "commit-total", "Commits that were stored.", metrics.commits.get()),
             (COORDINATION, "rebalance-total", "Changes of partitions.", rebalances as f64),
         ];
         let of_partitions = lags.into_iter().map(|(at, lag)| {
@@ -81,6 +81,6 @@ impl Meter {
 
 impl std::fmt::Debug for Meter {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Meter").field(&self.shared.figures).finish()
+        f.debug_tuple("Meter").field(&self.shared.metrics).finish()
     }
 }

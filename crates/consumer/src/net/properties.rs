@@ -7,11 +7,11 @@ use headwater_client::core::{reconnects_evenly, setting_without_effect};
 use headwater_client::{CLIENT_SETTINGS, ClientConfig, ConfigError};
 use std::str::FromStr;
 
-type Set = fn(&mut ConsumerConfig, &str) -> Result<(), &'static str>;
-type SetOfGroup = fn(&mut GroupSettings, &str) -> Result<(), &'static str>;
+type Setter = fn(&mut ConsumerConfig, &str) -> Result<(), &'static str>;
+type GroupSetter = fn(&mut GroupSettings, &str) -> Result<(), &'static str>;
 
 /// The supported consumer configs, each with its setter. Configs common to all clients are in `CLIENT_SETTINGS`.
-const KNOWN: &[(&str, Set)] = &[
+const CONSUMER_SETTINGS: &[(&str, Setter)] = &[
     ("client.rack", |config, value| {
         config.settings.rack = (!value.is_empty()).then(|| value.to_owned());
         Ok(())
@@ -70,7 +70,7 @@ const KNOWN: &[(&str, Set)] = &[
 ];
 
 /// The configs of group members. They are applied once the group is known.
-const KNOWN_OF_GROUPS: &[(&str, SetOfGroup)] = &[
+const GROUP_SETTINGS: &[(&str, GroupSetter)] = &[
     ("group.instance.id", |group, value| {
         group.instance_id = Some(value.to_owned());
         Ok(())
@@ -100,7 +100,7 @@ const KNOWN_OF_GROUPS: &[(&str, SetOfGroup)] = &[
 ];
 
 /// The group configs that apply to only one group protocol.
-const KNOWN_OF_PROTOCOLS: &[(&str, GroupProtocol)] = &[
+const PROTOCOL_SETTINGS: &[(&str, GroupProtocol)] = &[
     ("group.remote.assignor", GroupProtocol::Consumer),
     ("heartbeat.interval.ms", GroupProtocol::Classic),
     ("partition.assignment.strategy", GroupProtocol::Classic),
@@ -108,7 +108,7 @@ const KNOWN_OF_PROTOCOLS: &[(&str, GroupProtocol)] = &[
 ];
 
 /// Configs that Java programs set. They are accepted and ignored here.
-const PASSED_OVER: &[&str] = &[
+const IGNORED_SETTINGS: &[&str] = &[
     "auto.include.jmx.reporter",
     "check.crcs",
     "internal.throw.on.fetch.stable.offset.unsupported",
@@ -125,7 +125,7 @@ pub(super) fn read<K: AsRef<str>, V: AsRef<str>>(
         // A consumer keeps idle connections longer than an admin client.
         client: ClientConfig { connection: Default::default(), ..ClientConfig::new(Vec::new()) },
         settings: Settings::default(),
-        nameless: None,
+        pending_group: None,
     };
     let mut of_group = Vec::new();
     let mut protocol = None;
@@ -141,9 +141,9 @@ pub(super) fn read<K: AsRef<str>, V: AsRef<str>>(
             config = config.group(value);
         } else if let Some((_, set)) = CLIENT_SETTINGS.iter().find(|(known, _)| *known == name) {
             set(&mut config.client, value).map_err(wrong)?;
-        } else if let Some((_, set)) = KNOWN.iter().find(|(known, _)| *known == name) {
+        } else if let Some((_, set)) = CONSUMER_SETTINGS.iter().find(|(known, _)| *known == name) {
             set(&mut config, value).map_err(wrong)?;
-        } else if let Some((_, set)) = KNOWN_OF_GROUPS.iter().find(|(known, _)| *known == name) {
+        } else if let Some((_, set)) = GROUP_SETTINGS.iter().find(|(known, _)| *known == name) {
             // The group may not be known yet, so validate the value on placeholder settings.
             let mut group = GroupSettings::new("");
             set(&mut group, value).map_err(wrong)?;
@@ -151,7 +151,7 @@ pub(super) fn read<K: AsRef<str>, V: AsRef<str>>(
             if name == "group.protocol" {
                 protocol = Some(group.protocol);
             }
-            if let Some((_, knows)) = KNOWN_OF_PROTOCOLS.iter().find(|(known, _)| *known == name) {
+            if let Some((_, knows)) = PROTOCOL_SETTINGS.iter().find(|(known, _)| *known == name) {
                 let expected = match knows {
                     GroupProtocol::Consumer => "group.protocol=consumer",
                     GroupProtocol::Classic => "group.protocol=classic",
@@ -163,11 +163,11 @@ pub(super) fn read<K: AsRef<str>, V: AsRef<str>>(
                 let missing = "Java's classes cannot be loaded; ConsumerConfig::interceptor takes one in Rust";
                 return Err(ConfigError::not_supported(name, missing));
             }
-        } else if !PASSED_OVER.contains(&name) {
+        } else if !IGNORED_SETTINGS.contains(&name) {
             setting_without_effect(name, value).unwrap_or_else(|| {
                 let known = CLIENT_SETTINGS.iter().map(|(known, _)| *known);
-                let known = known.chain(KNOWN.iter().map(|(known, _)| *known));
-                let known = known.chain(KNOWN_OF_GROUPS.iter().map(|(known, _)| *known));
+                let known = known.chain(CONSUMER_SETTINGS.iter().map(|(known, _)| *known));
+                let known = known.chain(GROUP_SETTINGS.iter().map(|(known, _)| *known));
                 let known = known.chain(["enable.auto.commit", "group.id", "security.protocol"]);
                 Err(ConfigError::unknown(name, known))
             })?;

@@ -68,7 +68,7 @@ impl Stream for Records<'_> {
 
 impl Drop for Records<'_> {
     fn drop(&mut self) {
-        self.consumer.go();
+        self.consumer.end_poll();
     }
 }
 
@@ -91,7 +91,7 @@ impl Stream for AckedRecords<'_> {
             let ack = consumer.ack_later(&record);
             // From now on only the ack holds the record back. Once the ack is done, the next commit includes the
             // record.
-            consumer.settle();
+            consumer.mark_processed();
             Ok((record, ack))
         }))
     }

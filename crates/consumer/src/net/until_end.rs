@@ -9,7 +9,7 @@ use std::time::Duration;
 
 /// How often the positions are compared with the end offsets while no records arrive. A position can advance without
 /// records, because the last offsets of a log may belong to a transaction.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Reads records up to the end offsets at the time of the call to [`Consumer::until_end`].
 #[derive(Debug)]
@@ -87,7 +87,7 @@ impl UntilEnd<'_> {
     /// As [`Consumer::poll_batch`].
     pub async fn next_batch(&mut self) -> Result<Option<Batch>, ConsumerError> {
         // Mark the previous batch as processed here, because no poll follows the last batch.
-        self.consumer.settle();
+        self.consumer.mark_processed();
         loop {
             let positions = self.consumer.assignment();
             // Drop revoked partitions too, because their new owner reads them.
@@ -98,7 +98,7 @@ impl UntilEnd<'_> {
             if self.ends.is_empty() {
                 return Ok(None);
             }
-            let batch = tokio::time::timeout(LOOK_EVERY, self.consumer.poll_batch());
+            let batch = tokio::time::timeout(CHECK_INTERVAL, self.consumer.poll_batch());
             let Ok(batch) = batch.await else { continue };
             if let Some(batch) = self.within(batch?) {
                 return Ok(Some(batch));

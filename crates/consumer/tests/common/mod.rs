@@ -21,11 +21,11 @@ use tokio::io::AsyncReadExt;
 
 /// A transport that closes each connection after it has received `life_bytes` from the broker.
 #[derive(Clone, Copy)]
-pub struct Brittle {
+pub struct DisconnectingTransport {
     pub life_bytes: u64,
 }
 
-impl Transport for Brittle {
+impl Transport for DisconnectingTransport {
     fn connect<'a>(&'a self, address: &'a Address, timeout: Duration) -> ConnectFuture<'a> {
         Box::pin(async move {
             let Streams { reader, writer } = TcpTransport.connect(address, timeout).await?;

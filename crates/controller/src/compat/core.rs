@@ -1,7 +1,7 @@
 //! The released commands and effects of the core and the driver.
 
 use crate::core::{Committed, Core, CoreError, Environment, OpenEffect, SnapshotMark, Write};
-use crate::driver::{Driver, Surroundings};
+use crate::driver::{Driver, DriverEnvironment};
 use crate::messages::RaftMessage;
 use headwater_metadata::command::{Command, CommandError, CommandReply};
 use headwater_metadata::image::Image;
@@ -44,7 +44,7 @@ impl<T> Effect<T> {
             OpenEffect::Send(message) => Self::Send(message),
             OpenEffect::Persist { write, then } => Self::Persist { write, then },
             OpenEffect::Publish(committed) => Self::Publish(committed),
-            OpenEffect::Answer { ticket, outcome } => {
+            OpenEffect::Respond { ticket, outcome } => {
                 Self::Answer { ticket, outcome: outcome.map(CommandReply::from) }
             }
             OpenEffect::Snapshot { mark, image } => Self::Snapshot { mark, image },
@@ -54,8 +54,8 @@ impl<T> Effect<T> {
 
 impl<T> Core<T> {
     /// Handles a command. A later [`Core::poll`] returns its response as an [`Effect::Answer`].
-    pub fn handle_command(&mut self, ticket: T, command: &Command, world: &mut Environment<'_>) {
-        self.handle_open_command(ticket, command.clone().into(), world);
+    pub fn handle_command(&mut self, ticket: T, command: &Command, env: &mut Environment<'_>) {
+        self.handle_open_command(ticket, command.clone().into(), env);
     }
 
     /// Decides an internal command that needs no response, clock or ids. It has no effect if this node is not the
@@ -80,7 +80,12 @@ impl<T> Core<T> {
 
 impl<T> Driver<T> {
     /// Accepts a command. [`Driver::work`] carries it out together with the other pending ones.
-    pub fn take(&mut self, ticket: T, command: &Command, world: &mut dyn Surroundings<Ticket = T>) {
-        self.take_open(ticket, command.clone().into(), world);
+    pub fn take(
+        &mut self,
+        ticket: T,
+        command: &Command,
+        env: &mut dyn DriverEnvironment<Ticket = T>,
+    ) {
+        self.submit_open(ticket, command.clone().into(), env);
     }
 }

@@ -1,6 +1,6 @@
 //! The released ways to submit a command to a running controller.
 
-use crate::shell::handle::OpenAnswer;
+use crate::shell::handle::CommandCallback;
 use crate::shell::{ControllerHandle, OtherControllers};
 use headwater_metadata::command::{Command, CommandError, CommandReply};
 
@@ -35,6 +35,6 @@ impl OtherControllers {
     }
 }
 
-fn open_answer(answer: Answer) -> OpenAnswer {
+fn open_answer(answer: Answer) -> CommandCallback {
     Box::new(move |outcome| answer(outcome.map(CommandReply::from)))
 }

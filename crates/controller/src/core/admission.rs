@@ -16,7 +16,7 @@ use headwater_metadata::version;
 use raft::eraftpb::ConfChangeType;
 
 /// Ticks within which a running member answers a heartbeat.
-const ANSWER_TICKS: usize = 2 * HEARTBEAT_TICKS;
+const RESPONSE_TICKS: usize = 2 * HEARTBEAT_TICKS;
 
 /// Why the leader does not confirm a node as a member.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -35,27 +35,31 @@ pub enum Refusal {
 impl<T> Core<T> {
     /// Succeeds if the metadata matches the node's own description. Otherwise proposes the next change towards it.
     /// `hears_leader` says whether this leader's messages reach the requesting process.
-    pub(crate) fn admit(&mut self, asked: &MemberImage, hears_leader: bool) -> Result<(), Refusal> {
-        let holder = self.member_of(asked.node);
-        let is_member = holder == Some(asked.raft_id);
-        let was_voter = holder.is_some_and(|id| self.votes(id));
+    pub(crate) fn admit(
+        &mut self,
+        requested: &MemberImage,
+        hears_leader: bool,
+    ) -> Result<(), Refusal> {
+        let holder = self.member_of(requested.node);
+        let is_member = holder == Some(requested.raft_id);
+        let was_voter = holder.is_some_and(|id| self.is_voter(id));
         if let Some(holder) = holder.filter(|_| !(is_member && hears_leader)) {
-            self.check_silent(holder, asked)?;
+            self.check_holder_gone(holder, requested)?;
         }
-        self.check_fit(asked, holder)?;
-        let known = self.committed.member(asked.node);
-        let vote = match (asked.vote, known.map(|known| known.vote)) {
+        self.check_admissible(requested, holder)?;
+        let known = self.committed.member(requested.node);
+        let vote = match (requested.vote, known.map(|known| known.vote)) {
             (Vote::Never, _) => Vote::Never,
             (_, known) if was_voter || known == Some(Vote::Wanted) => Vote::Wanted,
             (_, Some(Vote::Removed)) if is_member => Vote::Removed,
-            (asked, _) => asked,
+            (requested, _) => requested,
         };
-        let member = MemberImage { vote, ..asked.clone() };
+        let member = MemberImage { vote, ..requested.clone() };
         if is_member && known == Some(&member) {
             return Ok(());
         }
         let proposed = match holder {
-            Some(old) if !is_member && !self.works_without(old) => {
+            Some(old) if !is_member && !self.has_majority_without(old) => {
                 return Err(Refusal::Wait("most of the other voters do not answer".to_owned()));
             }
             Some(old) if !is_member => self.change_members(
@@ -71,11 +75,12 @@ impl<T> Core<T> {
     }
 
     /// Checks that the process which holds a node id is gone.
-    fn check_silent(&self, holder: u64, asked: &MemberImage) -> Result<(), Refusal> {
-        let node = asked.node;
-        let answers = self.contacts.since_heard(holder).is_some_and(|ticks| ticks <= ANSWER_TICKS);
+    fn check_holder_gone(&self, holder: u64, requested: &MemberImage) -> Result<(), Refusal> {
+        let node = requested.node;
+        let answers =
+            self.contacts.since_last_response(holder).is_some_and(|ticks| ticks <= RESPONSE_TICKS);
         if answers || holder == self.options.raft_id {
-            let advice = match holder == asked.raft_id {
+            let advice = match holder == requested.raft_id {
                 true => {
                     "this node's metadata directory is a copy of that node's; start with empty directories and another node.id"
                 }
@@ -87,13 +92,13 @@ impl<T> Core<T> {
         }
         let known = self.committed.member(node).and_then(|known| known.endpoint.as_ref());
         // Two processes cannot listen at one address.
-        let has_its_port = known.is_some() && known == asked.endpoint.as_ref();
-        let needed = match (holder == asked.raft_id, has_its_port) {
+        let has_its_port = known.is_some() && known == requested.endpoint.as_ref();
+        let needed = match (holder == requested.raft_id, has_its_port) {
             (true, true) => 0,
             (true, false) | (false, true) => self.timeouts.lease_ticks(),
             (false, false) => self.timeouts.gone_ticks(),
         };
-        if self.contacts.silence(holder) < needed {
+        if self.contacts.silent_ticks(holder) < needed {
             return Err(Refusal::Wait(format!(
                 "an earlier process with node.id={node} may still run"
             )));
@@ -101,15 +106,19 @@ impl<T> Core<T> {
         Ok(())
     }
 
-    fn check_fit(&self, asked: &MemberImage, holder: Option<u64>) -> Result<(), Refusal> {
-        let MemberImage { node, version_max, .. } = asked;
-        let image = self.newest.as_ref().map_or(&*self.committed, |newest| &newest.image);
+    fn check_admissible(
+        &self,
+        requested: &MemberImage,
+        holder: Option<u64>,
+    ) -> Result<(), Refusal> {
+        let MemberImage { node, version_max, .. } = requested;
+        let image = self.proposed.as_ref().map_or(&*self.committed, |proposed| &proposed.image);
         let level = image.feature_level(version::FEATURE).max(version::MEMBERS);
         let reason = if *version_max < level {
             format!(
                 "the cluster needs headwater.version {level}, and this node supports up to {version_max}: start a newer Headwater"
             )
-        } else if asked.vote == Vote::Never && holder.is_some_and(|id| self.votes(id)) {
+        } else if requested.vote == Vote::Never && holder.is_some_and(|id| self.is_voter(id)) {
             format!(
                 "node {node} is a voter, and process.roles lacks controller: run `headwater quorum remove {node}` first"
             )
@@ -123,9 +132,9 @@ impl<T> Core<T> {
 
     /// Raises `headwater.version` before the first record about a member.
     pub(super) fn allow_member_records(&mut self) -> Result<(), CommandError> {
-        let newest = self.newest.as_ref().ok_or_else(not_controller)?;
+        let proposed = self.proposed.as_ref().ok_or_else(not_controller)?;
         // A program that embeds the controller may run it without the feature.
-        if newest.image.feature_level(version::FEATURE) != version::FIRST {
+        if proposed.image.feature_level(version::FEATURE) != version::FIRST {
             return Ok(());
         }
         let update = FeatureUpdate {
@@ -135,8 +144,8 @@ impl<T> Core<T> {
         };
         let command =
             Command::UpdateFeatures(UpdateFeatures { updates: vec![update], validate_only: false });
-        let mut world = Environment { now_ms: 0, ids: &mut || [0; 16] };
-        let (_, outcome) = self.decide_and_propose(OpenCommand::Plain(command), &mut world)?;
+        let mut env = Environment { now_ms: 0, ids: &mut || [0; 16] };
+        let (_, outcome) = self.decide_and_propose(OpenCommand::Plain(command), &mut env)?;
         outcome.map(drop)
     }
 }

@@ -18,13 +18,13 @@ pub(super) struct Contacts {
 struct Contact {
     /// When the leader began to expect answers.
     since: usize,
-    heard: Option<usize>,
+    last_response: Option<usize>,
     caught_up: Option<usize>,
     /// The disk health from its last heartbeat response.
     disk: Option<DiskHealth>,
     /// The commit index that the member must reach next, and the time of that index. Under constant load, a member may
     /// never have the newest entry.
-    goal: (u64, usize),
+    catch_up_target: (u64, usize),
 }
 
 impl Contacts {
@@ -36,10 +36,10 @@ impl Contacts {
         let mut known = std::mem::take(&mut self.members);
         let new = || Contact {
             since: self.now,
-            heard: None,
+            last_response: None,
             caught_up: None,
             disk: None,
-            goal: (committed, self.now),
+            catch_up_target: (committed, self.now),
         };
         self.members = members.map(|id| (id, known.remove(&id).unwrap_or_else(new))).collect();
     }
@@ -64,7 +64,7 @@ impl Contacts {
     }
 
     /// Records a response from a member whose log matches up to `matched`.
-    pub(super) fn heard(
+    pub(super) fn record_response(
         &mut self,
         member: u64,
         matched: u64,
@@ -72,18 +72,18 @@ impl Contacts {
         disk: Option<DiskHealth>,
     ) {
         let Some(contact) = self.members.get_mut(&member) else { return };
-        contact.heard = Some(self.now);
+        contact.last_response = Some(self.now);
         contact.disk = disk.or(contact.disk);
-        let (goal, goal_time) = contact.goal;
+        let (goal, goal_time) = contact.catch_up_target;
         if matched >= goal {
             contact.caught_up = Some(if matched >= committed { self.now } else { goal_time });
-            contact.goal = (committed, self.now);
+            contact.catch_up_target = (committed, self.now);
         }
     }
 
     /// Ticks since a member's last answer, if it has given one.
-    pub(super) fn since_heard(&self, member: u64) -> Option<usize> {
-        Some(self.now - self.members.get(&member)?.heard?)
+    pub(super) fn since_last_response(&self, member: u64) -> Option<usize> {
+        Some(self.now - self.members.get(&member)?.last_response?)
     }
 
     /// Ticks since a member last had all committed entries; `None` if it has not caught up yet.
@@ -92,7 +92,7 @@ impl Contacts {
     }
 
     /// Ticks for which the leader has waited for an answer of a member.
-    pub(super) fn silence(&self, member: u64) -> usize {
-        self.members.get(&member).map_or(0, |one| self.now - one.heard.unwrap_or(one.since))
+    pub(super) fn silent_ticks(&self, member: u64) -> usize {
+        self.members.get(&member).map_or(0, |one| self.now - one.last_response.unwrap_or(one.since))
     }
 }

@@ -7,24 +7,24 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 /// The maximum number of checks from the end of one probe until the next one is seen in flight.
-const GAP_LOOKS: u32 = 4;
+const GAP_CHECKS: u32 = 4;
 
 const _: () = assert!(
     DiskWatch::PROBE_EVERY.as_millis()
-        < DiskWatch::LOOK_EVERY.as_millis() * (GAP_LOOKS as u128 - 1)
+        < DiskWatch::CHECK_EVERY.as_millis() * (GAP_CHECKS as u128 - 1)
 );
 
 /// An ordinary sync may take this many times as long as a probe, because it may write a lot.
 const SYNC_ALLOWANCE: u32 = 2;
 
 /// A disk counts as faster than another if it is this many times as fast. Disks that stalled together differ by less.
-const OUTRUN_FACTOR: u32 = 3;
+const FASTER_FACTOR: u32 = 3;
 
 /// Monitors the disks of one node. The caller probes each directory with a small write and a sync, and calls
-/// [`DiskWatch::look`] from a thread that never waits for a disk.
+/// [`DiskWatch::check`] from a thread that never waits for a disk.
 #[derive(Debug)]
 pub struct DiskWatch {
-    limit_looks: u32,
+    limit_checks: u32,
     probe: Age,
     sync: Age,
     /// The wait seen at each recent check. The window is long enough that a persistently slow disk never seems fast.
@@ -36,7 +36,7 @@ pub struct DiskWatch {
 struct Age(Option<u64>, u32);
 
 impl Age {
-    fn look(&mut self, open: Option<u64>) -> u32 {
+    fn update(&mut self, open: Option<u64>) -> u32 {
         let is_same = open.is_some() && open == self.0;
         *self = Self(open, if is_same { self.1.saturating_add(1) } else { 0 });
         self.1
@@ -45,31 +45,38 @@ impl Age {
 
 impl DiskWatch {
     /// The interval between checks. Nodes compare their counts of checks, so all releases must use the same value.
-    pub const LOOK_EVERY: Duration = Duration::from_millis(500);
+    #[doc(alias = "LOOK_EVERY")]
+    pub const CHECK_EVERY: Duration = Duration::from_millis(500);
 
     /// The pause between two probes.
     pub const PROBE_EVERY: Duration = Duration::from_secs(1);
 
     /// A disk counts as hanging once a probe has been in flight for `limit`, or another sync for twice as long.
     pub fn new(limit: Duration) -> Self {
-        let looks = limit.as_millis().div_ceil(Self::LOOK_EVERY.as_millis());
+        let looks = limit.as_millis().div_ceil(Self::CHECK_EVERY.as_millis());
         let limit_looks = u16::try_from(looks).unwrap_or(u16::MAX).max(1).into();
-        Self { limit_looks, probe: Age::default(), sync: Age::default(), waits: VecDeque::new() }
+        Self {
+            limit_checks: limit_looks,
+            probe: Age::default(),
+            sync: Age::default(),
+            waits: VecDeque::new(),
+        }
     }
 
     /// Runs one check, given the numbers of the in-flight probe and of the oldest in-flight sync. A number is never
     /// reused.
-    pub fn look(&mut self, probe: Option<u64>, sync: Option<u64>) -> DiskHealth {
-        let wait = self.probe.look(probe).max(self.sync.look(sync) / SYNC_ALLOWANCE);
+    #[doc(alias = "look")]
+    pub fn check(&mut self, probe: Option<u64>, sync: Option<u64>) -> DiskHealth {
+        let wait = self.probe.update(probe).max(self.sync.update(sync) / SYNC_ALLOWANCE);
         self.waits.push_front(wait);
-        self.waits.truncate((self.limit_looks + GAP_LOOKS) as usize);
+        self.waits.truncate((self.limit_checks + GAP_CHECKS) as usize);
         let worst_looks = self.waits.iter().copied().max().unwrap_or(wait);
-        let phase = match (wait >= self.limit_looks, worst_looks >= self.limit_looks) {
+        let phase = match (wait >= self.limit_checks, worst_looks >= self.limit_checks) {
             (true, _) => Phase::Hangs,
             (false, true) => Phase::Recovers,
             (false, false) => Phase::Works,
         };
-        DiskHealth { phase, worst_looks }
+        DiskHealth { phase, worst_checks: worst_looks }
     }
 }
 
@@ -78,7 +85,7 @@ impl DiskWatch {
 pub struct DiskHealth {
     phase: Phase,
     /// The longest recent wait.
-    worst_looks: u32,
+    worst_checks: u32,
 }
 
 /// The numeric values are part of the wire format.
@@ -102,8 +109,8 @@ impl DiskHealth {
     }
 
     /// Whether it helps to move work from the other disk to this one.
-    pub(super) fn outruns(self, other: Self) -> bool {
-        self.works() && self.worst_looks.saturating_mul(OUTRUN_FACTOR) <= other.worst_looks
+    pub(super) fn is_faster_than(self, other: Self) -> bool {
+        self.works() && self.worst_checks.saturating_mul(FASTER_FACTOR) <= other.worst_checks
     }
 
     /// Encodes the context of a Raft heartbeat response: the phase, then the wait. Later releases may append to it.
@@ -111,14 +118,14 @@ impl DiskHealth {
         if self == Self::default() {
             return Bytes::new();
         }
-        [self.phase as u8].into_iter().chain(self.worst_looks.to_be_bytes()).collect()
+        [self.phase as u8].into_iter().chain(self.worst_checks.to_be_bytes()).collect()
     }
 
     /// Decodes the context of a heartbeat response. Release 0.1.0 sends an empty one.
     pub(super) fn decode(context: &[u8]) -> Self {
         let Some(&[code, wait @ ..]) = context.first_chunk::<5>() else { return Self::default() };
         let phase = [Phase::Recovers, Phase::Hangs].into_iter().find(|one| *one as u8 == code);
-        Self { phase: phase.unwrap_or_default(), worst_looks: u32::from_be_bytes(wait) }
+        Self { phase: phase.unwrap_or_default(), worst_checks: u32::from_be_bytes(wait) }
     }
 }
 
@@ -131,14 +138,14 @@ mod tests {
         for (probe, sync, looks) in [(Some(1), None, 10), (None, Some(1), 20)] {
             let mut watch = DiskWatch::new(Duration::from_secs(5));
             assert!(
-                (2..99).all(|busy| watch.look(Some(busy), Some(busy)) == DiskHealth::default())
+                (2..99).all(|busy| watch.check(Some(busy), Some(busy)) == DiskHealth::default())
             );
-            assert!((0..looks).all(|_| watch.look(probe, sync).works()));
-            let hanging = watch.look(probe, sync);
+            assert!((0..looks).all(|_| watch.check(probe, sync).works()));
+            let hanging = watch.check(probe, sync);
             assert!(hanging.hangs());
             assert_eq!(DiskHealth::decode(&hanging.encode()), hanging);
-            assert!((0..13).all(|_| watch.look(None, None).phase == Phase::Recovers));
-            assert!(watch.look(None, None).works());
+            assert!((0..13).all(|_| watch.check(None, None).phase == Phase::Recovers));
+            assert!(watch.check(None, None).works());
         }
     }
 }

@@ -78,7 +78,7 @@ impl Entries {
 
     /// Whether a member can continue from the snapshot: the snapshot lists the member, and the entries after it are
     /// still in memory.
-    fn snapshot_helps(&self, member: u64) -> bool {
+    fn is_snapshot_usable_by(&self, member: u64) -> bool {
         let mark = &self.snapshot;
         let is_named = mark.voters.contains(&member) || mark.learners.contains(&member);
         mark.index > 0 && mark.index >= self.base.0 && is_named
@@ -93,7 +93,7 @@ impl Entries {
     }
 
     /// Forgets entries up to an index (included).
-    pub(crate) fn forget_to(&mut self, index: u64) {
+    pub(crate) fn compact_to(&mut self, index: u64) {
         while let Some(entry) = self.entries.front()
             && entry.index <= index
         {
@@ -162,7 +162,7 @@ impl Storage for Entries {
     }
 
     fn snapshot(&self, request_index: u64, to: u64) -> raft::Result<Snapshot> {
-        if !self.snapshot_helps(to) || self.snapshot.index < request_index {
+        if !self.is_snapshot_usable_by(to) || self.snapshot.index < request_index {
             self.snapshot_wanted.store(true, Ordering::Relaxed);
             return Err(raft::Error::Store(StorageError::SnapshotTemporarilyUnavailable));
         }
@@ -224,9 +224,9 @@ mod tests {
             learners: vec![],
         });
         assert!(offered(&entries, 2) && !entries.is_snapshot_wanted());
-        entries.forget_to(6);
+        entries.compact_to(6);
         assert!(offered(&entries, 2), "the log begins just behind it");
-        entries.forget_to(7);
+        entries.compact_to(7);
         assert!(!offered(&entries, 2) && entries.is_snapshot_wanted(), "an entry is missing");
     }
 
@@ -235,10 +235,10 @@ mod tests {
         let mut entries = filled();
         entries.append(&[entry(7, 3).to_raft()]);
         assert_eq!(entries.last(), (7, 3));
-        entries.forget_to(6);
+        entries.compact_to(6);
         assert_eq!(entries.first_index().unwrap(), 7);
         assert_eq!(entries.term(6).unwrap(), 2);
-        entries.forget_to(100);
+        entries.compact_to(100);
         assert_eq!(entries.last(), (7, 3), "the base remembers");
     }
 }

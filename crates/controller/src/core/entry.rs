@@ -139,7 +139,7 @@ pub struct SnapshotMark {
 impl SnapshotMark {
     /// Whether this is a valid snapshot mark. The crate `raft` aborts the process when it restores a member list that
     /// is empty, has a duplicate, or contains 0.
-    pub(crate) fn is_sound(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         let Self { index, term, voters, learners } = self;
         let members: BTreeSet<u64> = voters.iter().chain(learners).copied().collect();
         (1..=NUMBER_MAX).contains(index)

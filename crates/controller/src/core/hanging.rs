@@ -9,7 +9,7 @@ use raft::StateRole;
 
 impl<T> Core<T> {
     /// Records the latest health of this node's disks.
-    pub(crate) fn note_disk(&mut self, health: DiskHealth) {
+    pub(crate) fn set_disk_health(&mut self, health: DiskHealth) {
         self.disk = health;
     }
 
@@ -17,22 +17,23 @@ impl<T> Core<T> {
     pub(super) fn disk_of(&self, member: u64) -> Option<DiskHealth> {
         match member == self.options.raft_id {
             true => Some(self.disk),
-            false => self.contacts.disk(member).filter(|_| self.lives(member)),
+            false => self.contacts.disk(member).filter(|_| self.is_alive(member)),
         }
     }
 
     /// Transfers leadership if this leader's disk hangs, and a majority can elect and commit without it.
-    pub(super) fn leave_hanging_disk(&mut self) {
+    pub(super) fn resign_if_disk_hangs(&mut self) {
         let raft = &self.node.raft;
         if !self.disk.hangs() || raft.state != StateRole::Leader || raft.lead_transferee.is_some() {
             return;
         }
         let is_faster = |id: &u64| {
-            self.can_vote(*id) && self.disk_of(*id).is_some_and(|disk| disk.outruns(self.disk))
+            self.can_vote(*id)
+                && self.disk_of(*id).is_some_and(|disk| disk.is_faster_than(self.disk))
         };
         let voters = raft.prs().conf().voters().ids();
         if voters.iter().filter(is_faster).count() * 2 > voters.iter().count() {
-            self.hand_over();
+            self.transfer_leadership();
         }
     }
 
@@ -40,7 +41,8 @@ impl<T> Core<T> {
     pub(crate) fn hanging_brokers(&self) -> Vec<BrokerId> {
         let unfenced = self.committed.brokers().filter(|one| !one.fenced && self.is_active());
         let must_go = |id: &BrokerId| {
-            self.disk_of_broker(*id).is_some_and(|disk| disk.hangs() && self.is_outrun(*id, disk))
+            self.disk_of_broker(*id)
+                .is_some_and(|disk| disk.hangs() && self.is_slower_than_peers(*id, disk))
         };
         unfenced.map(|one| one.id).filter(must_go).collect()
     }
@@ -50,7 +52,7 @@ impl<T> Core<T> {
         // A new leader has yet to hear the members' reports.
         let is_new = self.contacts.age() < self.timeouts.lease_ticks();
         match self.disk_of_broker(broker) {
-            Some(disk) => !disk.works() && (is_new || self.is_outrun(broker, disk)),
+            Some(disk) => !disk.works() && (is_new || self.is_slower_than_peers(broker, disk)),
             None => is_new && self.committed.member(broker).is_some(),
         }
     }
@@ -60,10 +62,10 @@ impl<T> Core<T> {
     }
 
     /// Whether at least half of the other living brokers have much faster disks.
-    fn is_outrun(&self, broker: BrokerId, disk: DiskHealth) -> bool {
+    fn is_slower_than_peers(&self, broker: BrokerId, disk: DiskHealth) -> bool {
         let others = self.committed.brokers().filter(|one| one.id != broker);
         let others: Vec<_> = others.filter_map(|one| self.disk_of_broker(one.id)).collect();
-        let faster = others.iter().filter(|other| other.outruns(disk)).count();
+        let faster = others.iter().filter(|other| other.is_faster_than(disk)).count();
         faster > 0 && faster * 2 >= others.len()
     }
 }

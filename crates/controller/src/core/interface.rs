@@ -131,7 +131,7 @@ pub(crate) enum OpenEffect<T> {
     /// Publish newly committed metadata. This precedes any response that depends on it.
     Publish(Committed),
     /// Respond to the command that came with `ticket`.
-    Answer { ticket: T, outcome: OpenOutcome },
+    Respond { ticket: T, outcome: OpenOutcome },
     /// Write a snapshot, then call `Core::handle_snapshot_written` or `Core::handle_snapshot_failed`. Later effects
     /// need not wait for it.
     Snapshot { mark: SnapshotMark, image: Arc<Image> },

@@ -13,9 +13,9 @@ use raft::CAMPAIGN_TRANSFER;
 use raft::eraftpb::{Message, MessageType};
 
 /// The node's state, against which a message is validated.
-pub(super) struct Known<'a> {
+pub(super) struct LocalState<'a> {
     /// Its own Raft id.
-    pub(super) own: u64,
+    pub(super) raft_id: u64,
     /// Whether a Raft id belongs to the quorum.
     pub(super) is_peer: &'a dyn Fn(u64) -> bool,
     /// The cluster id, once known.
@@ -82,18 +82,18 @@ impl MessageError {
 }
 
 /// Whether a message is for this node, from a member of its quorum, and of its cluster.
-fn check_address(message: &wire::RaftMessage, known: &Known<'_>) -> Result<(), MessageError> {
+fn check_address(message: &wire::RaftMessage, local: &LocalState<'_>) -> Result<(), MessageError> {
     // A new voter does not know its cluster id until the first leader has set it.
-    if let Some(cluster_id) = known.cluster_id
-        && (known.is_cluster_agreed || !message.cluster_id.is_empty())
+    if let Some(cluster_id) = local.cluster_id
+        && (local.is_cluster_agreed || !message.cluster_id.is_empty())
         && message.cluster_id != cluster_id
     {
         return Err(MessageError::OtherCluster { found: message.cluster_id.clone() });
     }
-    if message.to != known.own {
+    if message.to != local.raft_id {
         return Err(MessageError::NotForUs { to: message.to });
     }
-    if message.from == known.own || !(known.is_peer)(message.from) {
+    if message.from == local.raft_id || !(local.is_peer)(message.from) {
         return Err(MessageError::NoPeer { from: message.from });
     }
     Ok(())
@@ -102,9 +102,9 @@ fn check_address(message: &wire::RaftMessage, known: &Known<'_>) -> Result<(), M
 /// Decodes a leader's snapshot offer, and checks that the snapshot may be installed.
 pub(super) fn check_offer(
     message: &wire::RaftMessage,
-    known: &Known<'_>,
+    local: &LocalState<'_>,
 ) -> Result<SnapshotMark, MessageError> {
-    check_address(message, known)?;
+    check_address(message, local)?;
     let impossible = |field| MessageError::Impossible { kind: MessageType::MsgSnapshot, field };
     if message.kind != MessageType::MsgSnapshot as u32 {
         return Err(MessageError::Kind { kind: message.kind });
@@ -115,14 +115,14 @@ pub(super) fn check_offer(
     if message.term == 0 || message.term > NUMBER_MAX || mark.term > message.term {
         return Err(impossible("term"));
     }
-    if !mark.is_sound() {
+    if !mark.is_valid() {
         return Err(impossible("snapshot"));
     }
-    if !mark.voters.contains(&known.own) && !mark.learners.contains(&known.own) {
+    if !mark.voters.contains(&local.raft_id) && !mark.learners.contains(&local.raft_id) {
         return Err(impossible("snapshot, which does not name this node"));
     }
-    if mark.index <= known.committed
-        && (known.term_of)(mark.index).is_some_and(|own| own != 0 && own != mark.term)
+    if mark.index <= local.committed
+        && (local.term_of)(mark.index).is_some_and(|own| own != 0 && own != mark.term)
     {
         return Err(impossible("snapshot, which contradicts a committed entry"));
     }
@@ -132,9 +132,9 @@ pub(super) fn check_offer(
 /// Decodes a message, and checks that it is safe to pass to Raft.
 pub(super) fn check(
     message: wire::RaftMessage,
-    known: &Known<'_>,
+    local: &LocalState<'_>,
 ) -> Result<Message, MessageError> {
-    check_address(&message, known)?;
+    check_address(&message, local)?;
     let kind = kind(message.kind).ok_or(MessageError::Kind { kind: message.kind })?;
     let impossible = |field| MessageError::Impossible { kind, field };
     let numbers = [
@@ -149,19 +149,19 @@ pub(super) fn check(
         return Err(impossible("number"));
     }
     match kind {
-        MessageType::MsgAppend => check_entries(&message, kind, known)?,
+        MessageType::MsgAppend => check_entries(&message, kind, local)?,
         _ if !message.entries.is_empty() => return Err(impossible("entry")),
         // A heartbeat's commit index never exceeds the index that this follower has acknowledged.
-        MessageType::MsgHeartbeat if message.commit > known.last_index => {
+        MessageType::MsgHeartbeat if message.commit > local.last_index => {
             return Err(impossible(COMMIT_INDEX));
         }
         // The log may have changed since an earlier term. The library ignores such responses.
-        _ if message.term < known.term => {}
-        MessageType::MsgAppendResponse if !message.reject && message.index > known.last_index => {
+        _ if message.term < local.term => {}
+        MessageType::MsgAppendResponse if !message.reject && message.index > local.last_index => {
             return Err(impossible("index"));
         }
         // The library would fail an assertion on this vote.
-        MessageType::MsgRequestVoteResponse if !message.reject && !known.can_be_elected => {
+        MessageType::MsgRequestVoteResponse if !message.reject && !local.can_be_elected => {
             return Err(impossible("vote"));
         }
         _ => {}
@@ -223,7 +223,7 @@ fn kind(code: u32) -> Option<MessageType> {
 fn check_entries(
     message: &wire::RaftMessage,
     kind: MessageType,
-    known: &Known<'_>,
+    local: &LocalState<'_>,
 ) -> Result<(), MessageError> {
     let impossible = |field| MessageError::Impossible { kind, field };
     let mut index = message.index;
@@ -243,9 +243,9 @@ fn check_entries(
         }
         term = entry.term;
         // A deposed leader may still send entries that its successor has replaced. The library ignores them.
-        if index <= known.committed && message.term >= known.term {
+        if index <= local.committed && message.term >= local.term {
             // The term is 0 where a snapshot has replaced the entry.
-            let own = (known.term_of)(index);
+            let own = (local.term_of)(index);
             if own.is_some_and(|own| own != 0 && own != entry.term) {
                 return Err(impossible("entry, which contradicts a committed one"));
             }
@@ -303,8 +303,8 @@ mod tests {
     fn a_leader_may_repeat_entries_that_a_snapshot_has_replaced() {
         // Entries up to 50 are in a snapshot, and entry 60 is the last one.
         let term_of = |index| Some(if (50..=60).contains(&index) { 3 } else { 0 });
-        let known = Known {
-            own: 1,
+        let local = LocalState {
+            raft_id: 1,
             is_peer: &|id| id == 2,
             cluster_id: None,
             is_cluster_agreed: false,
@@ -327,7 +327,7 @@ mod tests {
                 entries: vec![entry],
                 ..Default::default()
             };
-            check(message, &known).map(|_| ())
+            check(message, &local).map(|_| ())
         };
         assert_eq!(append_in(2, 55, 2), Ok(()), "a deposed leader is not to blame");
         let append = |index, term| append_in(3, index, term);

@@ -10,17 +10,17 @@
 
 mod admission;
 mod contacts;
-mod copies;
 mod disk_watch;
 mod entries;
 mod entry;
+mod failover;
 mod hanging;
 mod interface;
 mod message;
 mod parts;
 mod restored;
+mod snapshot_offers;
 mod status;
-mod succession;
 #[cfg(test)]
 mod tests;
 mod timeouts;
@@ -44,17 +44,17 @@ pub use status::{QuorumStatus, RaftMetrics, VoterStatus, raft_id_of};
 pub use timeouts::{QuorumTimeouts, TICK};
 
 use self::contacts::Contacts;
-use self::copies::Copies;
 use self::entries::Entries;
 use self::entry::epoch;
+use self::failover::EarlyElection;
 use self::interface::WAITING_BYTES_MAX;
-use self::message::{Known, check, check_offer, to_wire};
-use self::parts::Unfinished;
+use self::message::{LocalState, check, check_offer, to_wire};
+use self::parts::PartialDecision;
 use self::restored::{apply_entry, check_restored, check_version};
+use self::snapshot_offers::SnapshotOffers;
 pub(crate) use self::status::node_of;
-use self::succession::Hurry;
 use self::timeouts::{HEARTBEAT_TICKS, Timeouts};
-pub(crate) use self::voters::raft_id_of_folder;
+pub(crate) use self::voters::raft_id_of_directory;
 use self::writes::{Step, Writes};
 use crate::generated::controller as wire;
 use headwater_metadata::command::{Command, CommandError, CommandReply};
@@ -78,7 +78,7 @@ const WAITING_MAX: usize = 100_000;
 
 /// A command's response that waits for a commit.
 #[derive(Debug)]
-struct Waiting<T> {
+struct PendingResponse<T> {
     /// The index of the last entry that the decision saw.
     index: u64,
     ticket: T,
@@ -90,32 +90,32 @@ pub struct Core<T> {
     node: RawNode<Entries>,
     timeouts: Timeouts,
     /// Set while the last leader's process is known to be gone.
-    hurry: Option<Hurry>,
+    early_election: Option<EarlyElection>,
     options: CoreOptions,
     committed: Arc<Image>,
     /// The image with all proposals, and the last proposed index. It is set only while this node leads and has applied
     /// all earlier entries.
-    newest: Option<Newest>,
+    proposed: Option<ProposedState>,
     /// In the order of their index.
-    waiting: VecDeque<Waiting<T>>,
+    waiting: VecDeque<PendingResponse<T>>,
     /// Responses that need not wait, and other pending effects.
     ready: Vec<OpenEffect<T>>,
     writes: Writes,
     snapshots: Snapshots,
-    copies: Copies,
+    snapshot_offers: SnapshotOffers,
     contacts: Contacts,
     /// The health of this node's disks.
     disk: DiskHealth,
     /// The latest term that Raft needs to persist, and the number of the step that writes it.
     term_written: (u64, u64),
-    unfinished: Unfinished,
+    partial_decision: PartialDecision,
     /// The cluster id, if the nodes agreed on it before the first election.
     agreed_cluster: Option<String>,
     /// The image of a snapshot that a peer sent, until Raft takes it.
     installing: Option<(SnapshotMark, Arc<Image>)>,
 }
 
-struct Newest {
+struct ProposedState {
     image: Image,
     index: u64,
 }
@@ -192,19 +192,19 @@ impl<T> Core<T> {
         let mut core = Self {
             node,
             timeouts,
-            hurry: None,
+            early_election: None,
             options,
             committed: Arc::new(image),
-            newest: None,
+            proposed: None,
             waiting: VecDeque::new(),
             ready: Vec::new(),
             writes: Writes::default(),
             snapshots,
-            copies: Copies::default(),
+            snapshot_offers: SnapshotOffers::default(),
             contacts: Contacts::default(),
             disk: DiskHealth::default(),
             term_written: (hard_state.term, 0),
-            unfinished: Unfinished::default(),
+            partial_decision: PartialDecision::default(),
             agreed_cluster: None,
             installing: None,
         };
@@ -230,7 +230,7 @@ impl<T> Core<T> {
 
     /// Whether this node leads and can decide commands. During a hand-over the next leader must take them.
     pub fn is_active(&self) -> bool {
-        self.newest.is_some()
+        self.proposed.is_some()
             && self.node.raft.lead_transferee.is_none()
             && self.node.raft.promotable()
     }
@@ -247,15 +247,15 @@ impl<T> Core<T> {
             return;
         }
         self.node.tick();
-        self.tick_succession();
+        self.tick_failover();
         self.contacts.tick();
-        self.leave_hanging_disk();
-        self.tend_members();
+        self.resign_if_disk_hangs();
+        self.reconcile_members();
         let members = self.node.raft.prs();
-        self.copies.retain(|id| {
+        self.snapshot_offers.retain(|id| {
             members.get(id).is_some_and(|member| member.state == ProgressState::Snapshot)
         });
-        for member in self.copies.tick() {
+        for member in self.snapshot_offers.tick() {
             self.node.report_snapshot(member, SnapshotStatus::Failure);
         }
         self.timeouts.set(&mut self.node);
@@ -269,7 +269,7 @@ impl<T> Core<T> {
     pub fn handle_message(&mut self, message: wire::RaftMessage) -> Result<(), MessageError> {
         let disk = (message.kind == MessageType::MsgHeartbeatResponse as u32)
             .then(|| DiskHealth::decode(&message.context));
-        let message = self.judge(|known| check(message, known))?;
+        let message = self.with_local_state(|local| check(message, local))?;
         if !message.entries.is_empty() && self.writes.waiting_bytes() >= WAITING_BYTES_MAX {
             // Drop the entries, because this node's disk cannot keep up. The leader sends them again.
             return Ok(());
@@ -286,7 +286,7 @@ impl<T> Core<T> {
         let _ = self.node.step(message);
         let raft = &self.node.raft;
         if let Some(member) = raft.prs().get(from).filter(|_| is_answer && term == raft.term) {
-            self.contacts.heard(from, member.matched, raft.raft_log.committed, disk);
+            self.contacts.record_response(from, member.matched, raft.raft_log.committed, disk);
         }
         self.timeouts.set(&mut self.node);
         Ok(())
@@ -303,7 +303,7 @@ impl<T> Core<T> {
         &mut self,
         message: &wire::RaftMessage,
     ) -> Result<Option<SnapshotMark>, MessageError> {
-        let mark = self.judge(|known| check_offer(message, known))?;
+        let mark = self.with_local_state(|local| check_offer(message, local))?;
         let log = &self.node.raft.raft_log;
         if mark.index > log.committed && !log.match_term(mark.index, mark.term) {
             return Ok(Some(mark));
@@ -317,7 +317,7 @@ impl<T> Core<T> {
     /// Records that a member requested a chunk of the offered snapshot.
     pub fn handle_snapshot_request(&mut self, member: u64) {
         if self.node.raft.state == StateRole::Leader && self.is_member(member) {
-            self.copies.note(member);
+            self.snapshot_offers.record_activity(member);
         }
     }
 
@@ -330,7 +330,7 @@ impl<T> Core<T> {
 
     /// The committed entries after `index` that are still in memory.
     #[cfg(test)]
-    pub(crate) fn committed_entries_behind(&self, index: u64) -> Vec<LogEntry> {
+    pub(crate) fn committed_entries_after(&self, index: u64) -> Vec<LogEntry> {
         let log = &self.node.raft.raft_log;
         let first = log.first_index().max(index + 1);
         let context = raft::GetEntriesContext::empty(false);
@@ -350,10 +350,10 @@ impl<T> Core<T> {
     }
 
     /// Runs a message check against this node's current state.
-    fn judge<R>(&self, by: impl FnOnce(&Known<'_>) -> R) -> R {
+    fn with_local_state<R>(&self, by: impl FnOnce(&LocalState<'_>) -> R) -> R {
         let log = &self.node.raft.raft_log;
-        by(&Known {
-            own: self.options.raft_id,
+        by(&LocalState {
+            raft_id: self.options.raft_id,
             is_peer: &|id| self.is_peer(id),
             cluster_id: self.cluster_id(),
             is_cluster_agreed: self.agreed_cluster.is_some(),
@@ -366,20 +366,20 @@ impl<T> Core<T> {
         })
     }
 
-    /// Handles a command. A later [`Core::poll_open`] returns its response as an [`OpenEffect::Answer`].
+    /// Handles a command. A later [`Core::poll_open`] returns its response as an [`OpenEffect::Respond`].
     pub(crate) fn handle_open_command(
         &mut self,
         ticket: T,
         command: OpenCommand,
-        world: &mut Environment<'_>,
+        env: &mut Environment<'_>,
     ) {
-        let outcome = self.decide_and_propose(command, world);
+        let outcome = self.decide_and_propose(command, env);
         match outcome {
             Ok((index, outcome)) if index > applied_index(&self.committed) => {
-                self.waiting.push_back(Waiting { index, ticket, outcome });
+                self.waiting.push_back(PendingResponse { index, ticket, outcome });
             }
-            Ok((_, outcome)) => self.ready.push(OpenEffect::Answer { ticket, outcome }),
-            Err(error) => self.ready.push(OpenEffect::Answer { ticket, outcome: Err(error) }),
+            Ok((_, outcome)) => self.ready.push(OpenEffect::Respond { ticket, outcome }),
+            Err(error) => self.ready.push(OpenEffect::Respond { ticket, outcome: Err(error) }),
         }
     }
 
@@ -387,7 +387,7 @@ impl<T> Core<T> {
     fn decide_and_propose(
         &mut self,
         command: OpenCommand,
-        world: &mut Environment<'_>,
+        env: &mut Environment<'_>,
     ) -> Result<(u64, OpenOutcome), CommandError> {
         if !self.is_active() {
             return Err(not_controller());
@@ -398,25 +398,25 @@ impl<T> Core<T> {
         let changed = match command {
             // Do not wait for any entry, because an operator needs this most when the quorum cannot commit.
             OpenCommand::Plain(Command::DescribeQuorum) => {
-                let reply = CommandReply::Quorum(self.progress(world.now_ms));
+                let reply = CommandReply::Quorum(self.progress(env.now_ms));
                 return Ok((0, Ok(OpenReply::Plain(reply))));
             }
             OpenCommand::Plain(Command::AddVoter(key)) => Some(self.add_voter(key)),
             OpenCommand::Plain(Command::RemoveVoter(key)) => Some(self.remove_voter(key)),
             _ => None,
         };
-        let newest = self.newest.as_mut().ok_or_else(not_controller)?;
+        let proposed = self.proposed.as_mut().ok_or_else(not_controller)?;
         if let Some(changed) = changed {
-            return Ok((newest.index, changed.map(|()| OpenReply::Plain(CommandReply::Done))));
+            return Ok((proposed.index, changed.map(|()| OpenReply::Plain(CommandReply::Done))));
         }
-        let mut context = DecideContext::new(world.now_ms, world.ids, &self.options.policy);
+        let mut context = DecideContext::new(env.now_ms, env.ids, &self.options.policy);
         context.controller = node_of(self.options.raft_id);
-        let decision = match decide_open(&newest.image, command, &mut context) {
+        let decision = match decide_open(&proposed.image, command, &mut context) {
             Ok(decision) => decision,
-            Err(error) => return Ok((newest.index, Err(error))),
+            Err(error) => return Ok((proposed.index, Err(error))),
         };
         if decision.records.is_empty() {
-            return Ok((newest.index, Ok(decision.reply)));
+            return Ok((proposed.index, Ok(decision.reply)));
         }
         let entries = parts::split(decision.records).map_err(too_large)?;
         // Propose in one step, so that Raft accepts all entries of the decision or none.
@@ -425,9 +425,9 @@ impl<T> Core<T> {
             Err(raft::Error::ProposalDropped) => return Err(overloaded()),
             Err(_) => return Err(not_controller()),
         }
-        newest.index = self.node.raft.raft_log.last_index();
-        newest.image = decision.after.finish(newest.image.position());
-        Ok((newest.index, Ok(decision.reply)))
+        proposed.index = self.node.raft.raft_log.last_index();
+        proposed.image = decision.after.finish(proposed.image.position());
+        Ok((proposed.index, Ok(decision.reply)))
     }
 
     /// Installs a peer's snapshot. It must be fully read and durably stored with this node's own snapshots, because the
@@ -435,7 +435,7 @@ impl<T> Core<T> {
     pub fn handle_snapshot(&mut self, from: u64, mark: SnapshotMark, image: Arc<Image>) {
         let raft = &self.node.raft;
         if !self.is_peer(from)
-            || !mark.is_sound()
+            || !mark.is_valid()
             || mark.index <= applied_index(&self.committed)
             || mark.term > raft.term
             || raft.state == StateRole::Leader
@@ -484,7 +484,7 @@ impl<T> Core<T> {
         let keep_from = self.snapshots.previous;
         let storage = self.node.mut_store();
         storage.set_snapshot(mark);
-        storage.forget_to(keep_from);
+        storage.compact_to(keep_from);
         keep_from
     }
 
@@ -500,9 +500,9 @@ impl<T> Core<T> {
     ///
     /// The error is fatal, and the process must stop.
     pub(crate) fn poll_open(&mut self, out: &mut Vec<OpenEffect<T>>) -> Result<(), CoreError> {
-        self.follow_role(out);
+        self.update_role(out);
         self.elect_sole_voter()?;
-        self.follow_role(out);
+        self.update_role(out);
         out.append(&mut self.ready);
         self.begin_write(out);
         // A node without peers has no messages to send during a write, so it waits for the write to finish.
@@ -510,7 +510,7 @@ impl<T> Core<T> {
             self.poll_raft(out)?;
             self.begin_write(out);
             self.elect_sole_voter()?;
-            self.follow_role(out);
+            self.update_role(out);
             out.append(&mut self.ready);
         }
         self.maybe_snapshot(out);
@@ -530,7 +530,7 @@ impl<T> Core<T> {
         let mut then = Vec::new();
         for message in ready.take_messages() {
             if message.get_msg_type() == MessageType::MsgSnapshot {
-                self.copies.note(message.to);
+                self.snapshot_offers.record_activity(message.to);
             }
             match is_term_durable {
                 true => out.push(OpenEffect::Send(wire(message))),
@@ -591,7 +591,7 @@ impl<T> Core<T> {
         let (mark, image) = self.installing.take()?;
         let delta = headwater_metadata::image::delta(&self.committed, &image);
         self.committed = image;
-        self.unfinished = Unfinished::default();
+        self.partial_decision = PartialDecision::default();
         self.snapshots =
             Snapshots { latest: mark.index, previous: mark.index, ..Snapshots::default() };
         self.node.mut_store().reset_to(mark.clone());
@@ -612,7 +612,7 @@ impl<T> Core<T> {
             self.snapshots.entries_since += 1;
             self.snapshots.bytes_since += entry.data.len() as u64;
             let entry = LogEntry::from_raft(entry);
-            if let Some(change) = apply_entry(&entry, &mut self.unfinished, &mut builder)? {
+            if let Some(change) = apply_entry(&entry, &mut self.partial_decision, &mut builder)? {
                 let members = self.node.apply_conf_change(&change)?;
                 self.node.mut_store().set_members(members);
                 self.track_members();
@@ -626,7 +626,7 @@ impl<T> Core<T> {
         self.node.advance_apply_to(last.index);
         if !self.has_peers() {
             // Drop the applied entries, because only a peer would need them again.
-            self.node.mut_store().forget_to(last.index);
+            self.node.mut_store().compact_to(last.index);
         }
         let committed = Committed { image: Arc::clone(&self.committed), delta: Arc::new(delta) };
         out.push(OpenEffect::Publish(committed));
@@ -634,7 +634,7 @@ impl<T> Core<T> {
             && waiting.index <= last.index
         {
             let Some(waiting) = self.waiting.pop_front() else { break };
-            out.push(OpenEffect::Answer { ticket: waiting.ticket, outcome: waiting.outcome });
+            out.push(OpenEffect::Respond { ticket: waiting.ticket, outcome: waiting.outcome });
         }
         Ok(())
     }
@@ -649,12 +649,12 @@ impl<T> Core<T> {
     }
 
     /// Activates or deactivates this controller according to its Raft role.
-    fn follow_role(&mut self, out: &mut Vec<OpenEffect<T>>) {
+    fn update_role(&mut self, out: &mut Vec<OpenEffect<T>>) {
         if self.node.raft.state != StateRole::Leader {
             self.contacts = Contacts::default();
-            if self.newest.take().is_some() {
+            if self.proposed.take().is_some() {
                 // The outcome of the waiting commands is unknown, because the next leader may or may not commit them.
-                out.extend(self.waiting.drain(..).map(|waiting| OpenEffect::Answer {
+                out.extend(self.waiting.drain(..).map(|waiting| OpenEffect::Respond {
                     ticket: waiting.ticket,
                     outcome: Err(unknown_outcome()),
                 }));
@@ -668,9 +668,11 @@ impl<T> Core<T> {
         // Until this leader proposes something, the last entry is the empty one that began its term. Once all entries
         // before it are applied, the image has all changes of earlier leaders.
         let caught_up = log.applied.saturating_add(1) >= log.last_index();
-        if self.newest.is_none() && caught_up {
-            self.newest =
-                Some(Newest { image: Image::clone(&self.committed), index: log.last_index() });
+        if self.proposed.is_none() && caught_up {
+            self.proposed = Some(ProposedState {
+                image: Image::clone(&self.committed),
+                index: log.last_index(),
+            });
             if self.committed.cluster_id().is_none() {
                 let command = Command::InitializeCluster(self.options.initialize.clone());
                 self.decide_internal(OpenCommand::Plain(command));
@@ -682,14 +684,14 @@ impl<T> Core<T> {
     /// active controller, or cannot propose now.
     pub(crate) fn decide_internal(&mut self, command: OpenCommand) {
         let mut no_ids = || [0; 16];
-        let mut world = Environment { now_ms: 0, ids: &mut no_ids };
-        let _ = self.decide_and_propose(command, &mut world);
+        let mut env = Environment { now_ms: 0, ids: &mut no_ids };
+        let _ = self.decide_and_propose(command, &mut env);
     }
 
     /// Returns the tickets of all pending commands, when the controller stops without responding to them.
     pub fn give_up(&mut self) -> impl Iterator<Item = T> {
         let ready = std::mem::take(&mut self.ready).into_iter().filter_map(|effect| match effect {
-            OpenEffect::Answer { ticket, .. } => Some(ticket),
+            OpenEffect::Respond { ticket, .. } => Some(ticket),
             _ => None,
         });
         ready.chain(self.waiting.drain(..).map(|waiting| waiting.ticket))
@@ -704,7 +706,7 @@ impl<T> Core<T> {
             || (self.snapshots.entries_since > 0
                 && buggify::fires("controller: a snapshot is due"));
         // A snapshot in the middle of a decision would lose its first entries.
-        if !due || self.snapshots.writing || self.unfinished.is_open() {
+        if !due || self.snapshots.writing || self.partial_decision.is_incomplete() {
             return;
         }
         let position = self.committed.position();

@@ -78,19 +78,19 @@ fn split_within(
 
 /// The committed entries of a decision whose last entry has not come yet.
 #[derive(Debug, Default)]
-pub(super) struct Unfinished {
+pub(super) struct PartialDecision {
     term: u64,
     records: Vec<MetadataRecord>,
 }
 
-impl Unfinished {
+impl PartialDecision {
     /// Whether a decision is incomplete.
-    pub(super) fn is_open(&self) -> bool {
+    pub(super) fn is_incomplete(&self) -> bool {
         !self.records.is_empty()
     }
 
     /// Adds the next committed entry. Returns the records that take effect with it.
-    pub(super) fn take(&mut self, term: u64, entry: MetadataEntry) -> Vec<MetadataRecord> {
+    pub(super) fn push(&mut self, term: u64, entry: MetadataEntry) -> Vec<MetadataRecord> {
         if term != self.term {
             // Another leader has begun. The rest of the decision will never come.
             self.records.clear();
@@ -123,21 +123,21 @@ mod tests {
         assert_eq!(entries.len(), 4);
         assert!(entries.iter().all(|entry| entry.len() < 500));
         let decoded = |entry: &Vec<u8>| MetadataEntry::decode(&**entry).unwrap();
-        let mut unfinished = Unfinished::default();
+        let mut partial_decision = PartialDecision::default();
         let (last, first) = entries.split_last().unwrap();
         for entry in first {
-            assert!(unfinished.take(1, decoded(entry)).is_empty());
-            assert!(unfinished.is_open());
+            assert!(partial_decision.push(1, decoded(entry)).is_empty());
+            assert!(partial_decision.is_incomplete());
         }
-        assert_eq!(unfinished.take(1, decoded(last)), records);
-        assert!(!unfinished.is_open());
+        assert_eq!(partial_decision.push(1, decoded(last)), records);
+        assert!(!partial_decision.is_incomplete());
 
         // The leader fails in the middle of a decision.
-        unfinished.take(1, decoded(&entries[0]));
-        assert!(unfinished.take(2, MetadataEntry::default()).is_empty());
-        assert!(!unfinished.is_open());
+        partial_decision.push(1, decoded(&entries[0]));
+        assert!(partial_decision.push(2, MetadataEntry::default()).is_empty());
+        assert!(!partial_decision.is_incomplete());
         let small = MetadataEntry { records: vec![record("a", 1)], ..Default::default() };
-        assert_eq!(unfinished.take(2, small.clone()), small.records);
+        assert_eq!(partial_decision.push(2, small.clone()), small.records);
     }
 
     #[test]

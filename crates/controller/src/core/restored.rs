@@ -1,6 +1,6 @@
 //! Validates the snapshot and log found at startup, and derives the commit index, members and image from them.
 
-use super::parts::Unfinished;
+use super::parts::PartialDecision;
 use super::{
     CoreError, CoreOptions, EntryKind, LogEntry, Restored, VERSION_FEATURE, applied_index, voters,
 };
@@ -52,9 +52,10 @@ impl Restored {
 
     /// The image with all entries, committed or not.
     pub(crate) fn replay(&self) -> Result<Image, CoreError> {
-        let (mut builder, mut unfinished) = (ImageBuilder::new(&self.image), Unfinished::default());
+        let (mut builder, mut partial_decision) =
+            (ImageBuilder::new(&self.image), PartialDecision::default());
         for entry in &self.entries {
-            apply_entry(entry, &mut unfinished, &mut builder)?;
+            apply_entry(entry, &mut partial_decision, &mut builder)?;
         }
         Ok(builder.finish(self.entries.last().map_or(self.image.position(), LogEntry::position)))
     }
@@ -63,7 +64,7 @@ impl Restored {
 /// Applies the records of an entry. Gives its change of Raft's members, if it has one.
 pub(super) fn apply_entry(
     entry: &LogEntry,
-    unfinished: &mut Unfinished,
+    partial_decision: &mut PartialDecision,
     builder: &mut ImageBuilder,
 ) -> Result<Option<ConfChange>, CoreError> {
     let index = entry.index;
@@ -72,7 +73,7 @@ pub(super) fn apply_entry(
         EntryKind::Metadata => {
             let part = MetadataEntry::decode(entry.data.clone())
                 .map_err(|error| unreadable(&error.to_string()))?;
-            (None, unfinished.take(entry.term, part))
+            (None, partial_decision.push(entry.term, part))
         }
         EntryKind::Voters => {
             let (change, record) = voters::decode(&entry.data)
@@ -107,7 +108,7 @@ pub(super) fn check_restored(options: &CoreOptions, restored: &Restored) -> Resu
     if options.raft_id == 0 || options.voters.is_empty() {
         return refuse("no Raft id, or no voters".to_owned());
     }
-    if restored.snapshot.index > 0 && !restored.snapshot.is_sound() {
+    if restored.snapshot.index > 0 && !restored.snapshot.is_valid() {
         return refuse(format!("the snapshot's members are {:?}", restored.snapshot));
     }
     let mut expected = restored.snapshot.index;

@@ -101,7 +101,7 @@ impl<T> Core<T> {
             let time = |ticks: usize| {
                 now_ms.saturating_sub(to_i64(ticks as u64 * TICK.as_millis() as u64))
             };
-            let heard = own.or(self.contacts.since_heard(id));
+            let heard = own.or(self.contacts.since_last_response(id));
             let directory = self.committed.member(node).map(|known| known.directory);
             MemberProgress {
                 key: VoterKey { node, directory: directory.unwrap_or_default() },
@@ -129,7 +129,7 @@ impl<T> Core<T> {
     /// A leader's heartbeats, or a follower's heartbeat response. They refer to no entry, so they may be sent at any
     /// later time.
     #[cfg(feature = "net")]
-    pub(crate) fn signs_of_life(&self) -> Vec<super::wire::RaftMessage> {
+    pub(crate) fn keep_alive_messages(&self) -> Vec<super::wire::RaftMessage> {
         use raft::eraftpb::MessageType::{MsgHeartbeat, MsgHeartbeatResponse};
         let (from, (term, leader)) = (self.options.raft_id, self.leadership());
         let sign = |kind, to| super::wire::RaftMessage {

@@ -97,8 +97,8 @@ impl Node {
             bytes[8..].copy_from_slice(&ids.to_be_bytes());
             bytes
         };
-        let mut world = Environment { now_ms: 0, ids: &mut next };
-        self.core.handle_command(ticket, command, &mut world);
+        let mut env = Environment { now_ms: 0, ids: &mut next };
+        self.core.handle_command(ticket, command, &mut env);
     }
 
     /// Carries out all effects, and returns the messages for peers.
@@ -234,8 +234,8 @@ fn a_leader_hands_over_before_it_stops() {
     quorum.tick(40);
     let first = quorum.leader().expect("a leader");
     let follower = (1..=3).find(|&id| id != first).unwrap();
-    assert!(!quorum.node(follower).core.hand_over(), "it does not lead");
-    assert!(quorum.node(first).core.hand_over());
+    assert!(!quorum.node(follower).core.transfer_leadership(), "it does not lead");
+    assert!(quorum.node(first).core.transfer_leadership());
     quorum.node(first).command(1, &create("too-late"));
     quorum.settle();
     let second = quorum.leader().expect("no time has passed");
@@ -450,7 +450,7 @@ fn a_leader_changes_no_voter_before_its_first_entry_is_committed() {
     quorum.tick(40);
     let first = quorum.leader().expect("a leader");
     quorum.loses_entries = true;
-    assert!(quorum.node(first).core.hand_over());
+    assert!(quorum.node(first).core.transfer_leadership());
     quorum.tick(2 * HEARTBEAT_TICKS);
     let second = quorum.leader().expect("it decides other commands already");
     assert_ne!(second, first);
@@ -459,12 +459,12 @@ fn a_leader_changes_no_voter_before_its_first_entry_is_committed() {
     quorum.loses_entries = false;
     quorum.tick(2 * HEARTBEAT_TICKS);
     assert_too_early(quorum.node(second), 1);
-    assert!(quorum.node(second).core.votes(first));
+    assert!(quorum.node(second).core.is_voter(first));
 
     quorum.node(second).command(2, &remove_voter(first));
     quorum.settle();
     assert_eq!(quorum.node(second).answers[&2], Ok(CommandReply::Done));
-    assert!(!quorum.node(second).core.votes(first));
+    assert!(!quorum.node(second).core.is_voter(first));
 }
 
 #[test]
@@ -480,7 +480,7 @@ fn a_leader_changes_no_voter_while_another_change_is_pending() {
     let leader = quorum.node(leader);
     assert_eq!(leader.answers[&1], Ok(CommandReply::Done));
     assert_too_early(leader, 2);
-    assert_eq!((leader.core.votes(leaves), leader.core.votes(stays)), (false, true));
+    assert_eq!((leader.core.is_voter(leaves), leader.core.is_voter(stays)), (false, true));
 }
 
 #[test]

@@ -54,7 +54,7 @@ pub(super) const HEARTBEAT_TICKS: usize = 2;
 const _: () = assert!(HEARTBEAT_TICKS * 2 < LEASE_TICKS_MIN);
 
 /// The half-open range of ticks between election attempts while the leader's process is known to be gone.
-const HURRY_TICKS: (usize, usize) = (1, 5);
+const EARLY_ELECTION_TICKS: (usize, usize) = (1, 5);
 
 /// Generates random election timeouts.
 #[derive(Debug)]
@@ -106,13 +106,13 @@ impl Timeouts {
     }
 
     /// Whether the current timeout has expired after `ticks`.
-    pub(super) fn has_passed(&self, ticks: usize) -> bool {
+    pub(super) fn has_expired(&self, ticks: usize) -> bool {
         ticks >= self.current
     }
 
     /// Picks the ticks until the next election attempt when the leader is known to be gone.
-    pub(super) fn draw_hurried(&mut self) -> usize {
-        self.draw_from(HURRY_TICKS)
+    pub(super) fn draw_early_election(&mut self) -> usize {
+        self.draw_from(EARLY_ELECTION_TICKS)
     }
 
     fn draw(&mut self) {

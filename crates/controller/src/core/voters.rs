@@ -16,9 +16,9 @@ use raft::eraftpb::{ConfChange, ConfChangeType};
 const OBSERVER_TICKS_MAX: usize = 3_000;
 
 /// The Raft id of a metadata directory that joined its quorum after the first start.
-pub(crate) fn raft_id_of_folder(node: BrokerId, folder: Uuid) -> u64 {
-    let folder = crc32fast::hash(&folder.0).max(1);
-    u64::from(folder) << 32 | raft_id_of(node)
+pub(crate) fn raft_id_of_directory(node: BrokerId, directory_id: Uuid) -> u64 {
+    let directory_id = crc32fast::hash(&directory_id.0).max(1);
+    u64::from(directory_id) << 32 | raft_id_of(node)
 }
 
 /// Decodes a membership change from an entry, if it is valid for both the Raft library and the image.
@@ -31,12 +31,12 @@ pub(super) fn decode(data: &[u8]) -> Option<(ConfChange, Option<MetadataRecord>)
     change.set_change_type(kind);
     let record = match record.is_empty() {
         true => None,
-        false => Some(MetadataRecord::decode(record).ok().filter(is_about_member)?),
+        false => Some(MetadataRecord::decode(record).ok().filter(is_member_record)?),
     };
     (member != 0).then_some((change, record))
 }
 
-fn is_about_member(record: &MetadataRecord) -> bool {
+fn is_member_record(record: &MetadataRecord) -> bool {
     match &record.kind {
         Some(Kind::Member(member)) => {
             member.raft_id != 0 && MemberImage::from_record(member).is_ok()
@@ -50,7 +50,7 @@ impl<T> Core<T> {
     pub(super) fn add_voter(&mut self, key: VoterKey) -> Result<(), CommandError> {
         let VoterKey { node, directory } = key;
         let invalid = |text| Err(CommandError::new(ErrorCode::InvalidRequest, text));
-        if self.member_of(node).is_some_and(|id| self.votes(id)) {
+        if self.member_of(node).is_some_and(|id| self.is_voter(id)) {
             return Err(CommandError::new(
                 ErrorCode::DuplicateVoter,
                 format!("Node {node} is a voter already."),
@@ -80,11 +80,11 @@ impl<T> Core<T> {
         let VoterKey { node, directory } = key;
         let member = self.committed.member(node).cloned();
         let is_named = member.as_ref().is_none_or(|member| member.directory == directory);
-        let Some(raft_id) = self.member_of(node).filter(|id| is_named && self.votes(*id)) else {
+        let Some(raft_id) = self.member_of(node).filter(|id| is_named && self.is_voter(*id)) else {
             let text = format!("Node {node} with the directory id {directory} is no voter.");
             return Err(CommandError::new(ErrorCode::VoterNotFound, text));
         };
-        if !self.works_without(raft_id) {
+        if !self.has_majority_without(raft_id) {
             let text = format!(
                 "Node {node} was not removed, because the quorum would have no living majority without it."
             );
@@ -95,12 +95,12 @@ impl<T> Core<T> {
                 let member = MemberImage { vote: Vote::Removed, ..member };
                 self.set_member(ConfChangeType::AddLearnerNode, &member)
             }
-            None => self.forget_member(raft_id),
+            None => self.remove_member(raft_id),
         }
     }
 
     /// Proposes the next automatic membership change, if one is due.
-    pub(super) fn tend_members(&mut self) {
+    pub(super) fn reconcile_members(&mut self) {
         if !self.can_change_members() {
             return;
         }
@@ -110,12 +110,12 @@ impl<T> Core<T> {
             let proposed = if !self.is_member(id) {
                 // The metadata directory that this member replaces has left the quorum.
                 self.set_member(ConfChangeType::AddLearnerNode, member)
-            } else if self.votes(id) {
+            } else if self.is_voter(id) {
                 continue;
             } else if member.vote == Vote::Wanted && self.can_vote(id) {
                 self.set_member(ConfChangeType::AddNode, member)
             } else if self.has_left(member) {
-                self.forget_member(id)
+                self.remove_member(id)
             } else {
                 continue;
             };
@@ -130,7 +130,7 @@ impl<T> Core<T> {
         let limit =
             if is_unregistered_broker { self.timeouts.gone_ticks() } else { OBSERVER_TICKS_MAX };
         self.committed.broker(member.node).is_none()
-            && self.contacts.silence(member.raft_id) > limit
+            && self.contacts.silent_ticks(member.raft_id) > limit
     }
 
     /// Whether a Raft id is that of a voter or an observer.
@@ -139,7 +139,7 @@ impl<T> Core<T> {
     }
 
     /// Whether a Raft id is that of a voter.
-    pub(crate) fn votes(&self, raft_id: u64) -> bool {
+    pub(crate) fn is_voter(&self, raft_id: u64) -> bool {
         self.node.raft.prs().conf().voters().contains(raft_id)
     }
 
@@ -155,9 +155,10 @@ impl<T> Core<T> {
     }
 
     /// Whether a member answers this leader.
-    pub(super) fn lives(&self, raft_id: u64) -> bool {
+    pub(super) fn is_alive(&self, raft_id: u64) -> bool {
         let is_recent = |ticks| ticks < self.timeouts.lease_ticks();
-        raft_id == self.options.raft_id || self.contacts.since_heard(raft_id).is_some_and(is_recent)
+        raft_id == self.options.raft_id
+            || self.contacts.since_last_response(raft_id).is_some_and(is_recent)
     }
 
     pub(super) fn can_vote(&self, raft_id: u64) -> bool {
@@ -167,10 +168,10 @@ impl<T> Core<T> {
     }
 
     /// Whether a majority of the other voters is alive.
-    pub(super) fn works_without(&self, raft_id: u64) -> bool {
+    pub(super) fn has_majority_without(&self, raft_id: u64) -> bool {
         let voters = self.node.raft.prs().conf().voters().ids();
         let others: Vec<u64> = voters.iter().filter(|id| *id != raft_id).collect();
-        others.iter().filter(|id| self.lives(**id)).count() * 2 > others.len()
+        others.iter().filter(|id| self.is_alive(**id)).count() * 2 > others.len()
     }
 
     /// Whether this node leads and no membership change is in flight. An earlier leader may have proposed one that this
@@ -188,7 +189,7 @@ impl<T> Core<T> {
         self.change_members(kind, member.raft_id, Kind::Member(member.to_record()))
     }
 
-    fn forget_member(&mut self, raft_id: u64) -> Result<(), CommandError> {
+    fn remove_member(&mut self, raft_id: u64) -> Result<(), CommandError> {
         let record = Kind::RemoveMember(RemoveMemberRecord { node_id: node_of(raft_id).0 });
         self.change_members(ConfChangeType::RemoveNode, raft_id, record)
     }
@@ -205,16 +206,16 @@ impl<T> Core<T> {
             return Err(CommandError::new(ErrorCode::RequestTimedOut, text));
         }
         self.allow_member_records()?;
-        let newest = self.newest.as_mut().ok_or_else(not_controller)?;
+        let proposed = self.proposed.as_mut().ok_or_else(not_controller)?;
         let record = MetadataRecord::from(record);
-        let after = image::apply(&newest.image, &record)
+        let after = image::apply(&proposed.image, &record)
             .map_err(|error| CommandError::new(ErrorCode::InvalidRequest, error.to_string()))?;
         let context = record.encode_to_vec().into();
         let mut change = ConfChange { node_id: raft_id, context, ..ConfChange::default() };
         change.set_change_type(kind);
         self.node.propose_conf_change(Vec::new(), change).map_err(|_| overloaded())?;
-        newest.index = self.node.raft.raft_log.last_index();
-        newest.image = after;
+        proposed.index = self.node.raft.raft_log.last_index();
+        proposed.image = after;
         Ok(())
     }
 }
@@ -227,7 +228,8 @@ mod tests {
     fn the_raft_id_of_each_metadata_directory_contains_the_node_id() {
         for node in [0, 7, i32::MAX].map(BrokerId) {
             assert_eq!(node_of(raft_id_of(node)), node);
-            let ids = [1, 2].map(|folder| raft_id_of_folder(node, Uuid([folder; 16])));
+            let ids =
+                [1, 2].map(|directory_id| raft_id_of_directory(node, Uuid([directory_id; 16])));
             assert!(ids[0] != ids[1] && !ids.contains(&raft_id_of(node)));
             assert_eq!(ids.map(node_of), [node; 2]);
         }

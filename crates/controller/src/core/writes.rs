@@ -14,7 +14,7 @@ const MESSAGES_MAX: usize = 4_096;
 #[derive(Debug, Default)]
 pub(super) struct Writes {
     /// The last Raft step that the in-flight write covers.
-    under_way: Option<u64>,
+    in_flight: Option<u64>,
     /// The last Raft step that is durable.
     durable: u64,
     waiting: Option<Step>,
@@ -36,7 +36,7 @@ pub(super) struct Step {
 impl Writes {
     /// Whether everything that Raft wanted is durable.
     pub(super) fn are_done(&self) -> bool {
-        self.under_way.is_none() && self.waiting.is_none()
+        self.in_flight.is_none() && self.waiting.is_none()
     }
 
     /// Whether a Raft step is durable.
@@ -67,7 +67,7 @@ impl Writes {
 
     /// Returns the next step to carry out, unless a write is in flight.
     pub(super) fn begin(&mut self) -> Option<Step> {
-        if self.under_way.is_some() {
+        if self.in_flight.is_some() {
             return None;
         }
         let step = self.waiting.take()?;
@@ -75,14 +75,14 @@ impl Writes {
         if step.write.is_empty() {
             self.durable = step.number;
         } else {
-            self.under_way = Some(step.number);
+            self.in_flight = Some(step.number);
         }
         Some(step)
     }
 
     /// Marks the in-flight write as durable. Returns the last step that it covers.
     pub(super) fn complete(&mut self) -> Option<u64> {
-        self.durable = self.under_way.take()?;
+        self.durable = self.in_flight.take()?;
         Some(self.durable)
     }
 }

@@ -6,56 +6,60 @@ use headwater_metadata::image::Vote;
 
 /// The ticks for which a response from another cluster's controller is remembered. This outlasts a restart of that
 /// controller.
-const STRANGER_TICKS: u32 = 100;
+const FOREIGN_QUORUM_TICKS: u32 = 100;
 
 /// The part of readiness that this node can only learn from other controllers.
 #[derive(Debug, Default)]
-pub(super) struct Standing {
+pub(super) struct Readiness {
     /// The last entry that an active controller had applied when it first confirmed this process.
     must_apply: Option<u64>,
     /// A description of the last contact with another cluster's controller, and the ticks until it expires.
-    stranger: Option<(String, u32)>,
+    foreign_quorum: Option<(String, u32)>,
 }
 
-impl Standing {
+impl Readiness {
     /// Records that an active controller, at the applied index `applied`, has confirmed this node as a member.
     pub(super) fn confirm(&mut self, applied: u64) {
         self.must_apply.get_or_insert(applied);
     }
 
-    pub(super) fn meet_stranger(&mut self, reason: &str) {
-        self.stranger = Some((reason.to_owned(), STRANGER_TICKS));
+    pub(super) fn record_foreign_quorum(&mut self, reason: &str) {
+        self.foreign_quorum = Some((reason.to_owned(), FOREIGN_QUORUM_TICKS));
     }
 
     pub(super) fn tick(&mut self) {
-        let stranger = self.stranger.take();
-        self.stranger = stranger.and_then(|(reason, ticks)| Some((reason, ticks.checked_sub(1)?)));
+        let stranger = self.foreign_quorum.take();
+        self.foreign_quorum =
+            stranger.and_then(|(reason, ticks)| Some((reason, ticks.checked_sub(1)?)));
     }
 }
 
 impl<T> Driver<T> {
     /// Records the latest health of this node's disks. If they hang while the others' disks work, this node loses the
     /// quorum's leadership, and its broker is fenced.
-    pub fn note_disk(&mut self, health: DiskHealth) {
-        self.core.note_disk(health);
+    #[doc(alias = "note_disk")]
+    pub fn set_disk_health(&mut self, health: DiskHealth) {
+        self.core.set_disk_health(health);
     }
 
     /// The reason why this node is not ready as a quorum member, if any. It does not say whether there is a leader.
-    pub fn obstacle(&self) -> Option<&str> {
+    #[doc(alias = "obstacle")]
+    pub fn not_ready_reason(&self) -> Option<&str> {
         if !self.has_peers() {
             return self
                 .introductions
-                .standing
-                .stranger
+                .readiness
+                .foreign_quorum
                 .as_ref()
                 .map(|(reason, _)| reason.as_str());
         }
         let own = self.image().member(node_of(self.raft_id));
-        if self.told_stalled {
+        if self.reported_stall {
             Some("there is no room for metadata")
         } else if !self.has_caught_up() {
             Some("this node has not caught up with the active controller yet")
-        } else if own.is_some_and(|own| own.vote == Vote::Wanted) && !self.core.votes(self.raft_id)
+        } else if own.is_some_and(|own| own.vote == Vote::Wanted)
+            && !self.core.is_voter(self.raft_id)
         {
             Some("this controller does not vote yet")
         } else {
@@ -66,14 +70,14 @@ impl<T> Driver<T> {
     /// Whether the image has all that was committed before this process began.
     pub(crate) fn has_caught_up(&self) -> bool {
         let applied = u64::try_from(self.image().position().end.0).unwrap_or(0);
-        let must_apply = self.introductions.standing.must_apply;
+        let must_apply = self.introductions.readiness.must_apply;
         self.is_active() || must_apply.is_some_and(|goal| applied >= goal)
     }
 
-    /// See [`Core::signs_of_life`](crate::core::Core::signs_of_life).
+    /// See [`Core::keep_alive_messages`](crate::core::Core::keep_alive_messages).
     #[cfg(feature = "net")]
-    pub(crate) fn signs_of_life(&self) -> Vec<crate::messages::RaftMessage> {
-        self.core.signs_of_life()
+    pub(crate) fn keep_alive_messages(&self) -> Vec<crate::messages::RaftMessage> {
+        self.core.keep_alive_messages()
     }
 
     /// The term, and the Raft id of the leader that this node hears.

@@ -5,8 +5,8 @@
 //! lacks.
 
 use super::Driver;
-use super::health::Standing;
-use super::rivals::{Came, LogEnd};
+use super::health::Readiness;
+use super::split_brain::{LogEnd, ReportKind};
 use crate::core::{MEMBERS_MAX, MessageError, Refusal};
 use crate::first_start::{REFUSALS_MAX, Report, View, VoterSet};
 use headwater_metadata::image::{Image, Vote};
@@ -21,7 +21,7 @@ pub(super) struct Introductions {
     /// Why this node cannot go on.
     pub(super) failure: Option<String>,
     pub(super) addresses: Addresses,
-    pub(super) standing: Standing,
+    pub(super) readiness: Readiness,
     /// The last term whose leader has confirmed this node.
     confirmed: Option<u64>,
     /// The number of consecutive responses that reject this node as a member.
@@ -29,7 +29,7 @@ pub(super) struct Introductions {
     /// Heartbeats in a row that commit entries which this node lacks.
     heartbeats_ahead: usize,
     /// Whether a response from another cluster's controller has been logged.
-    told_stranger: bool,
+    logged_foreign_quorum: bool,
 }
 
 /// `host:port` of the controllers.
@@ -38,12 +38,12 @@ pub(super) struct Addresses {
     /// The addresses in the newest metadata that any node has reported, and that metadata's last index.
     recorded: (BTreeMap<BrokerId, String>, u64),
     /// The addresses that the nodes reported themselves. Each is valid until the metadata changes the node's address.
-    told: BTreeMap<BrokerId, String>,
+    reported: BTreeMap<BrokerId, String>,
 }
 
 impl Addresses {
     /// Updates the addresses from this node's own metadata.
-    pub(super) fn follow(&mut self, image: &Image) {
+    pub(super) fn update_from_image(&mut self, image: &Image) {
         let controllers =
             image.members().filter_map(|one| Some((one.node, one.endpoint.as_ref()?.address())));
         self.record(controllers.collect(), u64::try_from(image.position().end.0).unwrap_or(0));
@@ -51,22 +51,22 @@ impl Addresses {
 
     fn record(&mut self, controllers: BTreeMap<BrokerId, String>, applied: u64) {
         if applied > self.recorded.1 {
-            self.told.retain(|node, _| controllers.get(node) == self.recorded.0.get(node));
+            self.reported.retain(|node, _| controllers.get(node) == self.recorded.0.get(node));
             self.recorded = (controllers, applied);
         }
     }
 
     /// Updates the addresses from a report. The sender's own address replaces a known one only if `is_trusted`, because
     /// the sender may run on a copied metadata directory.
-    fn learn(&mut self, report: &Report, is_trusted: bool) {
+    fn update_from_report(&mut self, report: &Report, is_trusted: bool) {
         self.record(report.view.controllers.clone(), report.view.applied);
         let is_known =
-            self.recorded.0.contains_key(&report.node) || self.told.contains_key(&report.node);
+            self.recorded.0.contains_key(&report.node) || self.reported.contains_key(&report.node);
         if let Some(endpoint) = &report.profile.endpoint
             && (is_trusted || !is_known)
-            && self.told.len() < MEMBERS_MAX
+            && self.reported.len() < MEMBERS_MAX
         {
-            self.told.insert(report.node, endpoint.address());
+            self.reported.insert(report.node, endpoint.address());
         }
     }
 }
@@ -74,13 +74,14 @@ impl Addresses {
 impl<T> Driver<T> {
     /// `host:port` of all controllers that this node knows.
     pub fn controllers(&self) -> BTreeMap<BrokerId, String> {
-        let Addresses { recorded, told } = &self.introductions.addresses;
+        let Addresses { recorded, reported: told } = &self.introductions.addresses;
         recorded.0.iter().chain(told).map(|(node, address)| (*node, address.clone())).collect()
     }
 
     /// The report that this node must send to all controllers, if any. Call this every second tick, and pass the
     /// responses to [`Driver::take_report`].
-    pub fn question(&self) -> Option<Report> {
+    #[doc(alias = "question")]
+    pub fn introduction(&self) -> Option<Report> {
         let is_settled = match self.core.leadership() {
             // A leader without peers keeps asking, because it may have formed a separate cluster from the one in its
             // settings.
@@ -100,34 +101,35 @@ impl<T> Driver<T> {
 
     /// Responds to a node that introduces itself. A leader also proposes the next step towards the node's membership,
     /// which [`Driver::work`] carries out. A driver from [`Driver::open`] returns `None`.
-    pub fn answer_to(&mut self, asking: &Report) -> Option<Report> {
-        let mut answer = self.report()?;
-        let own = answer.quorum()?;
-        let belongs = match asking.quorum() {
-            Some(_) => self.is_same_quorum(own, asking, Came::AsQuestion),
-            None => asking.profile.cluster_id.as_ref().is_none_or(|id| *id == own.cluster_id),
+    #[doc(alias = "answer_to")]
+    pub fn handle_introduction(&mut self, request: &Report) -> Option<Report> {
+        let mut response = self.report()?;
+        let own = response.quorum()?;
+        let belongs = match request.quorum() {
+            Some(_) => self.is_same_quorum(own, request, ReportKind::Request),
+            None => request.profile.cluster_id.as_ref().is_none_or(|id| *id == own.cluster_id),
         };
-        let Some(raft_id) = asking.raft_id().filter(|_| belongs) else {
+        let Some(raft_id) = request.raft_id().filter(|_| belongs) else {
             // Tell the node to wait. It may be a voter when the response arrives, and would mistake a response without
             // a rejection for its confirmation.
-            let is_early = belongs && answer.leads();
-            answer.refusal = is_early
+            let is_early = belongs && response.is_leader();
+            response.refusal = is_early
                 .then(|| Refusal::Wait("the first start is not over on this node".to_owned()));
-            self.rivals.answer_former(asking, &mut answer);
-            return Some(answer);
+            self.split_brain.add_former_log_end(request, &mut response);
+            return Some(response);
         };
-        if asking.quorum().is_some() {
-            self.introductions.addresses.learn(asking, false);
+        if request.quorum().is_some() {
+            self.introductions.addresses.update_from_report(request, false);
         }
-        let hears_leader = asking.view.leader == Some(self.raft_id);
+        let hears_leader = request.view.leader == Some(self.raft_id);
         let is_itself = raft_id == self.raft_id && hears_leader;
-        if answer.leads() && !is_itself {
+        if response.is_leader() && !is_itself {
             let admitted = self
                 .admit_itself()
-                .and_then(|()| self.core.admit(&asking.member(raft_id), hears_leader));
-            answer.refusal = admitted.err();
+                .and_then(|()| self.core.admit(&request.member(raft_id), hears_leader));
+            response.refusal = admitted.err();
         }
-        Some(answer)
+        Some(response)
     }
 
     /// Keeps this leader's own record up to date.
@@ -139,28 +141,30 @@ impl<T> Driver<T> {
                 self.introductions.failure = Some(reason);
                 Err(changing())
             }
-            outcome => outcome.inspect(|()| self.introductions.standing.confirm(0)),
+            outcome => outcome.inspect(|()| self.introductions.readiness.confirm(0)),
         }
     }
 
-    /// Handles a controller's response to [`Driver::question`]. If it excludes this node, [`Driver::work`] fails.
-    pub fn take_report(&mut self, answer: Report) {
+    /// Handles a controller's response to [`Driver::introduction`]. If it excludes this node, [`Driver::work`] fails.
+    pub fn take_report(&mut self, response: Report) {
         let own = self.introductions.own.as_ref().and_then(Report::quorum).cloned();
-        let (Some(own), Some(theirs)) = (own, answer.quorum()) else { return };
-        if !self.is_same_quorum(&own, &answer, Came::AsAnswer) {
-            return self.meet_stranger(&own, theirs, &answer);
+        let (Some(own), Some(theirs)) = (own, response.quorum()) else { return };
+        if !self.is_same_quorum(&own, &response, ReportKind::Response) {
+            return self.handle_foreign_quorum(&own, theirs, &response);
         }
         let is_leaderless = self.core.leadership().1.is_none();
-        let is_member = answer.raft_id().is_some_and(|id| self.core.is_member(id));
+        let is_member = response.raft_id().is_some_and(|id| self.core.is_member(id));
         let state = &mut self.introductions;
-        state.addresses.learn(&answer, answer.leads() || (is_leaderless && is_member));
-        if !answer.leads() || (answer.view.leader == Some(self.raft_id) && !is_leaderless) {
+        state
+            .addresses
+            .update_from_report(&response, response.is_leader() || (is_leaderless && is_member));
+        if !response.is_leader() || (response.view.leader == Some(self.raft_id) && !is_leaderless) {
             return;
         }
-        match answer.refusal {
+        match response.refusal {
             None => {
-                (state.confirmed, state.refusals) = (Some(answer.view.term), 0);
-                state.standing.confirm(answer.view.applied);
+                (state.confirmed, state.refusals) = (Some(response.view.term), 0);
+                state.readiness.confirm(response.view.applied);
             }
             Some(Refusal::InUse(reason)) if is_leaderless => state.count_refusal(reason),
             Some(Refusal::InUse(_) | Refusal::Wait(_)) => state.refusals = 0,
@@ -169,7 +173,7 @@ impl<T> Driver<T> {
     }
 
     /// Compares this node's quorum with another node's. If a recovery has replaced one by the other, this node may stop.
-    fn is_same_quorum(&mut self, own: &VoterSet, other: &Report, came: Came) -> bool {
+    fn is_same_quorum(&mut self, own: &VoterSet, other: &Report, kind: ReportKind) -> bool {
         let is_same = other.quorum() == Some(own);
         if !is_same && let Some(report) = self.report() {
             let log = self.core.metrics();
@@ -177,7 +181,7 @@ impl<T> Driver<T> {
                 term: u64::try_from(log.log_end_epoch.0).unwrap_or(0),
                 index: u64::try_from(log.log_end.0).unwrap_or(0),
             };
-            if let Some(reason) = self.rivals.meet(&report, end, other, came) {
+            if let Some(reason) = self.split_brain.check_report(&report, end, other, kind) {
                 self.introductions.failure = Some(reason);
             }
         }
@@ -185,11 +189,11 @@ impl<T> Driver<T> {
     }
 
     /// Handles a response from another quorum's controller. This node stops if that quorum works and its own does not.
-    fn meet_stranger(&mut self, own: &VoterSet, theirs: &VoterSet, answer: &Report) {
+    fn handle_foreign_quorum(&mut self, own: &VoterSet, theirs: &VoterSet, response: &Report) {
         if theirs.cluster_id == own.cluster_id && theirs.recovered_term != own.recovered_term {
             return;
         }
-        let (id, node) = (&own.cluster_id, answer.node);
+        let (id, node) = (&own.cluster_id, response.node);
         let reason = match &theirs.cluster_id {
             other if other == id => format!(
                 "controller {node} has other metadata than this node under the same cluster id {id}, because one of \
@@ -202,12 +206,12 @@ impl<T> Driver<T> {
         };
         let is_isolated = self.core.leadership().1.is_none() || !self.has_peers();
         let state = &mut self.introductions;
-        state.standing.meet_stranger(&reason);
-        if !std::mem::replace(&mut state.told_stranger, true) {
+        state.readiness.record_foreign_quorum(&reason);
+        if !std::mem::replace(&mut state.logged_foreign_quorum, true) {
             tracing::error!(reason, "a controller of another cluster answers");
         }
         let only_observes = state.own.as_ref().is_some_and(|own| own.profile.vote == Vote::Never);
-        let works = answer.leads() && (answer.view.members.len() > 1 || only_observes);
+        let works = response.is_leader() && (response.view.members.len() > 1 || only_observes);
         if works && is_isolated && state.confirmed.is_none() {
             state.count_refusal(reason);
         }
@@ -217,13 +221,13 @@ impl<T> Driver<T> {
 impl Introductions {
     pub(super) fn new(own: Option<Report>, image: &Image) -> Self {
         let mut addresses = Addresses::default();
-        addresses.follow(image);
+        addresses.update_from_image(image);
         Self { own, addresses, ..Self::default() }
     }
 
     /// Detects a metadata directory that was rolled back. It has lost entries and perhaps votes, so this node must not
     /// vote. A single message proves nothing, because it may be malformed.
-    pub(super) fn note_heartbeat(&mut self, outcome: &Result<(), MessageError>) {
+    pub(super) fn record_heartbeat(&mut self, outcome: &Result<(), MessageError>) {
         match outcome {
             Ok(()) => self.heartbeats_ahead = 0,
             Err(error) => self.heartbeats_ahead += usize::from(error.shows_lost_entries()),

@@ -1,43 +1,43 @@
 //! Combines the core and the storage, without a thread, a clock or randomness. Its inputs are commands, messages and
-//! the results of disk jobs, and it calls [`Surroundings`] for everything else. One write covers all pending commands,
+//! the results of disk jobs, and it calls [`DriverEnvironment`] for everything else. One write covers all pending commands,
 //! which then get their responses. The shell's thread runs a driver, and so does the simulator.
 //!
 //! A sole voter writes on the calling thread. A member of a larger quorum hands its writes to another thread, and keeps
 //! sending heartbeats meanwhile.
 
-mod copying;
+mod environment;
 mod errors;
 mod health;
 mod introductions;
 mod jobs;
 mod open;
-mod rivals;
-mod surroundings;
+mod snapshot_fetcher;
+mod split_brain;
 #[cfg(test)]
 mod tests;
 
+pub use environment::DriverEnvironment;
 pub use errors::{DriveError, OpenError};
-pub use jobs::{DiskJob, EndedJob, PieceJob};
+pub use jobs::{ChunkJob, DiskJob, EndedJob};
 #[cfg(feature = "net")]
-pub(crate) use rivals::refusal_of_survivor;
-pub use surroundings::Surroundings;
+pub(crate) use split_brain::refusal_of_survivor;
 
-use self::copying::{Copying, Me};
 use self::introductions::Introductions;
-use self::jobs::{Ended, Job, Pending};
+use self::jobs::{Job, JobResult, PendingWrite};
 use self::open::open_storage;
-use self::rivals::Rivals;
+use self::snapshot_fetcher::{Identity, SnapshotFetcher};
+use self::split_brain::SplitBrainGuard;
 use crate::core::{
     Committed, Core, CoreError, CoreOptions, Environment, MessageError, OpenEffect, QuorumStatus,
     QuorumTimeouts, RaftMetrics, Restored, SnapshotEvery, SnapshotMark, node_of, not_controller,
     overloaded, raft_id_of,
 };
-use crate::first_start::{FolderRecord, Report, Stage};
+use crate::first_start::{MetadataDirRecord, Report, Stage};
 use crate::generated::controller::RaftMessage;
-use crate::sessions::{Death, Heartbeat, SessionState, Sessions, Unheard, Verdict};
+use crate::sessions::{FenceReason, Heartbeat, SessionState, Sessions, SilentBrokers, Verdict};
 use crate::storage::{
     METADATA_TOPIC, ReceivedSnapshot, SnapshotJob, SnapshotSource, Storage, StorageError,
-    WrittenSnapshot, has_votes, note_rival_term, rival_term,
+    WrittenSnapshot, has_hard_state, record_rival_term, rival_term,
 };
 use headwater_log::Disk;
 use headwater_metadata::command::{
@@ -51,6 +51,10 @@ use raft::eraftpb::MessageType;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
+
+// Former names, which released programs use.
+pub use self::ChunkJob as PieceJob;
+pub use self::DriverEnvironment as Surroundings;
 
 /// The maximum number of partitions for writing a snapshot inline. Such a snapshot takes a few milliseconds.
 const SNAPSHOT_INLINE_PARTITIONS: usize = 5_000;
@@ -113,33 +117,33 @@ pub struct Driver<T> {
     /// The metadata directory's storage. It is `None` while a job owns it, and stays `None` if that job fails.
     storage: Option<Box<Storage>>,
     /// The next write. It waits for the storage, or for disk space.
-    write_due: Option<Pending>,
+    pending_write: Option<PendingWrite>,
     /// The error message if the disk is too full for the write.
-    full: Option<String>,
+    disk_full: Option<String>,
     /// Whether the surroundings were notified that commands wait for disk space.
-    told_stalled: bool,
+    reported_stall: bool,
     /// A snapshot to write once the storage is available.
-    snapshot_due: Option<(SnapshotMark, Arc<Image>)>,
+    pending_snapshot: Option<(SnapshotMark, Arc<Image>)>,
     /// A snapshot that is durable, and the entry up to which the log can be deleted for it.
-    prune_due: Option<(WrittenSnapshot, u64)>,
+    pending_prune: Option<(WrittenSnapshot, u64)>,
     /// A fatal storage error from a snapshot. It stops the controller, because the log is in the same directory.
     failure: Option<StorageError>,
     /// A peer's snapshot that the storage has not registered yet.
     received: Option<WrittenSnapshot>,
     source: SnapshotSource,
-    copying: Copying,
+    fetcher: SnapshotFetcher,
     /// The sender of the snapshot that is being verified.
-    checking: Option<u64>,
+    verifying_from: Option<u64>,
     /// The brokers' sessions. A single node keeps none, because its own broker is the only one.
     sessions: Option<Sessions>,
     /// Deferred commands. A command that removes a broker from ISRs waits until a new active controller knows which
     /// other brokers are alive. A voter change waits for the previous one.
     deferred: Vec<(T, OpenCommand)>,
     introductions: Introductions,
-    rivals: Rivals,
+    split_brain: SplitBrainGuard,
     /// The disk and the metadata directory's path, to record a rival's term before stopping, even while a job owns the
     /// storage.
-    home: (Arc<dyn Disk>, PathBuf),
+    metadata_dir: (Arc<dyn Disk>, PathBuf),
 }
 
 impl<T> std::fmt::Debug for Driver<T> {
@@ -157,15 +161,15 @@ impl<T> Driver<T> {
     pub fn open(
         options: ControllerOptions,
         seed: u64,
-        world: &mut dyn Surroundings<Ticket = T>,
+        env: &mut dyn DriverEnvironment<Ticket = T>,
     ) -> Result<Self, OpenError> {
         let path = options.log_folder.join(format!("{METADATA_TOPIC}-0"));
-        let membership = match FolderRecord::load(&*options.disk, &path)? {
-            Some(FolderRecord {
-                folder,
+        let membership = match MetadataDirRecord::load(&*options.disk, &path)? {
+            Some(MetadataDirRecord {
+                folder: dir,
                 stage: Stage::Prepared(set) | Stage::Committed(set),
                 ..
-            }) => set.membership(options.node, folder),
+            }) => set.membership(options.node, dir),
             Some(_) | None => Membership::alone(options.node),
         };
         // A member of a larger quorum must not decide alone, because it would begin a second cluster.
@@ -178,17 +182,17 @@ impl<T> Driver<T> {
                 Err(OpenError::OtherVoters { path: path.clone(), others })
             }
         };
-        if !has_votes(&*options.disk, &path)? {
+        if !has_hard_state(&*options.disk, &path)? {
             refuse_others(membership.voters.iter().copied().collect())?;
         }
-        let (storage, restored) = open_storage(&options, &membership, world.now_ms())?;
+        let (storage, restored) = open_storage(&options, &membership, env.now_ms())?;
         refuse_others(restored.members(&membership.voters))?;
         Self::restore(
             options,
             Membership { report: None, ..membership },
             (storage, restored),
             seed,
-            world,
+            env,
         )
     }
 
@@ -200,10 +204,10 @@ impl<T> Driver<T> {
         options: ControllerOptions,
         membership: Membership,
         seed: u64,
-        world: &mut dyn Surroundings<Ticket = T>,
+        env: &mut dyn DriverEnvironment<Ticket = T>,
     ) -> Result<Self, OpenError> {
-        let opened = open_storage(&options, &membership, world.now_ms())?;
-        Self::restore(options, membership, opened, seed, world)
+        let opened = open_storage(&options, &membership, env.now_ms())?;
+        Self::restore(options, membership, opened, seed, env)
     }
 
     fn restore(
@@ -211,7 +215,7 @@ impl<T> Driver<T> {
         membership: Membership,
         (storage, restored): (Storage, Restored),
         seed: u64,
-        world: &mut dyn Surroundings<Ticket = T>,
+        env: &mut dyn DriverEnvironment<Ticket = T>,
     ) -> Result<Self, OpenError> {
         let Membership { raft_id, voters, report, timeouts } = membership;
         let is_only_member = restored.members(&voters) == [raft_id].into();
@@ -228,17 +232,17 @@ impl<T> Driver<T> {
             let empty = Image::default();
             let image = Arc::new(restored.image.clone());
             let delta = Arc::new(headwater_metadata::image::delta(&empty, &image));
-            world.committed(&Committed { image, delta });
+            env.committed(&Committed { image, delta });
         }
-        let home = (options.disk, storage.folder().to_owned());
-        let mut rivals = Rivals::new(report.as_ref(), &restored.snapshot);
+        let home = (options.disk, storage.metadata_dir().to_owned());
+        let mut split_brain = SplitBrainGuard::new(report.as_ref(), &restored.snapshot);
         // If the recovery jumped past another recovered quorum's term, the old log end cannot be derived from the
         // snapshot.
-        rivals.recovered_from.take_if(|_| !matches!(rival_term(&*home.0, &home.1), Ok(0)));
+        split_brain.recovered_from.take_if(|_| !matches!(rival_term(&*home.0, &home.1), Ok(0)));
         let mut core = Core::with_timeouts(core_options, restored, &timeouts)?;
         if let Some(set) = report.as_ref().and_then(Report::quorum) {
             core.agree_on_cluster(set.name());
-            core.hurry_first_election();
+            core.schedule_first_election();
         }
         if is_only_member && report.as_ref().is_some_and(|own| own.profile.vote == Vote::Never) {
             let text = "this node is the only voter: add controller to its process.roles";
@@ -251,23 +255,23 @@ impl<T> Driver<T> {
             raft_id,
             effects: Vec::new(),
             storage: Some(Box::new(storage)),
-            write_due: None,
-            full: None,
-            told_stalled: false,
-            snapshot_due: None,
-            prune_due: None,
+            pending_write: None,
+            disk_full: None,
+            reported_stall: false,
+            pending_snapshot: None,
+            pending_prune: None,
             failure: None,
             received: None,
             source,
-            copying: Copying::default(),
-            checking: None,
+            fetcher: SnapshotFetcher::default(),
+            verifying_from: None,
             sessions: None,
             deferred: Vec::new(),
             introductions,
-            rivals,
-            home,
+            split_brain,
+            metadata_dir: home,
         };
-        driver.work(world).map_err(|error| match error {
+        driver.work(env).map_err(|error| match error {
             DriveError::Storage(error) => OpenError::Storage(error),
             DriveError::Core(error) => OpenError::Core(error),
         })?;
@@ -279,26 +283,28 @@ impl<T> Driver<T> {
 
     /// Accepts a command. [`Driver::work`] carries it out together with the other pending ones.
     #[doc(hidden)]
-    pub fn take_open(
+    pub fn submit_open(
         &mut self,
         ticket: T,
         command: OpenCommand,
-        world: &mut dyn Surroundings<Ticket = T>,
+        env: &mut dyn DriverEnvironment<Ticket = T>,
     ) {
         let must_wait = match &command {
             OpenCommand::Plain(Command::AddVoter(_) | Command::RemoveVoter(_)) => {
                 self.is_active() && !self.core.can_change_members()
             }
-            _ => departing(&command).is_some_and(|leaving| !self.fence_the_dead(leaving)),
+            _ => {
+                departing_broker(&command).is_some_and(|leaving| !self.fence_dead_brokers(leaving))
+            }
         };
         if must_wait {
             return match self.deferred.len() < DEFERRED_MAX {
                 true => self.deferred.push((ticket, command)),
-                false => world.answer_open(ticket, Err(overloaded())),
+                false => env.respond(ticket, Err(overloaded())),
             };
         }
-        let now_ms = world.now_ms();
-        let mut ids = || world.random_id();
+        let now_ms = env.now_ms();
+        let mut ids = || env.random_id();
         self.core.handle_open_command(ticket, command, &mut Environment { now_ms, ids: &mut ids });
     }
 
@@ -307,14 +313,14 @@ impl<T> Driver<T> {
     /// ones have all records.
     ///
     /// Returns `false` if it is too early to tell, because this node has just become the active controller.
-    fn fence_the_dead(&mut self, leaving: BrokerId) -> bool {
+    fn fence_dead_brokers(&mut self, leaving: BrokerId) -> bool {
         let Some(sessions) = self.sessions.as_ref().filter(|_| self.core.is_active()) else {
             return true;
         };
         let image = Arc::clone(self.core.committed());
-        match sessions.unheard(&image, &[node_of(self.raft_id), leaving]) {
-            Unheard::TooEarly => false,
-            Unheard::Gone(dead) => {
+        match sessions.silent_brokers(&image, &[node_of(self.raft_id), leaving]) {
+            SilentBrokers::TooEarly => false,
+            SilentBrokers::Gone(dead) => {
                 for known in dead.into_iter().filter_map(|broker| image.broker(broker)) {
                     tracing::warn!(broker = %known.id, "a broker is fenced: the new active controller does not hear it");
                     self.change_state(known, BrokerStateChange::Fence);
@@ -333,9 +339,9 @@ impl<T> Driver<T> {
     /// A tick of Raft's clock has passed.
     pub fn tick(&mut self) {
         self.core.handle_tick();
-        self.copying.tick();
-        self.introductions.standing.tick();
-        self.rivals.tick(self.core.leadership().1.is_some() && self.has_peers());
+        self.fetcher.tick();
+        self.introductions.readiness.tick();
+        self.split_brain.tick(self.core.leadership().1.is_some() && self.has_peers());
         if self.is_active() && (self.has_peers() || self.image().members().next().is_some()) {
             // The next tick tries again.
             let _ = self.admit_itself();
@@ -344,11 +350,12 @@ impl<T> Driver<T> {
         if let (_, Some(leader)) = self.core.leadership()
             && leader != self.raft_id
         {
-            sessions.follow(node_of(leader));
+            sessions.record_leader(node_of(leader));
         }
         let image = self.core.is_active().then(|| Arc::clone(self.core.committed()));
-        let hanging = self.core.hanging_brokers().into_iter().map(|broker| (broker, Death::Hangs));
-        for (broker, death) in sessions.tick(image.as_deref()).into_iter().chain(hanging) {
+        let hanging =
+            self.core.hanging_brokers().into_iter().map(|broker| (broker, FenceReason::DiskHangs));
+        for (broker, reason) in sessions.tick(image.as_deref()).into_iter().chain(hanging) {
             let Some(known) = image.as_ref().and_then(|image| image.broker(broker)) else {
                 continue;
             };
@@ -357,14 +364,16 @@ impl<T> Driver<T> {
             if is_alone || !self.change_state(known, BrokerStateChange::Fence) {
                 continue;
             }
-            match death {
+            match reason {
                 // No warning, because the broker has announced its shutdown.
                 _ if known.in_controlled_shutdown => {}
-                Death::Silent => {
+                FenceReason::SessionExpired => {
                     tracing::warn!(%broker, "a broker is fenced: its session has ended")
                 }
-                Death::Hangs => tracing::warn!(%broker, "a broker is fenced: its disk hangs"),
-                Death::Refused => {
+                FenceReason::DiskHangs => {
+                    tracing::warn!(%broker, "a broker is fenced: its disk hangs")
+                }
+                FenceReason::ConnectionRefused => {
                     tracing::warn!(%broker, "a broker is fenced: its port refuses connections");
                 }
             }
@@ -391,8 +400,8 @@ impl<T> Driver<T> {
         }
         let Some(sessions) = &mut self.sessions else { return Ok(SessionState::Active) };
         match sessions.heartbeat(heartbeat, self.core.committed())? {
-            Verdict::Stays(state) => Ok(state),
-            Verdict::Returns => {
+            Verdict::Unchanged(state) => Ok(state),
+            Verdict::Unfence => {
                 let image = Arc::clone(self.core.committed());
                 if let Some(known) = image.broker(heartbeat.broker)
                     && !self.core.waits_for_disk(known.id)
@@ -406,15 +415,16 @@ impl<T> Driver<T> {
 
     /// If this node leads, starts a leadership transfer, and returns whether there is a successor. [`Driver::work`] and
     /// the members' messages complete it.
-    pub fn hand_over(&mut self) -> bool {
-        self.core.hand_over()
+    #[doc(alias = "hand_over")]
+    pub fn transfer_leadership(&mut self) -> bool {
+        self.core.transfer_leadership()
     }
 
     /// The port of another member refuses connections, so its process is gone.
     pub fn refused(&mut self, member: u64) {
         self.core.handle_gone(member);
         if let Some(sessions) = &mut self.sessions {
-            sessions.refused(node_of(member));
+            sessions.record_refused_connection(node_of(member));
         }
     }
 
@@ -425,61 +435,62 @@ impl<T> Driver<T> {
     pub fn receive(
         &mut self,
         message: RaftMessage,
-        world: &mut dyn Surroundings<Ticket = T>,
+        env: &mut dyn DriverEnvironment<Ticket = T>,
     ) -> Result<(), MessageError> {
         let from = message.from;
         if message.snapshot.is_none() {
             let is_heartbeat = message.kind == MessageType::MsgHeartbeat as u32;
             let outcome = self.core.handle_message(message);
             if is_heartbeat {
-                self.introductions.note_heartbeat(&outcome);
+                self.introductions.record_heartbeat(&outcome);
             }
             outcome?;
-            self.heard(from);
+            self.record_contact(from);
             return Ok(());
         }
         if let Some(mark) = self.core.handle_offer(&message)?
-            && self.checking.is_none()
+            && self.verifying_from.is_none()
         {
-            let me = self.me();
-            self.copying.begin(&me, message.from, mark, &self.source, world);
+            let identity = self.identity();
+            self.fetcher.begin(&identity, message.from, mark, &self.source, env);
         }
         Ok(())
     }
 
-    fn heard(&mut self, member: u64) {
+    fn record_contact(&mut self, member: u64) {
         // Track only members, because a peer can claim any sender id and memory must stay bounded.
         if let Some(sessions) = self.sessions.as_mut().filter(|_| self.core.is_member(member)) {
-            sessions.heard(node_of(member));
+            sessions.record_contact(node_of(member));
         }
     }
 
     /// This node's identity in requests to its peers.
-    fn me(&self) -> Me {
+    fn identity(&self) -> Identity {
         let cluster_id = self.core.cluster_id().unwrap_or_default().to_owned();
-        Me { raft_id: self.raft_id, cluster_id }
+        Identity { raft_id: self.raft_id, cluster_id }
     }
 
     /// Carries out the core's effects until none are left.
     ///
     /// # Errors
     /// The error is fatal for the controller.
-    pub fn work(&mut self, world: &mut dyn Surroundings<Ticket = T>) -> Result<(), DriveError> {
+    pub fn work(&mut self, env: &mut dyn DriverEnvironment<Ticket = T>) -> Result<(), DriveError> {
         if let Some(reason) = self.introductions.failure.take() {
-            if let Some(term) = self.rivals.met_term {
-                note_rival_term(&*self.home.0, &self.home.1, term).map_err(StorageError::from)?;
+            if let Some(term) = self.split_brain.rival_term {
+                record_rival_term(&*self.metadata_dir.0, &self.metadata_dir.1, term)
+                    .map_err(StorageError::from)?;
             }
             return Err(CoreError::Excluded(reason).into());
         }
-        if self.copying.is_late() {
-            let me = self.me();
-            self.copying.ask_again(&me, world);
+        if self.fetcher.is_overdue() {
+            let identity = self.identity();
+            self.fetcher.retry(&identity, env);
         }
         for (ticket, command) in std::mem::take(&mut self.deferred) {
-            self.take_open(ticket, command, world);
+            self.submit_open(ticket, command, env);
         }
         loop {
-            self.use_folder(world)?;
+            self.start_next_job(env)?;
             if let Some(error) = self.failure.take() {
                 return Err(error.into());
             }
@@ -489,69 +500,75 @@ impl<T> Driver<T> {
                 return Ok(());
             }
             for effect in effects.drain(..) {
-                self.carry_out(effect, world)?;
+                self.execute(effect, env)?;
             }
             self.effects = effects;
         }
     }
 
-    fn carry_out(
+    fn execute(
         &mut self,
         effect: OpenEffect<T>,
-        world: &mut dyn Surroundings<Ticket = T>,
+        env: &mut dyn DriverEnvironment<Ticket = T>,
     ) -> Result<(), DriveError> {
         match effect {
-            OpenEffect::Send(message) => world.send(message),
+            OpenEffect::Send(message) => env.send(message),
             OpenEffect::Persist { write, then } => {
-                debug_assert!(self.write_due.is_none(), "the core asks for one write at a time");
-                self.write_due = Some(Pending { write, then });
-                self.use_folder(world)?;
+                debug_assert!(
+                    self.pending_write.is_none(),
+                    "the core asks for one write at a time"
+                );
+                self.pending_write = Some(PendingWrite { write, then });
+                self.start_next_job(env)?;
             }
             OpenEffect::Publish(committed) => {
-                self.introductions.addresses.follow(&committed.image);
-                world.committed(&committed);
+                self.introductions.addresses.update_from_image(&committed.image);
+                env.committed(&committed);
             }
-            OpenEffect::Answer { ticket, outcome } => world.answer_open(ticket, outcome),
+            OpenEffect::Respond { ticket, outcome } => env.respond(ticket, outcome),
             OpenEffect::Snapshot { mark, image } => {
-                self.snapshot_due = Some((mark, image));
-                self.use_folder(world)?;
+                self.pending_snapshot = Some((mark, image));
+                self.start_next_job(env)?;
             }
         }
         Ok(())
     }
 
     /// Starts the next pending disk job, if the storage is available.
-    fn use_folder(&mut self, world: &mut dyn Surroundings<Ticket = T>) -> Result<(), DriveError> {
+    fn start_next_job(
+        &mut self,
+        env: &mut dyn DriverEnvironment<Ticket = T>,
+    ) -> Result<(), DriveError> {
         let Some(mut storage) = self.storage.take() else { return Ok(()) };
         if let Some(written) = self.received.take() {
             storage.adopt_snapshot(written);
         }
-        let now_ms = world.now_ms();
-        let has_room = self.full.is_none();
-        let job = if let Some(write) = self.write_due.take_if(|_| has_room) {
+        let now_ms = env.now_ms();
+        let has_room = self.disk_full.is_none();
+        let job = if let Some(write) = self.pending_write.take_if(|_| has_room) {
             Job::Write { storage, write, now_ms }
-        } else if let Some((written, keep_from)) = self.prune_due.take() {
+        } else if let Some((written, keep_from)) = self.pending_prune.take() {
             Job::Prune { storage, written, keep_from, now_ms }
-        } else if let Some((mark, image)) = self.snapshot_due.take() {
+        } else if let Some((mark, image)) = self.pending_snapshot.take() {
             Job::Prepare { storage, mark, image, now_ms }
         } else {
             self.storage = Some(storage);
             return Ok(());
         };
-        self.start(job, world)
+        self.start_job(job, env)
     }
 
     /// Runs a disk job: inline for a sole voter, otherwise through the surroundings.
-    fn start(
+    fn start_job(
         &mut self,
         job: Job,
-        world: &mut dyn Surroundings<Ticket = T>,
+        env: &mut dyn DriverEnvironment<Ticket = T>,
     ) -> Result<(), DriveError> {
         if !self.has_peers() {
-            return self.end(job.run(), world);
+            return self.finish_job(job.run(), env);
         }
-        match world.run(DiskJob(job)) {
-            Some(EndedJob(ended)) => self.end(ended, world),
+        match env.run(DiskJob(job)) {
+            Some(EndedJob(ended)) => self.finish_job(ended, env),
             None => Ok(()),
         }
     }
@@ -563,64 +580,64 @@ impl<T> Driver<T> {
     pub fn job_ended(
         &mut self,
         ended: EndedJob,
-        world: &mut dyn Surroundings<Ticket = T>,
+        env: &mut dyn DriverEnvironment<Ticket = T>,
     ) -> Result<(), DriveError> {
-        self.end(ended.0, world)
+        self.finish_job(ended.0, env)
     }
 
-    fn end(
+    fn finish_job(
         &mut self,
-        ended: Ended,
-        world: &mut dyn Surroundings<Ticket = T>,
+        ended: JobResult,
+        env: &mut dyn DriverEnvironment<Ticket = T>,
     ) -> Result<(), DriveError> {
         match ended {
-            Ended::Written(storage, pending, Ok(())) => {
+            JobResult::Written(storage, pending, Ok(())) => {
                 self.storage = Some(storage);
-                if std::mem::take(&mut self.told_stalled) {
-                    world.stalled(None);
+                if std::mem::take(&mut self.reported_stall) {
+                    env.stalled(None);
                 }
-                pending.then.into_iter().for_each(|message| world.send(message));
+                pending.then.into_iter().for_each(|message| env.send(message));
                 self.core.handle_persisted();
             }
-            Ended::Written(storage, pending, Err(error)) if error.is_full() => {
+            JobResult::Written(storage, pending, Err(error)) if error.is_full() => {
                 self.storage = Some(storage);
-                self.write_due = Some(pending);
-                let reason = self.full.insert(error.to_string());
-                if !std::mem::replace(&mut self.told_stalled, true) {
-                    world.stalled(Some(reason));
+                self.pending_write = Some(pending);
+                let reason = self.disk_full.insert(error.to_string());
+                if !std::mem::replace(&mut self.reported_stall, true) {
+                    env.stalled(Some(reason));
                 }
             }
-            Ended::Written(_, _, Err(error)) => return Err(error.into()),
-            Ended::Prepared(storage, prepared) => {
+            JobResult::Written(_, _, Err(error)) => return Err(error.into()),
+            JobResult::Prepared(storage, prepared) => {
                 self.storage = Some(storage);
-                self.write_snapshot(prepared, world);
+                self.write_snapshot(prepared, env);
             }
-            Ended::Pruned(storage, outcome) => {
+            JobResult::Pruned(storage, outcome) => {
                 self.storage = Some(storage);
                 if let Err(error) = outcome {
                     self.snapshot_failed(error);
                 }
             }
-            Ended::PieceTaken(incoming, outcome) => {
-                let me = self.me();
-                let whole = self.copying.piece_taken(&me, incoming, outcome, world);
+            JobResult::ChunkWritten(incoming, outcome) => {
+                let identity = self.identity();
+                let whole = self.fetcher.handle_chunk_written(&identity, incoming, outcome, env);
                 if let Some((from, incoming)) = whole {
-                    self.checking = Some(from);
-                    self.start(Job::Receive(incoming), world)?;
+                    self.verifying_from = Some(from);
+                    self.start_job(Job::Receive(incoming), env)?;
                 }
             }
-            Ended::Received(outcome) => self.received(outcome, world),
+            JobResult::Received(outcome) => self.handle_received_snapshot(outcome, env),
         }
         Ok(())
     }
 
     /// Handles the result of verifying a peer's snapshot. A valid snapshot is durable by now.
-    fn received(
+    fn handle_received_snapshot(
         &mut self,
         outcome: Result<ReceivedSnapshot, StorageError>,
-        world: &mut dyn Surroundings<Ticket = T>,
+        env: &mut dyn DriverEnvironment<Ticket = T>,
     ) {
-        let from = self.checking.take().unwrap_or_default();
+        let from = self.verifying_from.take().unwrap_or_default();
         match outcome {
             Ok(ReceivedSnapshot { written, image }) => {
                 let mark = written.mark.clone();
@@ -628,9 +645,9 @@ impl<T> Driver<T> {
                 self.core.handle_snapshot(from, mark, image);
             }
             Err(error @ StorageError::SnapshotDamaged { .. }) => {
-                world.snapshot_refused(&error.to_string())
+                env.snapshot_refused(&error.to_string())
             }
-            Err(error) if error.is_final() => self.failure = Some(error),
+            Err(error) if error.is_fatal() => self.failure = Some(error),
             Err(error) => {
                 tracing::warn!(%error, from, "a metadata snapshot of a peer cannot be used");
             }
@@ -639,16 +656,16 @@ impl<T> Driver<T> {
 
     /// The error message if commands are stalled by a full disk. [`Driver::retry`] tries again.
     pub fn stalled(&self) -> Option<&str> {
-        self.full.as_deref()
+        self.disk_full.as_deref()
     }
 
     /// Retries the write that failed on a full disk.
     ///
     /// # Errors
     /// The error is fatal for the controller.
-    pub fn retry(&mut self, world: &mut dyn Surroundings<Ticket = T>) -> Result<(), DriveError> {
-        self.full = None;
-        self.work(world)
+    pub fn retry(&mut self, env: &mut dyn DriverEnvironment<Ticket = T>) -> Result<(), DriveError> {
+        self.disk_full = None;
+        self.work(env)
     }
 
     /// Has [`Driver::work`] write a snapshot, if the metadata has changed since the last one.
@@ -660,15 +677,15 @@ impl<T> Driver<T> {
     fn write_snapshot(
         &mut self,
         prepared: Result<SnapshotJob, StorageError>,
-        world: &mut dyn Surroundings<Ticket = T>,
+        env: &mut dyn DriverEnvironment<Ticket = T>,
     ) {
         let small = self.image().partition_count() <= SNAPSHOT_INLINE_PARTITIONS;
         match prepared {
             Ok(job) if small && !self.has_peers() => {
-                let now_ms = world.now_ms();
+                let now_ms = env.now_ms();
                 self.snapshot_ended(job.run(), now_ms);
             }
-            Ok(job) => world.write_snapshot(job),
+            Ok(job) => env.write_snapshot(job),
             Err(error) => self.snapshot_failed(error),
         }
     }
@@ -684,14 +701,14 @@ impl<T> Driver<T> {
         match self.storage.take_if(|_| !self.core.has_peers()) {
             Some(storage) => {
                 let job = Job::Prune { storage, written, keep_from, now_ms };
-                if let Ended::Pruned(storage, outcome) = job.run() {
+                if let JobResult::Pruned(storage, outcome) = job.run() {
                     self.storage = Some(storage);
                     if let Err(error) = outcome {
                         self.snapshot_failed(error);
                     }
                 }
             }
-            None => self.prune_due = Some((written, keep_from)),
+            None => self.pending_prune = Some((written, keep_from)),
         }
     }
 
@@ -699,7 +716,7 @@ impl<T> Driver<T> {
         // The log keeps growing until the next snapshot.
         tracing::warn!(%error, "a metadata snapshot was not written");
         self.core.handle_snapshot_failed();
-        if error.is_final() {
+        if error.is_fatal() {
             self.failure.get_or_insert(error);
         }
     }
@@ -740,7 +757,8 @@ impl<T> Driver<T> {
     }
 
     /// Whether a job on another thread owns the storage. The driver must get that job's result before it is closed.
-    pub fn is_folder_away(&self) -> bool {
+    #[doc(alias = "is_folder_away")]
+    pub fn is_storage_busy(&self) -> bool {
         self.storage.is_none()
     }
 
@@ -760,7 +778,7 @@ impl<T> Driver<T> {
 }
 
 /// The live broker that a command removes from its ISRs, if any.
-fn departing(command: &OpenCommand) -> Option<BrokerId> {
+fn departing_broker(command: &OpenCommand) -> Option<BrokerId> {
     let OpenCommand::Plain(command) = command else { return None };
     match command {
         Command::RegisterBroker(registration)

@@ -17,22 +17,27 @@
 //! [`FirstStart`] does no I/O. It returns the record to write, and does not use it until [`FirstStart::written`] is
 //! called.
 
-mod folder;
+mod metadata_dir;
 mod record;
 mod report;
 #[cfg(test)]
 mod tests;
 
-pub use folder::{FolderError, VoterFolder};
-pub use record::{FolderRecord, RecordError, Stage, Voter, VoterSet};
+pub use metadata_dir::{MetadataDir, MetadataDirError};
+pub use record::{MetadataDirRecord, RecordError, Stage, Voter, VoterSet};
 pub(crate) use report::REFUSALS_MAX;
 pub use report::{Profile, Report, View};
 
-use crate::core::{MEMBERS_MAX, Refusal, raft_id_of_folder};
+use crate::core::{MEMBERS_MAX, Refusal, raft_id_of_directory};
 use crate::driver::Membership;
 use headwater_metadata::image::Endpoint;
 use headwater_types::BrokerId;
 use std::collections::{BTreeMap, BTreeSet};
+
+// Former names, which released programs use.
+pub use self::MetadataDir as VoterFolder;
+pub use self::MetadataDirError as FolderError;
+pub use self::MetadataDirRecord as FolderRecord;
 
 /// The nodes with which a node may begin a new cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,7 +54,7 @@ pub enum FirstVoters {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next {
     /// Writes this record durably, then calls [`FirstStart::written`].
-    Write(FolderRecord),
+    Write(MetadataDirRecord),
     /// Votes in this set, now and after every restart.
     Vote(VoterSet),
     /// Asks the listed voters again. The map has the reason for waiting on each.
@@ -100,20 +105,20 @@ pub struct FirstStart {
     /// The addresses of the first voters, and the node that has answered at each.
     addresses: BTreeMap<String, Option<BrokerId>>,
     /// The addresses at which another node with this node's id has responded.
-    namesakes: BTreeSet<String>,
+    duplicate_id_addresses: BTreeSet<String>,
     /// Whether the only bootstrap address is known to resolve to this machine alone.
     is_address_local: bool,
     profile: Profile,
     /// The leader's last rejection, and the number of consecutive times it was received.
     refusal: Option<(Refusal, usize)>,
-    record: FolderRecord,
+    record: MetadataDirRecord,
     /// The newest report of each other voter.
     reports: BTreeMap<BrokerId, Report>,
 }
 
 impl FirstStart {
     /// Resumes from the metadata directory's record. `listed` are the configured voters.
-    pub fn new(node: BrokerId, listed: BTreeSet<BrokerId>, record: FolderRecord) -> Self {
+    pub fn new(node: BrokerId, listed: BTreeSet<BrokerId>, record: MetadataDirRecord) -> Self {
         Self::with_profile(node, FirstVoters::Nodes(listed), record, Profile::default())
     }
 
@@ -121,7 +126,7 @@ impl FirstStart {
     pub fn with_profile(
         node: BrokerId,
         first: FirstVoters,
-        mut record: FolderRecord,
+        mut record: MetadataDirRecord,
         profile: Profile,
     ) -> Self {
         if let (Stage::Empty, Some(id)) = (&record.stage, &profile.cluster_id) {
@@ -141,7 +146,7 @@ impl FirstStart {
             node,
             listed,
             addresses,
-            namesakes: BTreeSet::new(),
+            duplicate_id_addresses: BTreeSet::new(),
             is_address_local: false,
             profile,
             refusal: None,
@@ -178,7 +183,7 @@ impl FirstStart {
     /// Handles a voter's response. The caller must pass responses in request order, or an old report could replace a
     /// newer one.
     pub fn take(&mut self, report: Report) {
-        if report.leads() {
+        if report.is_leader() {
             let same =
                 self.refusal.take().filter(|(last, _)| Some(last) == report.refusal.as_ref());
             let count = same.map_or(1, |(_, count)| count + 1);
@@ -206,8 +211,8 @@ impl FirstStart {
             let has_own_id = report.node == self.node && report.record.folder != self.record.folder;
             *found = Some(report.node).filter(|_| !has_own_id);
             match has_own_id {
-                true => self.namesakes.insert(address.to_owned()),
-                false => self.namesakes.remove(address),
+                true => self.duplicate_id_addresses.insert(address.to_owned()),
+                false => self.duplicate_id_addresses.remove(address),
             };
             let nodes: BTreeSet<_> = self.addresses.values().flatten().copied().collect();
             let is_first =
@@ -227,7 +232,7 @@ impl FirstStart {
         let own = self.profile.cluster_id.as_ref()?;
         let other = match self.next() {
             Next::Vote(set)
-            | Next::Write(FolderRecord {
+            | Next::Write(MetadataDirRecord {
                 stage: Stage::Prepared(set) | Stage::Committed(set),
                 ..
             }) => set.cluster_id,
@@ -256,7 +261,7 @@ impl FirstStart {
         let mut problems = unreached.clone();
         for (address, node) in &self.addresses {
             let problem = match node {
-                None if self.namesakes.contains(address) => {
+                None if self.duplicate_id_addresses.contains(address) => {
                     format!(
                         "another node with node.id={} answers there: give each node its own id",
                         self.node
@@ -287,7 +292,7 @@ impl FirstStart {
     }
 
     /// Reports that the record of [`Next::Write`] is durable.
-    pub fn written(&mut self, record: FolderRecord) {
+    pub fn written(&mut self, record: MetadataDirRecord) {
         debug_assert_eq!(record.folder, self.record.folder);
         debug_assert!(self.record.stage.may_become(&record.stage));
         self.record = record;
@@ -297,8 +302,12 @@ impl FirstStart {
     pub fn next(&self) -> Next {
         if let (Stage::Empty, Some(set)) = (&self.record.stage, self.joined()) {
             let cluster_id = set.cluster_id.clone();
-            let folder = self.record.folder;
-            return Next::Write(FolderRecord { folder, cluster_id, stage: Stage::Committed(set) });
+            let dir = self.record.folder;
+            return Next::Write(MetadataDirRecord {
+                folder: dir,
+                cluster_id,
+                stage: Stage::Committed(set),
+            });
         }
         let (obstacles, stage) = match &self.record.stage {
             Stage::Committed(set) => return Next::Vote(set.clone()),
@@ -317,7 +326,7 @@ impl FirstStart {
             }
         };
         if obstacles.is_empty() {
-            Next::Write(FolderRecord { stage, ..self.record.clone() })
+            Next::Write(MetadataDirRecord { stage, ..self.record.clone() })
         } else {
             Next::Wait(obstacles)
         }
@@ -325,7 +334,7 @@ impl FirstStart {
 
     /// The initial voters of the quorum that has admitted this node's new metadata directory, if any.
     fn joined(&self) -> Option<VoterSet> {
-        let own = raft_id_of_folder(self.node, self.record.folder);
+        let own = raft_id_of_directory(self.node, self.record.folder);
         let mut quorums = self.reports.values().filter(|report| report.view.members.contains(&own));
         quorums.find_map(Report::quorum).cloned()
     }

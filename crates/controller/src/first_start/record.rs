@@ -1,7 +1,7 @@
 //! A metadata directory's record of its quorum membership, and the file that stores it.
 
 use super::{Profile, Report};
-use crate::core::{MEMBERS_MAX, QuorumTimeouts, raft_id_of, raft_id_of_folder};
+use crate::core::{MEMBERS_MAX, QuorumTimeouts, raft_id_of, raft_id_of_directory};
 use crate::driver::Membership;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use headwater_log::{Disk, DiskError, read_whole, write_whole_durably};
@@ -42,22 +42,22 @@ pub struct VoterSet {
 
 impl VoterSet {
     /// A node's membership in the quorum that began with this set. Its metadata directory may have replaced a lost one.
-    pub fn membership(&self, node: BrokerId, folder: Uuid) -> Membership {
+    pub fn membership(&self, node: BrokerId, dir: Uuid) -> Membership {
         let voters = self.voters.iter().map(|voter| raft_id_of(voter.node)).collect();
         let stage = Stage::Committed(self.clone());
-        let record = FolderRecord { folder, cluster_id: self.cluster_id.clone(), stage };
+        let record = MetadataDirRecord { folder: dir, cluster_id: self.cluster_id.clone(), stage };
         Membership {
-            raft_id: self.raft_id(node, folder),
+            raft_id: self.raft_id(node, dir),
             voters,
             report: Some(Report::new(node, record, Profile::default())),
             timeouts: QuorumTimeouts::default(),
         }
     }
 
-    pub(crate) fn raft_id(&self, node: BrokerId, folder: Uuid) -> u64 {
-        match self.voters.contains(&Voter { node, folder }) {
+    pub(crate) fn raft_id(&self, node: BrokerId, dir: Uuid) -> u64 {
+        match self.voters.contains(&Voter { node, folder: dir }) {
             true => raft_id_of(node),
-            false => raft_id_of_folder(node, folder),
+            false => raft_id_of_directory(node, dir),
         }
     }
 
@@ -95,7 +95,8 @@ impl Stage {
 
 /// The identity and first-start state of a metadata directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FolderRecord {
+#[doc(alias = "FolderRecord")]
+pub struct MetadataDirRecord {
     /// A random id, generated when the directory was first used.
     pub folder: Uuid,
     /// The id that its node proposes for a new cluster.
@@ -121,13 +122,13 @@ pub enum RecordError {
     },
 }
 
-impl FolderRecord {
+impl MetadataDirRecord {
     /// Reads a metadata directory's record; `None` if there is none.
     ///
     /// # Errors
     /// It is damaged or cannot be read.
-    pub fn load(disk: &dyn Disk, folder: &Path) -> Result<Option<Self>, RecordError> {
-        let path = folder.join(FILE);
+    pub fn load(disk: &dyn Disk, dir: &Path) -> Result<Option<Self>, RecordError> {
+        let path = dir.join(FILE);
         let Some(content) = read_whole(disk, &path, FILE_BYTES_MAX)? else { return Ok(None) };
         Self::decode(content).map(Some).ok_or(RecordError::Damaged { path })
     }
@@ -136,8 +137,8 @@ impl FolderRecord {
     ///
     /// # Errors
     /// The write failed. The previous record may still be there.
-    pub fn save(&self, disk: &dyn Disk, folder: &Path) -> Result<(), RecordError> {
-        Ok(write_whole_durably(disk, &folder.join(FILE), &self.encode())?)
+    pub fn save(&self, disk: &dyn Disk, dir: &Path) -> Result<(), RecordError> {
+        Ok(write_whole_durably(disk, &dir.join(FILE), &self.encode())?)
     }
 
     /// The record as bytes, for the file and for other voters.
@@ -155,9 +156,9 @@ impl FolderRecord {
         if let Some(VoterSet { cluster_id, voters, recovered_term }) = set {
             put_text(&mut body, cluster_id);
             body.put_u32(u32::try_from(voters.len()).unwrap_or(u32::MAX));
-            for Voter { node, folder } in voters {
+            for Voter { node, folder: dir } in voters {
                 body.put_i32(node.0);
-                body.put_slice(&folder.0);
+                body.put_slice(&dir.0);
             }
             if *recovered_term > 0 {
                 body.put_u64(*recovered_term);
@@ -177,7 +178,7 @@ impl FolderRecord {
         if bytes.split_to(MAGIC.len()) != MAGIC[..] {
             return None;
         }
-        let folder = get_id(&mut bytes)?;
+        let dir = get_id(&mut bytes)?;
         let cluster_id = get_text(&mut bytes)?;
         let stage = match bytes.try_get_u8().ok()? {
             0 => Stage::Empty,
@@ -185,7 +186,7 @@ impl FolderRecord {
             2 => Stage::Committed(get_set(&mut bytes)?),
             _ => return None,
         };
-        bytes.is_empty().then_some(Self { folder, cluster_id, stage })
+        bytes.is_empty().then_some(Self { folder: dir, cluster_id, stage })
     }
 }
 

@@ -1,7 +1,7 @@
 //! The report with which nodes introduce themselves to each other.
 
-use super::{FolderRecord, Stage, VoterSet};
-use crate::core::{MEMBERS_MAX, Refusal, raft_id_of_folder};
+use super::{MetadataDirRecord, Stage, VoterSet};
+use crate::core::{MEMBERS_MAX, Refusal, raft_id_of_directory};
 use crate::generated::controller::{ControllerAddress, VoterReport};
 use headwater_metadata::image::{Endpoint, MemberImage, Vote};
 use headwater_metadata::record::MemberRecord;
@@ -24,7 +24,7 @@ pub struct Report {
     /// The voters with which it would begin a cluster, itself included. Empty if it would not, or does not know them yet.
     pub listed: BTreeSet<BrokerId>,
     /// The record of its metadata directory.
-    pub record: FolderRecord,
+    pub record: MetadataDirRecord,
     /// Its settings.
     pub profile: Profile,
     /// Its quorum; empty before its first start is over.
@@ -81,7 +81,7 @@ pub struct View {
 
 impl Report {
     /// The report of a node that knows no quorum.
-    pub fn new(node: BrokerId, record: FolderRecord, profile: Profile) -> Self {
+    pub fn new(node: BrokerId, record: MetadataDirRecord, profile: Profile) -> Self {
         Self {
             node,
             listed: BTreeSet::new(),
@@ -95,14 +95,14 @@ impl Report {
     /// A report that is sent only to get the peer's report. It has no Raft id, so no controller acts on it.
     #[cfg(feature = "net")]
     pub(crate) fn anonymous() -> Self {
-        let (node, folder) = (BrokerId(0), DirectoryId::ZERO);
+        let (node, dir) = (BrokerId(0), DirectoryId::ZERO);
         let stage = Stage::Prepared(VoterSet {
-            voters: vec![super::Voter { node, folder }],
+            voters: vec![super::Voter { node, folder: dir }],
             ..VoterSet::default()
         });
         Self::new(
             node,
-            FolderRecord { folder, cluster_id: "anonymous".to_owned(), stage },
+            MetadataDirRecord { folder: dir, cluster_id: "anonymous".to_owned(), stage },
             Profile::default(),
         )
     }
@@ -111,7 +111,7 @@ impl Report {
     /// a new one.
     pub fn raft_id(&self) -> Option<u64> {
         match &self.record.stage {
-            Stage::Empty => Some(raft_id_of_folder(self.node, self.record.folder)),
+            Stage::Empty => Some(raft_id_of_directory(self.node, self.record.folder)),
             Stage::Committed(set) => Some(set.raft_id(self.node, self.record.folder)),
             Stage::Prepared(_) => None,
         }
@@ -126,7 +126,7 @@ impl Report {
     }
 
     /// Whether the node leads its quorum.
-    pub(crate) fn leads(&self) -> bool {
+    pub(crate) fn is_leader(&self) -> bool {
         self.view.leader.is_some() && self.view.leader == self.raft_id()
     }
 
@@ -190,7 +190,7 @@ impl Report {
         Some(Self {
             node,
             listed: wire.listed.into_iter().map(BrokerId).collect(),
-            record: FolderRecord::decode(wire.record)?,
+            record: MetadataDirRecord::decode(wire.record)?,
             profile: Profile {
                 directory,
                 endpoint,

@@ -5,21 +5,21 @@ use headwater_log::{Disk, MemoryDisk};
 use headwater_types::{SplitMix64, Uuid};
 use std::path::Path;
 
-fn empty(random: &mut SplitMix64) -> FolderRecord {
-    let mut folder = [0; 16];
-    folder[..8].copy_from_slice(&random.draw().to_be_bytes());
+fn empty(random: &mut SplitMix64) -> MetadataDirRecord {
+    let mut dir = [0; 16];
+    dir[..8].copy_from_slice(&random.draw().to_be_bytes());
     let cluster_id = format!("c{}", random.draw() % 1_000_000);
-    FolderRecord { folder: Uuid(folder), cluster_id, stage: Stage::Empty }
+    MetadataDirRecord { folder: Uuid(dir), cluster_id, stage: Stage::Empty }
 }
 
 struct Nodes {
     random: SplitMix64,
     nodes: Vec<FirstStart>,
     /// Responses in flight: the recipient, its incarnation, the request number and the report.
-    answers: Vec<(usize, u64, u64, Report)>,
-    lives: Vec<u64>,
+    responses: Vec<(usize, u64, u64, Report)>,
+    incarnations: Vec<u64>,
     /// The request counter, followed by the last answered request for each pair of nodes.
-    questions: u64,
+    request_count: u64,
     answered: BTreeMap<(usize, BrokerId), u64>,
     /// Every set that ever had a voter.
     sets: BTreeSet<VoterSet>,
@@ -36,9 +36,9 @@ impl Nodes {
         Self {
             random,
             nodes,
-            answers: Vec::new(),
-            lives,
-            questions: 0,
+            responses: Vec::new(),
+            incarnations: lives,
+            request_count: 0,
             answered: BTreeMap::new(),
             sets: BTreeSet::new(),
         }
@@ -48,24 +48,29 @@ impl Nodes {
         (self.random.draw() % end as u64) as usize
     }
 
-    fn ask(&mut self, from: usize, to: usize) {
-        self.questions += 1;
-        self.answers.push((from, self.lives[from], self.questions, self.nodes[to].report()));
+    fn send_request(&mut self, from: usize, to: usize) {
+        self.request_count += 1;
+        self.responses.push((
+            from,
+            self.incarnations[from],
+            self.request_count,
+            self.nodes[to].report(),
+        ));
     }
 
     /// Delivers a response, if its request is newer than the last one answered.
-    fn answer(&mut self, which: usize) {
-        let (to, life, question, report) = self.answers.swap_remove(which);
+    fn deliver_response(&mut self, which: usize) {
+        let (to, life, question, report) = self.responses.swap_remove(which);
         let last = self.answered.entry((to, report.node)).or_default();
-        if life == self.lives[to] && question > *last {
+        if life == self.incarnations[to] && question > *last {
             *last = question;
             self.nodes[to].take(report);
         }
     }
 
-    fn restart(&mut self, node: usize, record: FolderRecord) {
+    fn restart(&mut self, node: usize, record: MetadataDirRecord) {
         let FirstStart { node: id, listed, .. } = self.nodes[node].clone();
-        self.lives[node] += 1;
+        self.incarnations[node] += 1;
         self.nodes[node] = FirstStart::new(id, listed, record);
     }
 
@@ -88,8 +93,8 @@ impl Nodes {
             _ => None,
         });
         let voting: Vec<_> = voting.collect();
-        for (node, folder, set) in &voting {
-            assert!(set.voters.contains(&Voter { node: *node, folder: *folder }));
+        for (node, dir, set) in &voting {
+            assert!(set.voters.contains(&Voter { node: *node, folder: *dir }));
             assert_eq!(*set, voting[0].2, "two clusters at a time");
             self.sets.insert(set.clone());
         }
@@ -108,11 +113,11 @@ impl Nodes {
             1 => self.restart(node, self.nodes[node].record.clone()),
             2..=8 => {
                 let other = self.draw(self.nodes.len());
-                self.ask(node, other);
+                self.send_request(node, other);
             }
-            9..=14 if !self.answers.is_empty() => {
-                let which = self.draw(self.answers.len());
-                self.answer(which);
+            9..=14 if !self.responses.is_empty() => {
+                let which = self.draw(self.responses.len());
+                self.deliver_response(which);
             }
             _ => self.act(node),
         }
@@ -121,12 +126,12 @@ impl Nodes {
 
     /// Lets all nodes exchange reports without faults.
     fn settle(&mut self) {
-        self.answers.clear();
+        self.responses.clear();
         for _ in 0..4 {
             for node in 0..self.nodes.len() {
                 for other in 0..self.nodes.len() {
-                    self.ask(node, other);
-                    self.answer(0);
+                    self.send_request(node, other);
+                    self.deliver_response(0);
                 }
                 while let Next::Write(record) = self.nodes[node].next() {
                     self.nodes[node].written(record);
@@ -204,25 +209,25 @@ fn a_node_names_the_voters_that_it_waits_for() {
 #[test]
 fn a_record_round_trips_or_is_rejected() {
     let disk = MemoryDisk::new();
-    let folder = Path::new("/m");
-    disk.create_folder(folder).unwrap();
-    assert_eq!(FolderRecord::load(&disk, folder).unwrap(), None);
+    let dir = Path::new("/m");
+    disk.create_folder(dir).unwrap();
+    assert_eq!(MetadataDirRecord::load(&disk, dir).unwrap(), None);
     let mut nodes = Nodes::new(3, 1);
     let mut records = vec![nodes.nodes[0].record.clone()];
     nodes.settle();
     records.push(nodes.nodes[0].record.clone());
     let Stage::Committed(set) = records[1].stage.clone() else { panic!("{records:?}") };
     assert_eq!(set.membership(BrokerId(2), Uuid([0; 16])).voters, [1, 2, 3]);
-    records.push(FolderRecord { stage: Stage::Prepared(set), ..records[1].clone() });
+    records.push(MetadataDirRecord { stage: Stage::Prepared(set), ..records[1].clone() });
     for record in records {
-        record.save(&disk, folder).unwrap();
-        assert_eq!(FolderRecord::load(&disk, folder).unwrap().as_ref(), Some(&record));
+        record.save(&disk, dir).unwrap();
+        assert_eq!(MetadataDirRecord::load(&disk, dir).unwrap().as_ref(), Some(&record));
         let bytes = record.encode();
-        for place in 0..bytes.len() {
+        for index in 0..bytes.len() {
             let mut bad = bytes.to_vec();
-            bad[place] ^= 0x10;
-            assert_eq!(FolderRecord::decode(bad.into()), None);
-            assert_eq!(FolderRecord::decode(bytes.slice(..place)), None);
+            bad[index] ^= 0x10;
+            assert_eq!(MetadataDirRecord::decode(bad.into()), None);
+            assert_eq!(MetadataDirRecord::decode(bytes.slice(..index)), None);
         }
     }
 }
@@ -253,26 +258,30 @@ fn a_new_metadata_directory_waits_until_the_quorum_admits_it() {
     let voters = listed.iter().map(|&node| Voter { node, folder: Uuid([node.0 as u8 + 1; 16]) });
     let set = VoterSet { cluster_id: "c".to_owned(), voters: voters.collect(), recovered_term: 0 };
     let record = empty(&mut random);
-    let folder = record.folder;
+    let dir = record.folder;
     let mut node = FirstStart::new(BrokerId(2), listed.clone(), record);
     let mut report = Report {
         node: BrokerId(0),
         listed,
-        record: FolderRecord { stage: Stage::Committed(set.clone()), ..empty(&mut random) },
+        record: MetadataDirRecord { stage: Stage::Committed(set.clone()), ..empty(&mut random) },
         view: View { members: [1, 2, 3].into(), ..View::default() },
         profile: Profile::default(),
         refusal: None,
     };
     node.take(report.clone());
     assert!(matches!(node.next(), Next::Wait(_)));
-    let own = set.membership(BrokerId(2), folder).raft_id;
+    let own = set.membership(BrokerId(2), dir).raft_id;
     assert_ne!(own, 3);
     report.view.members = [1, 2, own].into();
     node.take(report);
     let Next::Write(record) = node.next() else { panic!("it belongs to the quorum") };
     assert_eq!(
         record,
-        FolderRecord { folder, cluster_id: "c".to_owned(), stage: Stage::Committed(set.clone()) }
+        MetadataDirRecord {
+            folder: dir,
+            cluster_id: "c".to_owned(),
+            stage: Stage::Committed(set.clone())
+        }
     );
     node.written(record);
     assert_eq!(node.next(), Next::Vote(set));
@@ -312,16 +321,20 @@ fn bootstrap_servers_begin_one_cluster_or_none() {
     }
 }
 
-fn numbered(folder: u8) -> FolderRecord {
-    FolderRecord { folder: Uuid([folder; 16]), cluster_id: "first".to_owned(), stage: Stage::Empty }
+fn numbered(dir: u8) -> MetadataDirRecord {
+    MetadataDirRecord {
+        folder: Uuid([dir; 16]),
+        cluster_id: "first".to_owned(),
+        stage: Stage::Empty,
+    }
 }
 
 #[test]
 fn a_node_reports_the_problem_at_each_address() {
     let first = FirstVoters::At(["a", "b", "c", "d", "e", "f"].map(str::to_owned).into());
     let mut start = FirstStart::with_profile(BrokerId(1), first, numbered(1), Profile::default());
-    for (address, node, folder) in [("a", 1, 1), ("b", 1, 2), ("c", 3, 3), ("d", 3, 4)] {
-        start.take_from(address, Report::new(BrokerId(node), numbered(folder), Profile::default()));
+    for (address, node, dir) in [("a", 1, 1), ("b", 1, 2), ("c", 3, 3), ("d", 3, 4)] {
+        start.take_from(address, Report::new(BrokerId(node), numbered(dir), Profile::default()));
     }
     let text = start.describe_with(&BTreeMap::new(), &[("e".to_owned(), "down".to_owned())].into());
     let expected = [

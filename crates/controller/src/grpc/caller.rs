@@ -3,7 +3,7 @@
 //! While a quorum moves to another listener, its members advertise different ones. So the address decides which
 //! listener's settings a connection gets.
 
-use super::line::Unreached;
+use super::dial::DialError;
 use super::listener::{Metadata, plain};
 use super::login::Frame;
 use headwater_client::{Address, ConnectFuture, Security, Streams, Transport, parse_bootstrap};
@@ -53,19 +53,19 @@ impl std::fmt::Debug for Credentials {
 }
 
 /// Makes the TLS handshake and logs in, as far as `security` asks for that. Also returns the session's lifetime.
-pub(super) async fn enter(
+pub(super) async fn authenticate(
     stream: TcpStream,
     address: &str,
     security: &Security,
     limit: Duration,
-) -> Result<(Streams, Option<Duration>), Unreached> {
+) -> Result<(Streams, Option<Duration>), DialError> {
     let entered = async {
         stream.set_nodelay(true)?;
         let address = parse_bootstrap(address)
             .map_err(io::Error::other)?
             .pop()
             .ok_or(ErrorKind::InvalidInput)?;
-        let transport = security.clone().over(Opened(Some(stream).into()));
+        let transport = security.clone().over(ConnectedSocket(Some(stream).into()));
         let mut streams = transport.connect(&address, limit).await?;
         let lifetime = log_in(&mut streams, security).await?;
         Ok((streams, lifetime))
@@ -73,9 +73,9 @@ pub(super) async fn enter(
     entered.await.map_err(|error: io::Error| match error.kind() {
         ErrorKind::InvalidData | ErrorKind::Other => {
             security.login_refused();
-            Unreached::Rejected(error.to_string())
+            DialError::Rejected(error.to_string())
         }
-        _ => Unreached::NoController,
+        _ => DialError::NoController,
     })
 }
 
@@ -95,9 +95,9 @@ async fn log_in(streams: &mut Streams, security: &Security) -> io::Result<Option
 }
 
 /// A transport that hands out one already connected socket.
-struct Opened(Mutex<Option<TcpStream>>);
+struct ConnectedSocket(Mutex<Option<TcpStream>>);
 
-impl Transport for Opened {
+impl Transport for ConnectedSocket {
     fn connect<'a>(&'a self, _: &'a Address, _: Duration) -> ConnectFuture<'a> {
         let stream = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
         Box::pin(async { Ok(plain(stream.ok_or(ErrorKind::NotConnected)?)) })

@@ -20,12 +20,12 @@ pub(crate) struct Connection {
     pub(super) is_allowed: Box<dyn Fn() -> bool + Send>,
     /// Set by the first read. It holds the reason if the peer has rejected this connection.
     pub(super) refusal: Arc<OnceLock<Option<String>>>,
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl Connection {
-    pub(super) fn new(streams: Streams, place: OwnedSemaphorePermit) -> Self {
-        Self { streams, is_allowed: Box::new(|| true), refusal: Arc::default(), _place: place }
+    pub(super) fn new(streams: Streams, permit: OwnedSemaphorePermit) -> Self {
+        Self { streams, is_allowed: Box::new(|| true), refusal: Arc::default(), _permit: permit }
     }
 
     fn check(&self) -> io::Result<()> {

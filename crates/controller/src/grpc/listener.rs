@@ -18,23 +18,24 @@ use tokio::time::{sleep, timeout};
 use tonic::codegen::tokio_stream::wrappers::UnboundedReceiverStream;
 
 /// The maximum number of callers in their handshake or login. One more closes the oldest.
-const STRANGERS_MAX: usize = 256;
+const UNAUTHENTICATED_MAX: usize = 256;
 
 /// How long the handshake and the login may take.
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The pause after a failed accept, for example without file handles.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// Gives the newest committed metadata.
 pub(crate) type Metadata = Arc<dyn Fn() -> Arc<Image> + Send + Sync>;
 
 /// Checks whether an authenticated caller may use its connection under this metadata, and returns the reason if not. A
 /// controller that has not caught up passes an empty image.
-pub type Rights = Box<dyn Fn(&Image) -> Result<(), String> + Send + Sync>;
+pub type PermissionCheck = Box<dyn Fn(&Image) -> Result<(), String> + Send + Sync>;
 
 /// A handshake and login in progress. An error of the kind `InvalidData` counts as a rejection.
-pub type Admission<'a> = Pin<Box<dyn Future<Output = io::Result<(Streams, Rights)>> + Send + 'a>>;
+pub type Admission<'a> =
+    Pin<Box<dyn Future<Output = io::Result<(Streams, PermissionCheck)>> + Send + 'a>>;
 
 /// Protects one controller listener.
 pub trait Guard: std::fmt::Debug + Send + Sync {
@@ -49,7 +50,7 @@ pub fn plain(stream: TcpStream) -> Streams {
 }
 
 /// The rules of one listener.
-pub(crate) struct Entrance<F> {
+pub(crate) struct Acceptor<F> {
     /// Without one, every caller may do everything.
     pub guard: Option<Arc<dyn Guard>>,
     /// The metadata for authentication.
@@ -57,13 +58,13 @@ pub(crate) struct Entrance<F> {
     /// The metadata for authorization. It is empty until the controller has caught up.
     pub acls: Metadata,
     /// A permit for each admitted connection. Without one the connection is closed.
-    pub places: Arc<Semaphore>,
+    pub permits: Arc<Semaphore>,
     /// Called with the kind and the detail of each rejection.
-    pub refused: F,
+    pub on_refused: F,
 }
 
-impl<F: Fn(&'static str, &str) + Send + Sync + 'static> Entrance<F> {
-    /// Accepts connections until the runtime ends. The permits in `places` bound the queue.
+impl<F: Fn(&'static str, &str) + Send + Sync + 'static> Acceptor<F> {
+    /// Accepts connections until the runtime ends. The permits in `permits` bound the queue.
     pub fn open(self, listener: TcpListener) -> UnboundedReceiverStream<io::Result<Connection>> {
         let (admitted, connections) = mpsc::unbounded_channel();
         tokio::spawn(Arc::new(self).accept(listener, admitted));
@@ -75,22 +76,22 @@ impl<F: Fn(&'static str, &str) + Send + Sync + 'static> Entrance<F> {
         listener: TcpListener,
         admitted: mpsc::UnboundedSender<io::Result<Connection>>,
     ) {
-        let mut strangers = VecDeque::<JoinHandle<_>>::new();
+        let mut unauthenticated = VecDeque::<JoinHandle<_>>::new();
         loop {
             let Ok((stream, peer)) = listener.accept().await else {
-                sleep(ACCEPT_PAUSE).await;
+                sleep(ACCEPT_BACKOFF).await;
                 continue;
             };
-            strangers.retain(|task| !task.is_finished());
-            if strangers.len() >= STRANGERS_MAX
-                && let Some(oldest) = strangers.pop_front()
+            unauthenticated.retain(|task| !task.is_finished());
+            if unauthenticated.len() >= UNAUTHENTICATED_MAX
+                && let Some(oldest) = unauthenticated.pop_front()
             {
-                (self.refused)("flood", "too many unfinished handshakes and logins");
+                (self.on_refused)("flood", "too many unfinished handshakes and logins");
                 oldest.abort();
             }
             let (admission, admitted) =
                 (Arc::clone(&self).admit(stream, peer.ip().to_canonical()), admitted.clone());
-            strangers
+            unauthenticated
                 .push_back(tokio::spawn(async move { admitted.send(Ok(admission.await?)).ok() }));
             // Let the new task run. It may finish at once, and must not count as a pending handshake then.
             tokio::task::yield_now().await;
@@ -99,7 +100,7 @@ impl<F: Fn(&'static str, &str) + Send + Sync + 'static> Entrance<F> {
 
     async fn admit(self: Arc<Self>, stream: TcpStream, peer: IpAddr) -> Option<Connection> {
         stream.set_nodelay(true).ok()?;
-        let Some(guard) = &self.guard else { return self.place(plain(stream)) };
+        let Some(guard) = &self.guard else { return self.with_permit(plain(stream)) };
         let outcome =
             timeout(ADMISSION_TIMEOUT, guard.admit(stream, peer, (self.metadata)())).await;
         let (streams, rights) = match outcome.unwrap_or_else(|late| Err(late.into())) {
@@ -107,25 +108,26 @@ impl<F: Fn(&'static str, &str) + Send + Sync + 'static> Entrance<F> {
             Err(error) => {
                 // Do not count a plain disconnect, because a health check only opens the port and closes it.
                 if matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::TimedOut) {
-                    (self.refused)("authentication", &format!("{peer}: {error}"));
+                    (self.on_refused)("authentication", &format!("{peer}: {error}"));
                 }
                 return None;
             }
         };
         if let Err(why) = rights(&(self.acls)()) {
-            (self.refused)("authorization", &format!("{peer}: {why}"));
+            (self.on_refused)("authorization", &format!("{peer}: {why}"));
             refuse(streams, &why).await;
             return None;
         }
-        let mut connection = self.place(streams)?;
+        let mut connection = self.with_permit(streams)?;
         connection.is_allowed = Box::new(move || rights(&(self.acls)()).is_ok());
         Some(connection)
     }
 
-    fn place(&self, streams: Streams) -> Option<Connection> {
-        let place = Arc::clone(&self.places).try_acquire_owned();
-        let place = place.inspect_err(|_| (self.refused)("flood", "too many connections")).ok()?;
-        Some(Connection::new(streams, place))
+    fn with_permit(&self, streams: Streams) -> Option<Connection> {
+        let permit = Arc::clone(&self.permits).try_acquire_owned();
+        let permit =
+            permit.inspect_err(|_| (self.on_refused)("flood", "too many connections")).ok()?;
+        Some(Connection::new(streams, permit))
     }
 }
 
@@ -144,10 +146,12 @@ mod tests {
     impl Guard for OneByte {
         fn admit(&self, mut stream: TcpStream, _: IpAddr, _: Arc<Image>) -> Admission<'_> {
             let is_revoked = Arc::clone(&self.0);
-            let rights: Rights = Box::new(move |_| {
+            let permission_check: PermissionCheck = Box::new(move |_| {
                 if is_revoked.load(Ordering::SeqCst) { Err("no".to_owned()) } else { Ok(()) }
             });
-            Box::pin(async move { stream.read_u8().await.map(|_| (plain(stream), rights)) })
+            Box::pin(
+                async move { stream.read_u8().await.map(|_| (plain(stream), permission_check)) },
+            )
         }
     }
 
@@ -160,14 +164,14 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (tell, refusals) = mpsc::unbounded_channel();
         let refused = move |kind, _: &str| tell.send(kind).unwrap_or_default();
-        let entrance = Entrance {
+        let acceptor = Acceptor {
             guard,
             metadata: Arc::new(Arc::default),
             acls: Arc::new(Arc::default),
-            places: Semaphore::new(1).into(),
-            refused,
+            permits: Semaphore::new(1).into(),
+            on_refused: refused,
         };
-        (listener.local_addr().unwrap(), entrance.open(listener), refusals)
+        (listener.local_addr().unwrap(), acceptor.open(listener), refusals)
     }
 
     async fn call(address: SocketAddr, bytes: &[u8]) -> TcpStream {
@@ -191,13 +195,13 @@ mod tests {
     async fn idle_handshakes_block_no_member_and_a_revoked_permission_ends_the_connection() {
         let guard = Arc::new(OneByte::default());
         let (address, mut accepted, _refusals) = open(Some(guard.clone())).await;
-        let mut strangers = Vec::new();
-        for _ in 0..STRANGERS_MAX {
-            strangers.push(call(address, b"").await);
+        let mut unauthenticated = Vec::new();
+        for _ in 0..UNAUTHENTICATED_MAX {
+            unauthenticated.push(call(address, b"").await);
         }
         let _member = call(address, b"123").await;
         let mut connection = accepted.next().await.unwrap().unwrap();
-        assert!(strangers[0].read_u8().await.is_err());
+        assert!(unauthenticated[0].read_u8().await.is_err());
         assert_eq!(connection.read_u8().await.unwrap(), b'2');
         guard.0.store(true, Ordering::SeqCst);
         assert!(connection.read_u8().await.is_err() && connection.write_u8(0).await.is_err());

@@ -17,7 +17,7 @@ const CONTENT_BYTES_MAX: u32 = 64 * 1024;
 const REASON_CHARS_MAX: usize = 300;
 
 /// How long to wait for a rejected caller to disconnect.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
+const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The kinds of frames. No kind is also the first byte of TLS, HTTP/2 or a Kafka request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,7 +77,7 @@ pub async fn refuse(mut streams: Streams, why: &str) {
             .await
     };
     // Ignore errors, because the caller is rejected in any case.
-    let _ = tokio::time::timeout(LEAVE_TIMEOUT, told).await;
+    let _ = tokio::time::timeout(DISCONNECT_TIMEOUT, told).await;
 }
 
 /// The reason, if the first bytes from a controller are a refusal.

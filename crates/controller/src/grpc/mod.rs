@@ -7,12 +7,12 @@
 mod caller;
 mod client;
 mod connection;
-pub(crate) mod line;
+pub(crate) mod dial;
 mod listener;
 mod login;
-mod server;
 #[cfg(test)]
-pub(crate) mod stand_in;
+pub(crate) mod mock;
+mod server;
 #[cfg(test)]
 mod tests;
 
@@ -24,16 +24,16 @@ pub use crate::generated::controller::{
 pub(crate) use caller::Credentials;
 pub use client::Peer;
 pub(crate) use client::{CONNECT_TIMEOUT, url};
-pub(crate) use listener::{Entrance, Metadata};
+pub(crate) use listener::{Acceptor, Metadata};
 pub use server::{Reply, Service, router};
 #[doc(hidden)]
 pub use {
-    listener::{Admission, Guard, Rights, plain},
+    listener::{Admission, Guard, PermissionCheck, plain},
     login::{Frame, refuse},
 };
 
 use crate::core::PROPOSED_BYTES_MAX;
-use crate::storage::PIECE_BYTES;
+use crate::storage::CHUNK_BYTES;
 
 /// The maximum message size in either direction: an append of Raft's largest batch, or one large entry.
 pub const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -42,7 +42,7 @@ pub const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 const _: () = assert!(PROPOSED_BYTES_MAX + 1024 * 1024 < MESSAGE_BYTES_MAX);
 
 /// The size of one snapshot chunk.
-pub const SNAPSHOT_CHUNK_BYTES: usize = PIECE_BYTES;
+pub const SNAPSHOT_CHUNK_BYTES: usize = CHUNK_BYTES;
 
 /// Raft messages that may wait for one peer's stream.
 pub const STREAM_QUEUE_MAX: usize = 256;

@@ -85,9 +85,9 @@ impl<S> Clone for Shared<S> {
 
 /// The items of a streaming response.
 #[derive(Debug)]
-pub struct Pieces<T>(mpsc::Receiver<Result<T, Status>>);
+pub struct ResponseStream<T>(mpsc::Receiver<Result<T, Status>>);
 
-impl<T> Stream for Pieces<T> {
+impl<T> Stream for ResponseStream<T> {
     type Item = Result<T, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -95,15 +95,17 @@ impl<T> Stream for Pieces<T> {
     }
 }
 
-async fn answered<T>(answer: oneshot::Receiver<Result<T, Status>>) -> Result<Response<T>, Status> {
+async fn await_response<T>(
+    answer: oneshot::Receiver<Result<T, Status>>,
+) -> Result<Response<T>, Status> {
     let unavailable = |_| Status::unavailable("the controller has stopped");
     answer.await.map_err(unavailable)?.map(Response::new)
 }
 
 #[tonic::async_trait]
 impl<S: Service> Quorum for Shared<S> {
-    type SnapshotStream = Pieces<SnapshotChunk>;
-    type FollowStream = Pieces<RaftMessage>;
+    type SnapshotStream = ResponseStream<SnapshotChunk>;
+    type FollowStream = ResponseStream<RaftMessage>;
 
     async fn follow(
         &self,
@@ -111,7 +113,7 @@ impl<S: Service> Quorum for Shared<S> {
     ) -> Result<Response<Self::FollowStream>, Status> {
         let (sender, receiver) = mpsc::channel(STREAM_QUEUE_MAX);
         self.0.follow(request.into_inner(), sender);
-        Ok(Response::new(Pieces(receiver)))
+        Ok(Response::new(ResponseStream(receiver)))
     }
 
     async fn messages(
@@ -139,7 +141,7 @@ impl<S: Service> Quorum for Shared<S> {
     ) -> Result<Response<Self::SnapshotStream>, Status> {
         let (sender, receiver) = mpsc::channel(2);
         self.0.snapshot(request.into_inner(), sender);
-        Ok(Response::new(Pieces(receiver)))
+        Ok(Response::new(ResponseStream(receiver)))
     }
 
     async fn introduce(
@@ -148,13 +150,13 @@ impl<S: Service> Quorum for Shared<S> {
     ) -> Result<Response<VoterReport>, Status> {
         let (reply, answer) = oneshot::channel();
         self.0.introduce(request.into_inner(), reply);
-        answered(answer).await
+        await_response(answer).await
     }
 }
 
 #[tonic::async_trait]
 impl<S: Service> Cluster for Shared<S> {
-    type MetadataStream = Pieces<MetadataChunk>;
+    type MetadataStream = ResponseStream<MetadataChunk>;
 
     async fn register(
         &self,
@@ -162,7 +164,7 @@ impl<S: Service> Cluster for Shared<S> {
     ) -> Result<Response<CommandResponse>, Status> {
         let (reply, answer) = oneshot::channel();
         self.0.register(request.into_inner(), reply);
-        answered(answer).await
+        await_response(answer).await
     }
 
     async fn heartbeat(
@@ -171,7 +173,7 @@ impl<S: Service> Cluster for Shared<S> {
     ) -> Result<Response<HeartbeatResponse>, Status> {
         let (reply, answer) = oneshot::channel();
         self.0.heartbeat(request.into_inner(), reply);
-        answered(answer).await
+        await_response(answer).await
     }
 
     async fn submit(
@@ -180,7 +182,7 @@ impl<S: Service> Cluster for Shared<S> {
     ) -> Result<Response<CommandResponse>, Status> {
         let (reply, answer) = oneshot::channel();
         self.0.submit(request.into_inner(), reply);
-        answered(answer).await
+        await_response(answer).await
     }
 
     async fn metadata(
@@ -189,6 +191,6 @@ impl<S: Service> Cluster for Shared<S> {
     ) -> Result<Response<Self::MetadataStream>, Status> {
         let (sender, receiver) = mpsc::channel(STREAM_QUEUE_MAX);
         self.0.metadata(request.into_inner(), sender);
-        Ok(Response::new(Pieces(receiver)))
+        Ok(Response::new(ResponseStream(receiver)))
     }
 }

@@ -139,7 +139,8 @@ async fn a_malformed_and_an_oversized_message_are_refused_and_the_listener_goes_
     let (metadata, places) = (Arc::new(Arc::default), tokio::sync::Semaphore::new(8).into());
     let acls = Arc::new(Arc::default);
     let incoming =
-        Entrance { guard: None, metadata, acls, places, refused: |_, _: &str| {} }.open(listener);
+        Acceptor { guard: None, metadata, acls, permits: places, on_refused: |_, _: &str| {} }
+            .open(listener);
     tokio::spawn(router(Arc::clone(&service)).serve_with_incoming(incoming));
     let mut client =
         tonic::client::Grpc::new(Endpoint::from_shared(address).unwrap().connect_lazy());

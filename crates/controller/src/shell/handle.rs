@@ -1,7 +1,7 @@
 //! The handle through which the rest of the process uses its controller.
 
-use super::gate::Refused;
-use super::pulse::Pulse;
+use super::input_queue::RefusalCounts;
+use super::keep_alive::KeepAlive;
 use super::runner::{self, StartError};
 use super::timings::{RaftTimings, Stopwatch};
 use crate::core::{Committed, DiskHealth, QuorumStatus, RaftMetrics};
@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Notify, mpsc, watch};
 
 /// The callback for a command's outcome. It runs on a controller thread, so it must be quick and not block.
-pub type OpenAnswer = Box<dyn FnOnce(OpenOutcome) + Send>;
+pub type CommandCallback = Box<dyn FnOnce(OpenOutcome) + Send>;
 
 /// The callback for the active controller's heartbeat response. It may run on any thread, and must be quick and not
 /// block. It is dropped if no response arrives.
@@ -34,24 +34,24 @@ pub(super) const QUEUE_MAX: usize = 10_000;
 const LEADER_WAIT: Duration = Duration::from_secs(10);
 
 /// A request to the controller's thread.
-pub(super) enum Ask {
-    Command(Request),
+pub(super) enum ControllerRequest {
+    Command(PendingCommand),
     Heartbeat(Heartbeat, SessionAnswer),
     Snapshot,
 }
 
-impl Ask {
+impl ControllerRequest {
     /// Fails a request that the controller has not accepted.
     pub(super) fn refuse(self, error: CommandError) {
         match self {
-            Self::Command(request) => request.caller.answer(Err(error)),
+            Self::Command(request) => request.caller.respond(Err(error)),
             Self::Heartbeat(_, answer) => answer(Err(error)),
             Self::Snapshot => {}
         }
     }
 }
 
-pub(super) struct Request {
+pub(super) struct PendingCommand {
     pub(super) command: OpenCommand,
     pub(super) caller: Caller,
     /// Whether another node may answer it.
@@ -69,37 +69,37 @@ pub(super) enum Target {
 
 /// The caller of a command. It gets a response even if the command is dropped unprocessed.
 pub(super) struct Caller {
-    answer: Option<OpenAnswer>,
+    callback: Option<CommandCallback>,
     /// The error to respond with if this is dropped.
-    otherwise: fn() -> CommandError,
+    drop_error: fn() -> CommandError,
 }
 
 impl Caller {
-    pub(super) fn new(answer: OpenAnswer) -> Self {
-        Self { answer: Some(answer), otherwise: stopped }
+    pub(super) fn new(callback: CommandCallback) -> Self {
+        Self { callback: Some(callback), drop_error: stopped }
     }
 
     /// Sets the error that the caller gets if this is dropped.
-    pub(super) fn otherwise(&mut self, error: fn() -> CommandError) {
-        self.otherwise = error;
+    pub(super) fn set_drop_error(&mut self, error: fn() -> CommandError) {
+        self.drop_error = error;
     }
 
-    pub(super) fn answer(mut self, outcome: OpenOutcome) {
-        if let Some(answer) = self.answer.take() {
+    pub(super) fn respond(mut self, outcome: OpenOutcome) {
+        if let Some(answer) = self.callback.take() {
             answer(outcome);
         }
     }
 
     /// Takes out the callback. Its new owner must respond.
-    pub(super) fn into_answer(mut self) -> OpenAnswer {
-        self.answer.take().unwrap_or_else(|| Box::new(|_| {}))
+    pub(super) fn into_callback(mut self) -> CommandCallback {
+        self.callback.take().unwrap_or_else(|| Box::new(|_| {}))
     }
 }
 
 impl Drop for Caller {
     fn drop(&mut self) {
-        if let Some(answer) = self.answer.take() {
-            answer(Err((self.otherwise)()));
+        if let Some(answer) = self.callback.take() {
+            answer(Err((self.drop_error)()));
         }
     }
 }
@@ -110,7 +110,7 @@ pub(super) struct Shared {
     pub(super) quorum: Mutex<QuorumStatus>,
     pub(super) metrics: Mutex<RaftMetrics>,
     pub(super) stopwatch: Mutex<Stopwatch>,
-    pub(super) refused: Refused,
+    pub(super) refused: RefusalCounts,
     pub(super) image: Mutex<Arc<Image>>,
     /// Set once `image` has all that was committed before this process began.
     pub(super) caught_up: OnceLock<()>,
@@ -120,9 +120,9 @@ pub(super) struct Shared {
     pub(super) stalled: Mutex<Option<String>>,
     pub(super) disk: Mutex<DiskHealth>,
     /// The reason why this node is not ready as a quorum member.
-    pub(super) obstacle: Mutex<Option<String>>,
+    pub(super) not_ready_reason: Mutex<Option<String>>,
     /// The heartbeat sender of a running quorum member.
-    pub(super) pulse: Mutex<Weak<Pulse>>,
+    pub(super) keep_alive: Mutex<Weak<KeepAlive>>,
     /// Notified once to stop the thread.
     pub(super) stop: Notify,
     /// Why the thread ended, if it was not asked to.
@@ -137,7 +137,7 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
 /// does, but does not wait.
 #[derive(Clone)]
 pub struct ControllerHandle {
-    requests: mpsc::Sender<Ask>,
+    requests: mpsc::Sender<ControllerRequest>,
     shared: Arc<Shared>,
 }
 
@@ -170,16 +170,20 @@ impl ControllerHandle {
         Ok((Self { requests: sender, shared }, thread))
     }
 
-    pub(super) fn new(requests: mpsc::Sender<Ask>, shared: Arc<Shared>) -> Self {
+    pub(super) fn new(requests: mpsc::Sender<ControllerRequest>, shared: Arc<Shared>) -> Self {
         Self { requests, shared }
     }
 
-    /// Submits a command. `answer` is called exactly once: on the controller's thread, or immediately on this thread if
+    /// Submits a command. `callback` is called exactly once: on the controller's thread, or immediately on this thread if
     /// the controller accepts no more commands.
     #[doc(hidden)]
-    pub fn submit_open(&self, command: OpenCommand, answer: OpenAnswer) {
-        let caller = Caller::new(answer);
-        self.hand_over(Ask::Command(Request { command, caller, target: Target::Here }));
+    pub fn submit_open(&self, command: OpenCommand, callback: CommandCallback) {
+        let caller = Caller::new(callback);
+        self.enqueue(ControllerRequest::Command(PendingCommand {
+            command,
+            caller,
+            target: Target::Here,
+        }));
     }
 
     /// Submits a command to the active controller, which may be another node. The response arrives as with
@@ -188,10 +192,10 @@ impl ControllerHandle {
     /// The response waits until this node's own metadata includes the decision, but at most 5 s. If the other node's
     /// response is lost, the error is `REQUEST_TIMED_OUT`: the command may have been carried out, and is not retried.
     #[doc(hidden)]
-    pub fn submit_open_to_leader(&self, command: OpenCommand, answer: OpenAnswer) {
+    pub fn submit_open_to_leader(&self, command: OpenCommand, callback: CommandCallback) {
         let target = Target::Leader(Instant::now() + LEADER_WAIT);
-        let caller = Caller::new(answer);
-        self.hand_over(Ask::Command(Request { command, caller, target }));
+        let caller = Caller::new(callback);
+        self.enqueue(ControllerRequest::Command(PendingCommand { command, caller, target }));
     }
 
     /// Sends a broker's heartbeat to the active controller, which may be another node. The first heartbeats after a
@@ -202,16 +206,17 @@ impl ControllerHandle {
         if let Some(reason) = self.stalled() {
             return answer(Err(CommandError::new(ErrorCode::KafkaStorageError, reason)));
         }
-        let pulse = lock(&self.shared.pulse).upgrade();
-        match pulse.and_then(|pulse| pulse.other_leader().zip(Some(pulse))) {
-            Some((leader, pulse)) => pulse.heartbeat(leader, &heartbeat, answer),
+        let keep_alive = lock(&self.shared.keep_alive).upgrade();
+        match keep_alive.and_then(|keep_alive| keep_alive.other_leader().zip(Some(keep_alive))) {
+            Some((leader, keep_alive)) => keep_alive.heartbeat(leader, &heartbeat, answer),
             // The heartbeat may wait in the queue, because sessions do not age while the active controller is busy.
-            None => self.hand_over(Ask::Heartbeat(heartbeat, answer)),
+            None => self.enqueue(ControllerRequest::Heartbeat(heartbeat, answer)),
         }
     }
 
-    /// Records the latest health of this node's disks: see [`Driver::note_disk`](crate::Driver::note_disk).
-    pub fn note_disk(&self, health: DiskHealth) {
+    /// Records the latest health of this node's disks: see [`Driver::set_disk_health`](crate::Driver::set_disk_health).
+    #[doc(alias = "note_disk")]
+    pub fn set_disk_health(&self, health: DiskHealth) {
         *lock(&self.shared.disk) = health;
     }
 
@@ -220,12 +225,13 @@ impl ControllerHandle {
         *lock(&self.shared.disk)
     }
 
-    /// See [`Driver::obstacle`](crate::Driver::obstacle).
-    pub fn obstacle(&self) -> Option<String> {
-        lock(&self.shared.obstacle).clone()
+    /// See [`Driver::not_ready_reason`](crate::Driver::not_ready_reason).
+    #[doc(alias = "obstacle")]
+    pub fn not_ready_reason(&self) -> Option<String> {
+        lock(&self.shared.not_ready_reason).clone()
     }
 
-    fn hand_over(&self, request: Ask) {
+    fn enqueue(&self, request: ControllerRequest) {
         let refused = match self.requests.try_send(request) {
             Ok(()) => return,
             Err(refused) => refused,
@@ -265,7 +271,7 @@ impl ControllerHandle {
 
     /// Requests a snapshot, if the metadata has changed since the last one.
     pub fn request_snapshot(&self) {
-        self.hand_over(Ask::Snapshot);
+        self.enqueue(ControllerRequest::Snapshot);
     }
 
     /// How often the controller has refused input of its peers.

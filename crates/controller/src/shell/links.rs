@@ -1,12 +1,12 @@
 //! A controller's connections to the other members. All queues are bounded: messages that do not fit are dropped, and
 //! Raft resends them.
 
-use super::gate::{Gate, Input};
-use super::handle::{Request, SessionAnswer, stopped};
+use super::handle::{PendingCommand, SessionAnswer, stopped};
+use super::input_queue::{Input, InputQueue};
 use super::probes::Probes;
 use crate::core::{MEMBERS_MAX, QuorumTimeouts, TICK, node_of, overloaded, unknown_outcome};
 use crate::first_start::Report;
-use crate::grpc::line::{Line, Purpose, Target, Unreached, is_unsent};
+use crate::grpc::dial::{DialError, LazyConnection, Purpose, Target, is_unsent};
 use crate::grpc::{
     CONNECT_TIMEOUT, CommandRequest, CommandResponse, Credentials, FollowRequest, HeartbeatRequest,
     HeartbeatResponse, RaftMessage, STREAM_QUEUE_MAX, Service, SnapshotRequest,
@@ -25,14 +25,14 @@ use tokio::time::Instant;
 use tonic::Status;
 
 /// The minimum and maximum backoff before a link reconnects.
-const PAUSE_MIN: Duration = Duration::from_millis(10);
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+const BACKOFF_MIN: Duration = Duration::from_millis(10);
+const BACKOFF_MAX: Duration = Duration::from_millis(500);
 
 /// A stream that has lasted this long reconnects without a backoff.
-const LASTED: Duration = Duration::from_secs(2);
+const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(2);
 
 /// How often a node introduces itself until it is confirmed.
-pub(super) const ASK_EVERY: Duration = TICK.saturating_mul(2);
+pub(super) const INTRODUCE_EVERY: Duration = TICK.saturating_mul(2);
 
 /// Forwarded commands that may wait for the leader's answer.
 const FORWARDS_MAX: usize = 1_000;
@@ -47,11 +47,11 @@ const FORWARD_TIMEOUT: Duration = Duration::from_secs(30);
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The backoff before a command is forwarded again, after the other node did not accept it.
-const FORWARD_AGAIN: Duration = Duration::from_millis(50);
+const FORWARD_BACKOFF: Duration = Duration::from_millis(50);
 
 /// The controllers that a node's settings name, as `host:port`, and the settings of connections.
 #[derive(Debug, Default)]
-pub(super) struct Configured {
+pub(super) struct LinkConfig {
     /// These addresses win over those in the metadata.
     pub(super) voters: BTreeMap<BrokerId, String>,
     pub(super) bootstrap: BTreeSet<String>,
@@ -62,11 +62,11 @@ pub(super) struct Configured {
 
 /// The other members.
 pub(super) struct Links {
-    configured: Configured,
+    config: LinkConfig,
     timeouts: QuorumTimeouts,
     links: BTreeMap<BrokerId, Link>,
     /// The bootstrap servers by address. Any node may respond at each.
-    bootstrap: BTreeMap<String, Asking>,
+    bootstrap: BTreeMap<String, Introducer>,
     probes: Probes,
     /// The streams that observers without a listener have opened, by Raft id.
     observers: BTreeMap<u64, mpsc::Sender<Result<RaftMessage, Status>>>,
@@ -74,7 +74,7 @@ pub(super) struct Links {
     quorum_name: String,
     /// This node's Raft id, if it has no listener and must ask for its messages.
     follows_as: Option<u64>,
-    gate: Gate,
+    input_queue: InputQueue,
     /// A permit for each forwarded command.
     forwards: Arc<Semaphore>,
     /// Heartbeats have their own permits, so that commands cannot delay them.
@@ -84,29 +84,33 @@ pub(super) struct Links {
 /// The connections to one controller. Its tasks end when it is dropped.
 struct Link {
     address: String,
-    line: Line,
+    connection: LazyConnection,
     /// A separate connection for commands, because a connection carries a limited number of concurrent calls, and
     /// commands may wait for long.
-    commands: Line,
-    asking: Asking,
+    commands: LazyConnection,
+    introducer: Introducer,
     queue: mpsc::Sender<RaftMessage>,
     _tasks: JoinSet<()>,
 }
 
 /// The connection for introductions to one address.
-struct Asking {
-    line: Line,
+struct Introducer {
+    connection: LazyConnection,
     /// Allows one introduction in flight at a time, so that responses arrive in order.
-    turn: Arc<Semaphore>,
+    in_flight: Arc<Semaphore>,
 }
 
 impl Links {
     /// Connects to a controller as soon as there is something to send. Must be called within a runtime.
-    pub(super) fn open(configured: Configured, mut timeouts: QuorumTimeouts, gate: Gate) -> Self {
-        timeouts.retry_backoff = timeouts.retry_backoff.clamp(PAUSE_MIN, PAUSE_MAX);
+    pub(super) fn open(
+        config: LinkConfig,
+        mut timeouts: QuorumTimeouts,
+        input_queue: InputQueue,
+    ) -> Self {
+        timeouts.retry_backoff = timeouts.retry_backoff.clamp(BACKOFF_MIN, BACKOFF_MAX);
         timeouts.request = timeouts.request.max(TICK);
         let mut links = Self {
-            configured,
+            config,
             timeouts,
             links: BTreeMap::new(),
             bootstrap: BTreeMap::new(),
@@ -114,32 +118,33 @@ impl Links {
             observers: BTreeMap::new(),
             quorum_name: String::new(),
             follows_as: None,
-            gate,
+            input_queue,
             forwards: Arc::new(Semaphore::new(FORWARDS_MAX)),
             heartbeats: Arc::new(Semaphore::new(HEARTBEATS_MAX)),
         };
-        links.renew();
+        links.reconnect_all();
         links
     }
 
     /// This node has become a member of a quorum.
     pub(super) fn join(&mut self, quorum_name: String, follows_as: Option<u64>) {
         (self.quorum_name, self.follows_as) = (quorum_name, follows_as);
-        self.renew();
+        self.reconnect_all();
     }
 
     /// Replaces all connections, so that they verify peers against this node's current quorum.
-    fn renew(&mut self) {
-        let bootstrap = self.configured.bootstrap.iter();
-        self.bootstrap =
-            bootstrap.map(|address| (address.clone(), self.asking(address, None))).collect();
+    fn reconnect_all(&mut self) {
+        let bootstrap = self.config.bootstrap.iter();
+        self.bootstrap = bootstrap
+            .map(|address| (address.clone(), self.new_introducer(address, None)))
+            .collect();
         let known = std::mem::take(&mut self.links).into_iter();
         self.route(known.map(|(node, link)| (node, link.address)).collect());
     }
 
     /// Keeps links to exactly these controllers and the configured ones.
     pub(super) fn route(&mut self, mut controllers: BTreeMap<BrokerId, String>) {
-        controllers.extend(self.configured.voters.clone());
+        controllers.extend(self.config.voters.clone());
         self.links.retain(|node, link| controllers.get(node) == Some(&link.address));
         controllers.retain(|node, _| !self.links.contains_key(node));
         for (node, address) in controllers {
@@ -148,53 +153,65 @@ impl Links {
     }
 
     fn new_link(&self, node: BrokerId, address: String) -> Link {
-        let [line, commands] = [(); 2].map(|()| self.line(&address, Some(node), Purpose::Members));
+        let [connection, commands] =
+            [(); 2].map(|()| self.new_connection(&address, Some(node), Purpose::Members));
         let (queue, waiting) = mpsc::channel(STREAM_QUEUE_MAX);
         let (mut tasks, pause) = (JoinSet::new(), self.timeouts.retry_backoff);
-        tasks.spawn(carry(address.clone(), line.clone(), waiting, self.inputs().clone(), pause));
+        tasks.spawn(send_messages(
+            address.clone(),
+            connection.clone(),
+            waiting,
+            self.inputs().clone(),
+            pause,
+        ));
         if let Some(from) = self.follows_as {
             let request = FollowRequest { cluster_id: self.quorum_name.clone(), from };
-            tasks.spawn(follow(line.clone(), request, self.gate.clone(), pause));
+            tasks.spawn(follow(connection.clone(), request, self.input_queue.clone(), pause));
         }
         Link {
-            asking: self.asking(&address, Some(node)),
+            introducer: self.new_introducer(&address, Some(node)),
             address,
-            line,
+            connection,
             commands,
             queue,
             _tasks: tasks,
         }
     }
 
-    fn asking(&self, address: &str, node: Option<BrokerId>) -> Asking {
-        Asking {
-            line: self.line(address, node, Purpose::Introductions),
-            turn: Arc::new(Semaphore::new(1)),
+    fn new_introducer(&self, address: &str, node: Option<BrokerId>) -> Introducer {
+        Introducer {
+            connection: self.new_connection(address, node, Purpose::Introductions),
+            in_flight: Arc::new(Semaphore::new(1)),
         }
     }
 
-    fn line(&self, address: &str, node: Option<BrokerId>, purpose: Purpose) -> Line {
-        Line::new(Target {
+    fn new_connection(
+        &self,
+        address: &str,
+        node: Option<BrokerId>,
+        purpose: Purpose,
+    ) -> LazyConnection {
+        LazyConnection::new(Target {
             address: address.to_owned(),
             node,
             quorum_name: self.quorum_name.clone(),
             purpose,
-            connect_timeout: self.configured.connect_timeout.unwrap_or(CONNECT_TIMEOUT),
-            credentials: Arc::clone(&self.configured.credentials),
+            connect_timeout: self.config.connect_timeout.unwrap_or(CONNECT_TIMEOUT),
+            credentials: Arc::clone(&self.config.credentials),
         })
     }
 
     /// The addresses that get this node's introductions.
-    fn asked(&self) -> impl Iterator<Item = (&String, &Asking)> {
+    fn introducers(&self) -> impl Iterator<Item = (&String, &Introducer)> {
         let others = self.links.values().filter(|link| !self.bootstrap.contains_key(&link.address));
-        others.map(|link| (&link.address, &link.asking)).chain(&self.bootstrap)
+        others.map(|link| (&link.address, &link.introducer)).chain(&self.bootstrap)
     }
 
     /// The error for each address that the last introduction did not reach.
-    pub(super) fn unreached(&self) -> BTreeMap<String, String> {
-        self.asked()
-            .filter_map(|(address, asking)| {
-                Some((address.clone(), asking.line.problem()?.to_string()))
+    pub(super) fn dial_errors(&self) -> BTreeMap<String, String> {
+        self.introducers()
+            .filter_map(|(address, introducer)| {
+                Some((address.clone(), introducer.connection.last_error()?.to_string()))
             })
             .collect()
     }
@@ -232,9 +249,9 @@ impl Links {
                 |raft_id| self.observers.get(&raft_id).is_some_and(|one| !one.is_closed());
             self.probes.update(
                 image,
-                &self.configured.broker_listener,
+                &self.config.broker_listener,
                 has_stream,
-                &self.gate.inputs,
+                &self.input_queue.inputs,
             );
         }
     }
@@ -249,67 +266,68 @@ impl Links {
 
     /// Requests a snapshot chunk from a voter.
     pub(super) fn fetch(&self, from: u64, request: SnapshotRequest) {
-        let Some(Link { line, .. }) = self.link(from) else { return };
-        let (line, inputs, timeout) = (line.clone(), self.inputs().clone(), self.timeouts.request);
+        let Some(Link { connection, .. }) = self.link(from) else { return };
+        let (connection, inputs, timeout) =
+            (connection.clone(), self.inputs().clone(), self.timeouts.request);
         tokio::spawn(async move {
             let answer = async {
-                line.peer().await.ok()?.snapshot(request).await.ok()?.message().await.ok()?
+                connection.peer().await.ok()?.snapshot(request).await.ok()?.message().await.ok()?
             };
             // The driver retries if the chunk does not arrive.
-            if let Ok(Some(piece)) = tokio::time::timeout(timeout, answer).await {
-                let _ = inputs.send(Input::Piece(from, piece)).await;
+            if let Ok(Some(chunk)) = tokio::time::timeout(timeout, answer).await {
+                let _ = inputs.send(Input::Chunk(from, chunk)).await;
             }
         });
     }
 
-    /// Forwards a command to the leader. The command is sent once, and comes back as [`Input::NotTaken`] if that voter
+    /// Forwards a command to the leader. The command is sent once, and comes back as [`Input::NotAccepted`] if that voter
     /// certainly did not accept it. It is rejected if too many others wait for the leader. `applied` is the end offset
     /// of the metadata that this node has applied.
     pub(super) fn forward(
         &self,
         leader: u64,
-        mut request: Request,
+        mut request: PendingCommand,
         mut applied: watch::Receiver<i64>,
     ) {
         let Some(Link { commands, .. }) = self.link(leader) else {
-            return request.caller.answer(Err(no_leader()));
+            return request.caller.respond(Err(no_leader()));
         };
         let Ok(permit) = Arc::clone(&self.forwards).try_acquire_owned() else {
-            return request.caller.answer(Err(overloaded()));
+            return request.caller.respond(Err(overloaded()));
         };
-        let (line, inputs) = (commands.clone(), self.inputs().clone());
+        let (connection, inputs) = (commands.clone(), self.inputs().clone());
         let message = CommandRequest {
             cluster_id: self.quorum_name.clone(),
             command: request.command.encode().into(),
             ..Default::default()
         };
-        request.caller.otherwise(unknown_outcome);
+        request.caller.set_drop_error(unknown_outcome);
         tokio::spawn(async move {
-            let (outcome, offset) = submit(&line, message).await;
+            let (outcome, offset) = submit(&connection, message).await;
             if matches!(&outcome, Err(error) if error.code == ErrorCode::NotController) {
-                request.caller.otherwise(stopped);
-                tokio::time::sleep(FORWARD_AGAIN).await;
+                request.caller.set_drop_error(stopped);
+                tokio::time::sleep(FORWARD_BACKOFF).await;
                 // If the receiver is gone, the request is dropped, and dropping it responds to the caller.
-                let _ = inputs.send(Input::NotTaken(request)).await;
+                let _ = inputs.send(Input::NotAccepted(request)).await;
                 return;
             }
             // The outcome is known, so report it even if this node does not apply the metadata in time.
             let includes = applied.wait_for(|end| *end >= offset);
             let _ = tokio::time::timeout(APPLY_TIMEOUT, includes).await;
-            request.caller.answer(outcome);
+            request.caller.respond(outcome);
             drop(permit);
         });
     }
 
     /// Sends a broker's heartbeat to the leader.
     pub(super) fn heartbeat(&self, leader: u64, heartbeat: &Heartbeat, answer: SessionAnswer) {
-        let Some(Link { line, .. }) = self.link(leader) else {
+        let Some(Link { connection, .. }) = self.link(leader) else {
             return answer(Err(no_leader()));
         };
         let Ok(permit) = Arc::clone(&self.heartbeats).try_acquire_owned() else {
             return answer(Err(overloaded()));
         };
-        let (line, timeout) = (line.clone(), self.timeouts.request);
+        let (connection, timeout) = (connection.clone(), self.timeouts.request);
         let request = HeartbeatRequest {
             broker_id: heartbeat.broker.0,
             broker_epoch: heartbeat.epoch,
@@ -317,7 +335,7 @@ impl Links {
             ..Default::default()
         };
         tokio::spawn(async move {
-            let response = async { line.peer().await.ok()?.heartbeat(request).await.ok() };
+            let response = async { connection.peer().await.ok()?.heartbeat(request).await.ok() };
             answer(match tokio::time::timeout(timeout, response).await {
                 Ok(Some(response)) => read_session(&response),
                 Ok(None) | Err(_) => Err(no_leader()),
@@ -328,18 +346,20 @@ impl Links {
 
     /// The channel that receives completed disk jobs.
     pub(super) fn inputs(&self) -> &mpsc::Sender<Input> {
-        &self.gate.inputs
+        &self.input_queue.inputs
     }
 
     /// Introduces this node to every controller that has no introduction in flight.
-    pub(super) fn ask_all(&self, report: &Report) {
+    pub(super) fn introduce_to_all(&self, report: &Report) {
         let (report, timeout) = (report.to_wire(), self.timeouts.request);
-        for (address, asking) in self.asked() {
-            let Ok(permit) = Arc::clone(&asking.turn).try_acquire_owned() else { continue };
-            let (address, line) = (address.clone(), asking.line.clone());
+        for (address, introducer) in self.introducers() {
+            let Ok(permit) = Arc::clone(&introducer.in_flight).try_acquire_owned() else {
+                continue;
+            };
+            let (address, connection) = (address.clone(), introducer.connection.clone());
             let (inputs, report) = (self.inputs().clone(), report.clone());
             tokio::spawn(async move {
-                if let Ok(peer) = line.peer().await
+                if let Ok(peer) = connection.peer().await
                     && let Ok(Ok(answer)) =
                         tokio::time::timeout(timeout, peer.introduce(report)).await
                     && let Some(answer) = Report::from_wire(answer)
@@ -353,8 +373,8 @@ impl Links {
 }
 
 /// Sends a command once. Returns its outcome, and a metadata end offset that includes the command.
-async fn submit(line: &Line, message: CommandRequest) -> (OpenOutcome, i64) {
-    let Ok(peer) = line.peer().await else { return (Err(no_leader()), 0) };
+async fn submit(connection: &LazyConnection, message: CommandRequest) -> (OpenOutcome, i64) {
+    let Ok(peer) = connection.peer().await else { return (Err(no_leader()), 0) };
     match tokio::time::timeout(FORWARD_TIMEOUT, peer.submit(message)).await {
         Ok(Ok(CommandResponse { reply, offset, .. })) => {
             (OpenReply::decode_outcome(&reply).unwrap_or_else(|_| Err(unknown_outcome())), offset)
@@ -393,28 +413,33 @@ fn read_session(response: &HeartbeatResponse) -> Result<SessionState, CommandErr
 }
 
 /// Receives a controller's messages for this node, and connects again when the stream ends.
-async fn follow(line: Line, request: FollowRequest, gate: Gate, first_pause: Duration) {
+async fn follow(
+    connection: LazyConnection,
+    request: FollowRequest,
+    input_queue: InputQueue,
+    first_pause: Duration,
+) {
     let mut pause = first_pause;
     loop {
-        if let Ok(peer) = line.peer().await
+        if let Ok(peer) = connection.peer().await
             && let Ok(mut messages) = peer.follow(request.clone()).await
         {
             while let Ok(Some(message)) = messages.message().await {
                 // If the queue is full, the message is dropped and Raft resends it.
-                gate.raft_message(message);
+                input_queue.raft_message(message);
                 pause = first_pause;
             }
         }
         tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+        pause = (pause * 2).min(BACKOFF_MAX);
     }
 }
 
 /// Carries messages to a peer, and connects again when the stream breaks. It does so even if there is no
 /// message: a port that refuses the connection shows at once that the peer's process is gone.
-async fn carry(
+async fn send_messages(
     address: String,
-    line: Line,
+    connection: LazyConnection,
     mut queue: mpsc::Receiver<RaftMessage>,
     inputs: mpsc::Sender<Input>,
     first_pause: Duration,
@@ -423,7 +448,7 @@ async fn carry(
     let mut pause = first_pause;
     loop {
         let begun = Instant::now();
-        match line.peer().await {
+        match connection.peer().await {
             Ok(peer) => {
                 let (sender, stream) = peer.messages();
                 if let Some(message) = next.take() {
@@ -441,14 +466,16 @@ async fn carry(
                 }
             }
             // If the queue is full, the next attempt reports the refused connection.
-            Err(Unreached::Refused) => drop(inputs.try_send(Input::Refused(address.clone()))),
+            Err(DialError::Refused) => {
+                drop(inputs.try_send(Input::ConnectionRefused(address.clone())))
+            }
             Err(_) => {}
         }
-        if begun.elapsed() > LASTED {
+        if begun.elapsed() > BACKOFF_RESET_AFTER {
             pause = first_pause;
         } else {
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(PAUSE_MAX);
+            pause = (pause * 2).min(BACKOFF_MAX);
         }
         // Keep only the newest queued message, because it supersedes the older ones.
         while let Ok(message) = queue.try_recv() {
@@ -462,7 +489,7 @@ mod tests {
     use super::super::handle::{Caller, Target};
     use super::*;
     use crate::core::raft_id_of;
-    use crate::grpc::stand_in::{StandIn, quorum_name, report};
+    use crate::grpc::mock::{MockController, quorum_name, report};
     use headwater_metadata::command::{Command, CommandReply, CreateTopics};
     use std::net::TcpListener;
     use std::sync::mpsc::channel;
@@ -470,17 +497,18 @@ mod tests {
 
     #[tokio::test]
     async fn a_command_whose_answer_is_lost_is_not_sent_again() {
-        let (leader, address) = StandIn::start(report(1, Some("ours")));
+        let (leader, address) = MockController::start(report(1, Some("ours")));
         let address = address.to_string();
         let node = BrokerId(1);
-        let (gate, mut inputs) = Gate::open(Arc::default());
-        let configured = Configured { voters: [(node, address)].into(), ..Configured::default() };
-        let mut links = Links::open(configured, QuorumTimeouts::default(), gate);
+        let (input_queue, mut inputs) = InputQueue::open(Arc::default());
+        let config = LinkConfig { voters: [(node, address)].into(), ..LinkConfig::default() };
+        let mut links = Links::open(config, QuorumTimeouts::default(), input_queue);
         links.join(quorum_name("ours"), None);
         let mut forward = async |command: &Command| {
             let (answer, answered) = oneshot::channel();
             let caller = Caller::new(Box::new(move |outcome| drop(answer.send(outcome))));
-            let request = Request { command: command.clone().into(), caller, target: Target::Here };
+            let request =
+                PendingCommand { command: command.clone().into(), caller, target: Target::Here };
             links.forward(raft_id_of(node), request, watch::Sender::default().subscribe());
             tokio::select! {
                 outcome = answered => outcome.unwrap(),
@@ -502,9 +530,9 @@ mod tests {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let entered = runtime.enter();
         let node = BrokerId(1);
-        let (gate, _inputs) = Gate::open(Arc::default());
-        let configured = Configured { voters: [(node, address)].into(), ..Configured::default() };
-        let links = Links::open(configured, QuorumTimeouts::default(), gate);
+        let (input_queue, _inputs) = InputQueue::open(Arc::default());
+        let config = LinkConfig { voters: [(node, address)].into(), ..LinkConfig::default() };
+        let links = Links::open(config, QuorumTimeouts::default(), input_queue);
         let command = Command::CreateTopics(CreateTopics::default());
         let (sender, answers) = channel();
         let forward = || {
@@ -513,7 +541,8 @@ mod tests {
                 sender.send(outcome.unwrap_err().code).unwrap();
             };
             let caller = Caller::new(Box::new(answer));
-            let request = Request { command: command.clone().into(), caller, target: Target::Here };
+            let request =
+                PendingCommand { command: command.clone().into(), caller, target: Target::Here };
             links.forward(raft_id_of(node), request, watch::Sender::default().subscribe());
         };
         (0..FORWARDS_MAX).for_each(|_| forward());

@@ -1,16 +1,16 @@
 //! A node in a networked quorum: it bootstraps a quorum or joins one, then runs as a voter or an observer.
 
-use super::gate::{Gate, Input, refuse};
-use super::handle::{Ask, ControllerHandle, OnCommitted, QUEUE_MAX, Shared, lock};
-use super::links::{ASK_EVERY, Configured, Links};
-use super::runner::{Runner, StartError, World, random_id};
-use super::visit::check_survivor;
+use super::handle::{ControllerHandle, ControllerRequest, OnCommitted, QUEUE_MAX, Shared, lock};
+use super::input_queue::{Input, InputQueue, refuse};
+use super::links::{INTRODUCE_EVERY, LinkConfig, Links};
+use super::other_controllers::check_survivor;
+use super::runner::{Runner, StartError, ThreadEnvironment, random_id};
 use crate::core::{MEMBERS_MAX, QuorumTimeouts};
 use crate::driver::{ControllerOptions, Membership, OpenError};
 use crate::first_start::{
-    FirstStart, FirstVoters, FolderError, Next, Profile, Stage, VoterFolder, VoterSet,
+    FirstStart, FirstVoters, MetadataDir, MetadataDirError, Next, Profile, Stage, VoterSet,
 };
-use crate::grpc::{Credentials, Entrance, Guard, Metadata, Peer, router, url};
+use crate::grpc::{Acceptor, Credentials, Guard, Metadata, Peer, router, url};
 use headwater_client::Security;
 use headwater_metadata::command::CommandError;
 use headwater_metadata::image::Endpoint;
@@ -110,7 +110,7 @@ pub enum MemberError {
 #[derive(Debug, thiserror::Error)]
 enum FirstStartError {
     #[error(transparent)]
-    Folder(#[from] FolderError),
+    MetadataDir(#[from] MetadataDirError),
     #[error(transparent)]
     Open(#[from] OpenError),
     #[error("the controller's listener cannot be used: {0}")]
@@ -174,7 +174,7 @@ struct Member {
 }
 
 impl Member {
-    fn run(self, on_committed: OnCommitted, mut requests: mpsc::Receiver<Ask>) {
+    fn run(self, on_committed: OnCommitted, mut requests: mpsc::Receiver<ControllerRequest>) {
         let shared = Arc::clone(&self.shared);
         let outcome = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let failure = match outcome {
@@ -200,7 +200,7 @@ impl Member {
     async fn become_member(
         self,
         on_committed: OnCommitted,
-        requests: &mut mpsc::Receiver<Ask>,
+        requests: &mut mpsc::Receiver<ControllerRequest>,
     ) -> Result<Option<Runner>, FirstStartError> {
         let Self { mut options, quorum, network, seed, shared } = self;
         let first = quorum.first_voters();
@@ -217,33 +217,40 @@ impl Member {
         let addresses = voters.values().chain(&bootstrap).cloned().collect();
         let is_only_local =
             bootstrap.len() == 1 && bootstrap.iter().all(|address| is_local(address));
-        let (gate, mut inputs) = Gate::open(Arc::clone(&shared));
+        let (input_queue, mut inputs) = InputQueue::open(Arc::clone(&shared));
         let QuorumNetwork { more_listeners, connect_timeout, broker_listener, credentials, guards } =
             network;
         let metadata = Some(newest_image(&shared));
         let credentials =
             Arc::new(Credentials { listeners: credentials, configured: addresses, metadata });
-        let configured = Configured {
+        let configured = LinkConfig {
             voters,
             bootstrap,
             connect_timeout,
             broker_listener,
             credentials: Arc::clone(&credentials),
         };
-        let mut links = Links::open(configured, timeouts, gate.clone());
+        let mut links = Links::open(configured, timeouts, input_queue.clone());
         let listens = listener.is_some();
         let mut guards = guards.into_iter();
         for listener in listener.into_iter().chain(more_listeners) {
-            serve(listener, guards.next(), gate.clone(), Arc::clone(&shared))?;
+            serve(listener, guards.next(), input_queue.clone(), Arc::clone(&shared))?;
         }
         let new = (Uuid::from_random(random_id()), options.initialize.cluster_id.clone());
         let (folder, record) =
-            VoterFolder::open(Arc::clone(&options.disk), &options.log_folder, options.node, new)?;
+            MetadataDir::open(Arc::clone(&options.disk), &options.log_folder, options.node, new)?;
         let mut first_start = FirstStart::with_profile(options.node, first, record, profile);
         if is_only_local {
             first_start.trust_single_address();
         }
-        let agreed = agree(&mut first_start, &folder, &mut links, &mut inputs, requests, &shared);
+        let agreed = form_or_join_quorum(
+            &mut first_start,
+            &folder,
+            &mut links,
+            &mut inputs,
+            requests,
+            &shared,
+        );
         let Some(set) = agreed.await? else { return Ok(None) };
         if folder.is_newly_recovered(&set)?
             && let Some(reason) =
@@ -253,10 +260,10 @@ impl Member {
         }
         options.initialize.cluster_id = set.cluster_id.clone();
         let membership = Membership { timeouts, ..first_start.membership(&set) };
-        gate.identify_as(first_start.report());
+        input_queue.identify_as(first_start.report());
         links.join(set.name(), (!listens).then_some(membership.raft_id));
-        let world = World::member(on_committed, shared, links, inputs);
-        let mut runner = Runner::open_member(options, membership, seed, world)?;
+        let env = ThreadEnvironment::member(on_committed, shared, links, inputs);
+        let mut runner = Runner::open_member(options, membership, seed, env)?;
         runner.keep_sessions(session_timeout);
         Ok(Some(runner))
     }
@@ -284,15 +291,15 @@ fn caught_up_image(shared: &Arc<Shared>) -> Metadata {
 fn serve(
     listener: TcpListener,
     guard: Option<Arc<dyn Guard>>,
-    gate: Gate,
+    input_queue: InputQueue,
     shared: Arc<Shared>,
 ) -> Result<(), std::io::Error> {
-    let (metadata, places) = (newest_image(&shared), Arc::new(Semaphore::new(CONNECTIONS_MAX)));
+    let (metadata, permits) = (newest_image(&shared), Arc::new(Semaphore::new(CONNECTIONS_MAX)));
     let acls = caught_up_image(&shared);
-    let refused = move |reason, detail: &str| shared.refused.note(reason, detail);
-    let incoming = Entrance { guard, metadata, acls, places, refused }
+    let refused = move |reason, detail: &str| shared.refused.record(reason, detail);
+    let incoming = Acceptor { guard, metadata, acls, permits, on_refused: refused }
         .open(tokio::net::TcpListener::from_std(listener)?);
-    let server = router(Arc::new(gate)).serve_with_incoming(incoming);
+    let server = router(Arc::new(input_queue)).serve_with_incoming(incoming);
     tokio::spawn(async move {
         if let Err(error) = server.await {
             tracing::error!(%error, "the controller's listener has failed");
@@ -302,17 +309,17 @@ fn serve(
 }
 
 /// Polls the controllers until this node has formed a quorum with them, or their quorum has added it.
-async fn agree(
+async fn form_or_join_quorum(
     first_start: &mut FirstStart,
-    folder: &VoterFolder,
+    dir: &MetadataDir,
     links: &mut Links,
     inputs: &mut mpsc::Receiver<Input>,
-    requests: &mut mpsc::Receiver<Ask>,
+    requests: &mut mpsc::Receiver<ControllerRequest>,
     shared: &Shared,
 ) -> Result<Option<VoterSet>, FirstStartError> {
-    let mut turns = tokio::time::interval(ASK_EVERY);
+    let mut turns = tokio::time::interval(INTRODUCE_EVERY);
     turns.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut told = String::new();
+    let mut logged = String::new();
     loop {
         if let Some(reason) = first_start.failure() {
             return Err(FirstStartError::Refused(reason));
@@ -320,7 +327,7 @@ async fn agree(
         let reason = match first_start.next() {
             Next::Vote(set) => return Ok(Some(set)),
             Next::Write(record) => {
-                folder.save(&record)?;
+                dir.save(&record)?;
                 if let Stage::Prepared(set) = &record.stage {
                     let voters: Vec<_> = set.voters.iter().map(|voter| voter.node.0).collect();
                     tracing::info!(id = set.cluster_id, ?voters, "a new cluster begins");
@@ -328,20 +335,20 @@ async fn agree(
                 first_start.written(record);
                 continue;
             }
-            Next::Wait(obstacles) => first_start.describe_with(&obstacles, &links.unreached()),
+            Next::Wait(obstacles) => first_start.describe_with(&obstacles, &links.dial_errors()),
         };
         tokio::select! {
             _ = turns.tick() => {
                 links.route(first_start.controllers());
-                links.ask_all(&first_start.report());
-                if reason != told {
+                links.introduce_to_all(&first_start.report());
+                if reason != logged {
                     tracing::info!("the first start waits: {reason}");
-                    told = reason;
+                    logged = reason;
                 }
             }
             input = inputs.recv() => match input {
                 Some(Input::Report(address, report)) => first_start.take_from(&address, *report),
-                Some(Input::Introduced(_, reply)) => {
+                Some(Input::Introduction(_, reply)) => {
                     let _ = reply.send(Ok(first_start.report().to_wire()));
                 }
                 Some(Input::Command(_, reply, _)) => refuse(reply, waiting(&reason)),

@@ -110,7 +110,7 @@ impl Quorum {
     fn decide(&self, command: &Command) -> (BrokerId, CommandReply) {
         loop {
             for (&node, Node { handle, .. }) in &self.nodes {
-                match ask(handle, command) {
+                match submit(handle, command) {
                     Ok(reply) => return (node, reply),
                     Err(error) => assert!(RETRIED.contains(&error.code), "{error}"),
                 }
@@ -129,7 +129,7 @@ impl Quorum {
     }
 }
 
-fn ask(handle: &ControllerHandle, command: &Command) -> Result<CommandReply, CommandError> {
+fn submit(handle: &ControllerHandle, command: &Command) -> Result<CommandReply, CommandError> {
     let (sender, answer) = mpsc::channel();
     handle.submit(command.clone(), Box::new(move |outcome| sender.send(outcome).unwrap()));
     answer.recv_timeout(WAIT_MAX).unwrap()

@@ -1,22 +1,22 @@
 //! The thread that connects the core to storage.
 
-mod gate;
 pub(crate) mod handle;
+mod input_queue;
+mod keep_alive;
 mod links;
 mod member;
 #[cfg(test)]
 mod member_tests;
+mod other_controllers;
 mod probes;
-mod pulse;
 mod runner;
 #[cfg(test)]
 mod tests;
 mod timings;
-mod visit;
 
 pub use crate::compat::shell::Answer;
 pub use handle::{ControllerHandle, OnCommitted, SessionAnswer};
 pub use member::{MemberError, QuorumNetwork, QuorumOptions};
+pub use other_controllers::OtherControllers;
 pub use runner::StartError;
 pub use timings::RaftTimings;
-pub use visit::OtherControllers;

@@ -4,9 +4,9 @@
 //! network. So it counts only if the address accepted a connection while this incarnation of the broker had a stream to
 //! this controller.
 
-use super::gate::Input;
-use super::links::ASK_EVERY;
-use crate::grpc::line::{Unreached, addresses_of, connect};
+use super::input_queue::Input;
+use super::links::INTRODUCE_EVERY;
+use crate::grpc::dial::{DialError, addresses_of, connect};
 use headwater_metadata::image::{Image, Vote};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -69,11 +69,11 @@ impl Probe {
         let task = async move {
             let Some(at) = search(&addresses, &mut changes).await else { return };
             while changes.wait_for(|has_stream| !has_stream).await.is_ok() {
-                if matches!(connect(at, PROBE_TIMEOUT).await, Err(Unreached::Refused)) {
+                if matches!(connect(at, PROBE_TIMEOUT).await, Err(DialError::Refused)) {
                     // If the queue is full, the next attempt reports it.
                     let _ = inputs.try_send(Input::BrokerGone(raft_id));
                 }
-                tokio::time::sleep(ASK_EVERY).await;
+                tokio::time::sleep(INTRODUCE_EVERY).await;
             }
         };
         Self { has_stream, _task: JoinSet::from_iter([task]) }

@@ -1,16 +1,18 @@
 //! The controller's thread: it receives commands, drains the queue, and runs the driver.
 
-use super::gate::{Input, refuse};
-use super::handle::{Ask, OnCommitted, OpenAnswer, Request, Shared, Target, lock, stopped};
+use super::handle::{
+    CommandCallback, ControllerRequest, OnCommitted, PendingCommand, Shared, Target, lock, stopped,
+};
+use super::input_queue::{Input, refuse};
+use super::keep_alive::KeepAlive;
 use super::links::{Links, no_leader, write_session};
-use super::pulse::Pulse;
 use crate::core::{
     Committed, MessageError, QuorumStatus, TICK, VoterStatus, node_of, not_controller, overloaded,
     raft_id_of, unknown_outcome,
 };
 use crate::driver::{
-    ControllerOptions, DiskJob, DriveError, Driver, EndedJob, Membership, OpenError, PieceJob,
-    Surroundings,
+    ChunkJob, ControllerOptions, DiskJob, DriveError, Driver, DriverEnvironment, EndedJob,
+    Membership, OpenError,
 };
 use crate::grpc::{CommandResponse, RaftMessage, SnapshotChunk, SnapshotRequest};
 use crate::storage::{SnapshotJob, StorageError, WrittenSnapshot};
@@ -35,7 +37,7 @@ const BATCH_MAX: usize = 1_000;
 const LEADERLESS_TICKS: u32 = 30;
 
 /// How long a stopping leader waits for another voter to take over.
-const HAND_OVER_MAX: Duration = Duration::from_secs(1);
+const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The maximum number of commands that wait for an active controller.
 const LEADERLESS_MAX: usize = 1_000;
@@ -59,14 +61,14 @@ pub enum StartError {
 
 /// Everything that the thread owns.
 pub(super) struct Runner {
-    driver: Driver<OpenAnswer>,
-    world: World,
+    driver: Driver<CommandCallback>,
+    env: ThreadEnvironment,
     /// Commands that wait for an active controller.
-    leaderless: Vec<Request>,
+    leaderless: Vec<PendingCommand>,
 }
 
 /// The driver's interface to the rest of the process.
-pub(super) struct World {
+pub(super) struct ThreadEnvironment {
     on_committed: OnCommitted,
     shared: Arc<Shared>,
     /// The snapshot that another thread is writing.
@@ -77,28 +79,28 @@ pub(super) struct World {
 
 /// The connections to the other voters, and the inputs from them.
 struct Peers {
-    pulse: Arc<Pulse>,
+    keep_alive: Arc<KeepAlive>,
     inputs: mpsc::Receiver<Input>,
     /// A permit for each snapshot chunk that is being read.
     reads: Arc<Semaphore>,
     /// Ticks without a leader.
     leaderless_ticks: u32,
     /// Whether this node polls the others at the next tick. It polls at every second tick.
-    asks_next: bool,
+    polls_next_tick: bool,
 }
 
 impl Peers {
     /// Does the periodic work of one tick.
-    fn tick(&mut self, driver: &Driver<OpenAnswer>) {
-        self.pulse.renew(driver);
+    fn tick(&mut self, driver: &Driver<CommandCallback>) {
+        self.keep_alive.renew(driver);
         self.route(driver);
-        if self.asks_next {
-            if let Some(report) = driver.question() {
-                self.pulse.links().ask_all(&report);
+        if self.polls_next_tick {
+            if let Some(report) = driver.introduction() {
+                self.keep_alive.links().introduce_to_all(&report);
             }
-            self.pulse.links().probe_brokers(driver.image());
+            self.keep_alive.links().probe_brokers(driver.image());
         }
-        self.asks_next = !self.asks_next;
+        self.polls_next_tick = !self.polls_next_tick;
         self.leaderless_ticks = match driver.quorum().leader {
             Some(_) => 0,
             None => self.leaderless_ticks.saturating_add(1),
@@ -112,18 +114,18 @@ impl Peers {
         }
     }
 
-    fn route(&mut self, driver: &Driver<OpenAnswer>) {
+    fn route(&mut self, driver: &Driver<CommandCallback>) {
         let mut controllers = driver.controllers();
         controllers.remove(&node_of(driver.raft_id()));
-        self.pulse.links().route(controllers);
+        self.keep_alive.links().route(controllers);
     }
 
     /// Reads a snapshot chunk on another thread. If no permit is free, the response stream closes and the peer retries.
-    fn read(&self, job: PieceJob, answer: mpsc::Sender<Result<SnapshotChunk, tonic::Status>>) {
+    fn read(&self, job: ChunkJob, answer: mpsc::Sender<Result<SnapshotChunk, tonic::Status>>) {
         let Ok(permit) = Arc::clone(&self.reads).try_acquire_owned() else { return };
         tokio::task::spawn_blocking(move || {
             match job.run() {
-                Ok(piece) => drop(answer.try_send(Ok(piece))),
+                Ok(chunk) => drop(answer.try_send(Ok(chunk))),
                 Err(error) => tracing::debug!(%error, "a peer asks for a snapshot that is gone"),
             }
             drop(permit);
@@ -131,7 +133,7 @@ impl Peers {
     }
 }
 
-impl World {
+impl ThreadEnvironment {
     fn alone(on_committed: OnCommitted, shared: Arc<Shared>) -> Self {
         Self { on_committed, shared, snapshot: None, peers: None }
     }
@@ -143,14 +145,15 @@ impl World {
         inputs: mpsc::Receiver<Input>,
     ) -> Self {
         let reads = Arc::new(Semaphore::new(READS_MAX));
-        let pulse = Pulse::start(links, &shared);
-        let peers = Some(Peers { pulse, inputs, reads, leaderless_ticks: 0, asks_next: true });
+        let keep_alive = KeepAlive::start(links, &shared);
+        let peers =
+            Some(Peers { keep_alive, inputs, reads, leaderless_ticks: 0, polls_next_tick: true });
         Self { peers, ..Self::alone(on_committed, shared) }
     }
 }
 
-impl Surroundings for World {
-    type Ticket = OpenAnswer;
+impl DriverEnvironment for ThreadEnvironment {
+    type Ticket = CommandCallback;
 
     fn now_ms(&mut self) -> i64 {
         now_ms()
@@ -164,17 +167,17 @@ impl Surroundings for World {
         *lock(&self.shared.image) = Arc::clone(&committed.image);
         if let Some(peers) = &self.peers {
             // A broker that has just registered may become active and die before the next tick.
-            peers.pulse.links().probe_brokers(&committed.image);
+            peers.keep_alive.links().probe_brokers(&committed.image);
         }
         (self.on_committed)(committed);
         self.shared.applied.send_replace(committed.image.position().end.0);
     }
 
-    fn answer(&mut self, answer: OpenAnswer, outcome: Result<CommandReply, CommandError>) {
-        self.answer_open(answer, outcome.map(OpenReply::from));
+    fn answer(&mut self, answer: CommandCallback, outcome: Result<CommandReply, CommandError>) {
+        self.respond(answer, outcome.map(OpenReply::from));
     }
 
-    fn answer_open(&mut self, answer: OpenAnswer, outcome: OpenOutcome) {
+    fn respond(&mut self, answer: CommandCallback, outcome: OpenOutcome) {
         answer(outcome);
     }
 
@@ -206,26 +209,26 @@ impl Surroundings for World {
 
     fn send(&mut self, message: RaftMessage) {
         if let Some(peers) = &self.peers {
-            peers.pulse.links().send(message);
+            peers.keep_alive.links().send(message);
         }
     }
 
     fn fetch(&mut self, from: u64, request: SnapshotRequest) {
         if let Some(peers) = &self.peers {
-            peers.pulse.links().fetch(from, request);
+            peers.keep_alive.links().fetch(from, request);
         }
     }
 
     fn snapshot_refused(&mut self, problem: &str) {
-        self.shared.refused.note("false snapshot", problem);
+        self.shared.refused.record("false snapshot", problem);
     }
 
     fn run(&mut self, job: DiskJob) -> Option<EndedJob> {
         let Some(peers) = &self.peers else { return Some(job.run()) };
-        let inputs = peers.pulse.links().inputs().clone();
+        let inputs = peers.keep_alive.links().inputs().clone();
         tokio::task::spawn_blocking(move || {
             // The receiver is gone if the controller has failed.
-            let _ = inputs.blocking_send(Input::Ended(job.run()));
+            let _ = inputs.blocking_send(Input::JobEnded(job.run()));
         });
         None
     }
@@ -239,9 +242,9 @@ impl Runner {
         shared: Arc<Shared>,
     ) -> Result<Self, StartError> {
         let seed = getrandom::u64().map_err(StartError::Random)?;
-        let mut world = World::alone(on_committed, shared);
-        let driver = Driver::open(options, seed, &mut world)?;
-        Ok(Self::new(driver, world))
+        let mut env = ThreadEnvironment::alone(on_committed, shared);
+        let driver = Driver::open(options, seed, &mut env)?;
+        Ok(Self::new(driver, env))
     }
 
     /// Opens the metadata directory of a member of a larger quorum. Must be called within a runtime.
@@ -249,16 +252,16 @@ impl Runner {
         options: ControllerOptions,
         membership: Membership,
         seed: u64,
-        mut world: World,
+        mut env: ThreadEnvironment,
     ) -> Result<Self, OpenError> {
-        let driver = Driver::open_member(options, membership, seed, &mut world)?;
-        Ok(Self::new(driver, world))
+        let driver = Driver::open_member(options, membership, seed, &mut env)?;
+        Ok(Self::new(driver, env))
     }
 
-    fn new(driver: Driver<OpenAnswer>, world: World) -> Self {
-        let mut runner = Self { driver, world, leaderless: Vec::new() };
-        *lock(&runner.world.shared.image) = Arc::clone(runner.driver.image());
-        runner.tell();
+    fn new(driver: Driver<CommandCallback>, env: ThreadEnvironment) -> Self {
+        let mut runner = Self { driver, env, leaderless: Vec::new() };
+        *lock(&runner.env.shared.image) = Arc::clone(runner.driver.image());
+        runner.publish_status();
         runner
     }
 
@@ -269,7 +272,7 @@ impl Runner {
     }
 
     /// Runs until it is asked to stop, or cannot go on.
-    pub(super) fn run(mut self, mut requests: mpsc::Receiver<Ask>) {
+    pub(super) fn run(mut self, mut requests: mpsc::Receiver<ControllerRequest>) {
         match tokio::runtime::Builder::new_current_thread().enable_time().build() {
             Ok(runtime) => {
                 let outcome = runtime.block_on(self.serve(&mut requests));
@@ -284,7 +287,7 @@ impl Runner {
     pub(super) fn run_in(
         mut self,
         network: &tokio::runtime::Runtime,
-        mut requests: mpsc::Receiver<Ask>,
+        mut requests: mpsc::Receiver<ControllerRequest>,
     ) {
         let outcome = std::thread::scope(|scope| {
             let (_running, ended) = oneshot::channel::<()>();
@@ -297,10 +300,10 @@ impl Runner {
         self.end(outcome, requests);
     }
 
-    fn end(mut self, outcome: Result<(), String>, mut requests: mpsc::Receiver<Ask>) {
+    fn end(mut self, outcome: Result<(), String>, mut requests: mpsc::Receiver<ControllerRequest>) {
         if let Err(error) = outcome {
             tracing::error!(error, "the controller stops");
-            *lock(&self.world.shared.failure) = Some(error);
+            *lock(&self.env.shared.failure) = Some(error);
         } else if let Err(error) = self.driver.close() {
             tracing::warn!(%error, "the metadata directory was not closed cleanly");
         }
@@ -314,21 +317,24 @@ impl Runner {
     }
 
     /// Closes the queue and rejects all commands in it.
-    pub(super) fn refuse_all(requests: &mut mpsc::Receiver<Ask>) {
+    pub(super) fn refuse_all(requests: &mut mpsc::Receiver<ControllerRequest>) {
         requests.close();
         while let Ok(request) = requests.try_recv() {
             request.refuse(stopped());
         }
     }
 
-    async fn serve(&mut self, requests: &mut mpsc::Receiver<Ask>) -> Result<(), DriveError> {
+    async fn serve(
+        &mut self,
+        requests: &mut mpsc::Receiver<ControllerRequest>,
+    ) -> Result<(), DriveError> {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         // Declared outside the loop, or every peer message and tick would reset the deadline.
         let mut retry_at = Instant::now();
         loop {
-            let (peers, is_connected) = (self.driver.has_peers(), self.world.peers.is_some());
-            let shared = Arc::clone(&self.world.shared);
+            let (peers, is_connected) = (self.driver.has_peers(), self.env.peers.is_some());
+            let shared = Arc::clone(&self.env.shared);
             let full = self.driver.stalled().is_some();
             if !full {
                 retry_at = Instant::now() + FULL_RETRY;
@@ -338,66 +344,69 @@ impl Runner {
                 request = requests.recv(), if !full || peers => request,
                 () = tokio::time::sleep_until(retry_at), if full => {
                     // An active controller that cannot write never sees a decision commit, not even its own.
-                    if self.driver.hand_over() {
+                    if self.driver.transfer_leadership() {
                         tracing::warn!("another controller is asked to lead: this one has no room for metadata");
                     }
-                    self.driver.retry(&mut self.world)?;
+                    self.driver.retry(&mut self.env)?;
                     retry_at = Instant::now() + FULL_RETRY;
-                    self.tell();
+                    self.publish_status();
                     continue;
                 }
                 () = shared.stop.notified() => None,
-                written = finished(&mut self.world.snapshot) => {
+                written = await_snapshot(&mut self.env.snapshot) => {
                     self.driver.snapshot_ended(written, now_ms());
                     self.work()?;
                     continue;
                 }
-                input = next_input(&mut self.world.peers) => {
+                input = next_input(&mut self.env.peers) => {
                     self.handle(input)?;
                     self.work()?;
                     continue;
                 }
                 // Without a listener no other node can join, so an idle process needs no ticks.
                 _ = ticks.tick(), if is_connected => {
-                    self.driver.note_disk(*lock(&shared.disk));
+                    self.driver.set_disk_health(*lock(&shared.disk));
                     self.driver.tick();
-                    if let Some(peers) = &mut self.world.peers {
+                    if let Some(peers) = &mut self.env.peers {
                         peers.tick(&self.driver);
                     }
-                    self.look_for_leader();
+                    self.retry_leaderless();
                     self.work()?;
                     continue;
                 }
             };
             let Some(first) = first else { return self.finish(requests).await };
-            self.take_any(first);
+            self.handle_request(first);
             for _ in 1..BATCH_MAX {
                 let Ok(request) = requests.try_recv() else { break };
-                self.take_any(request);
+                self.handle_request(request);
             }
             self.work()?;
         }
     }
 
     /// Completes the work that was queued before the shutdown.
-    async fn finish(&mut self, requests: &mut mpsc::Receiver<Ask>) -> Result<(), DriveError> {
+    async fn finish(
+        &mut self,
+        requests: &mut mpsc::Receiver<ControllerRequest>,
+    ) -> Result<(), DriveError> {
         requests.close();
         while let Ok(request) = requests.try_recv() {
-            self.take_any(request);
+            self.handle_request(request);
         }
         self.work()?;
-        self.hand_over().await?;
-        if let Some(peers) = &self.world.peers {
-            peers.pulse.stop();
+        self.transfer_leadership().await?;
+        if let Some(peers) = &self.env.peers {
+            peers.keep_alive.stop();
         }
-        if self.world.snapshot.is_some() {
-            let written = finished(&mut self.world.snapshot).await;
+        if self.env.snapshot.is_some() {
+            let written = await_snapshot(&mut self.env.snapshot).await;
             self.driver.snapshot_ended(written, now_ms());
             self.work()?;
         }
         // A disk job on another thread may still own the metadata directory.
-        while self.driver.is_folder_away() && self.world.peers.is_some() {
-            if let input @ Input::Ended(_) = next_input(&mut self.world.peers).await {
+        while self.driver.is_storage_busy() && self.env.peers.is_some() {
+            if let input @ Input::JobEnded(_) = next_input(&mut self.env.peers).await {
                 self.handle(input)?;
             }
         }
@@ -405,15 +414,15 @@ impl Runner {
     }
 
     /// Transfers leadership to another voter before this one stops, so that the quorum keeps a leader.
-    async fn hand_over(&mut self) -> Result<(), DriveError> {
-        if !self.driver.hand_over() {
+    async fn transfer_leadership(&mut self) -> Result<(), DriveError> {
+        if !self.driver.transfer_leadership() {
             return Ok(());
         }
         self.work()?;
-        let end = Instant::now() + HAND_OVER_MAX;
+        let end = Instant::now() + LEADER_TRANSFER_TIMEOUT;
         while self.driver.quorum().leader == Some(self.driver.raft_id()) {
             tokio::select! {
-                input = next_input(&mut self.world.peers) => {
+                input = next_input(&mut self.env.peers) => {
                     self.handle(input)?;
                     self.work()?;
                 }
@@ -425,40 +434,40 @@ impl Runner {
 
     /// Handles an input from another voter or from the disk.
     fn handle(&mut self, input: Input) -> Result<(), DriveError> {
-        let Self { driver, world, .. } = self;
+        let Self { driver, env, .. } = self;
         match input {
             Input::Message(message, _bytes) => {
-                if let Err(error) = driver.receive(message, world) {
-                    world.shared.refused.note(reason_of(&error), error);
+                if let Err(error) = driver.receive(message, env) {
+                    env.shared.refused.record(reason_of(&error), error);
                 }
             }
             Input::Follow(request, _) if request.cluster_id != driver.quorum_name() => {
-                world.shared.refused.note(OTHER_CLUSTER, request.cluster_id)
+                env.shared.refused.record(OTHER_CLUSTER, request.cluster_id)
             }
-            Input::Request(request, _) if request.cluster_id != driver.quorum_name() => {
-                world.shared.refused.note(OTHER_CLUSTER, request.cluster_id)
+            Input::ChunkRequest(request, _) if request.cluster_id != driver.quorum_name() => {
+                env.shared.refused.record(OTHER_CLUSTER, request.cluster_id)
             }
             Input::Command(request, reply, _) if request.cluster_id != driver.quorum_name() => {
-                world.shared.refused.note(OTHER_CLUSTER, request.cluster_id);
+                env.shared.refused.record(OTHER_CLUSTER, request.cluster_id);
                 refuse(reply, not_controller());
             }
             Input::Follow(request, stream) => {
                 // A voter gets its messages at its own address only.
                 let votes =
                     driver.quorum().voters.iter().any(|voter| voter.raft_id == request.from);
-                if let Some(peers) = world.peers.as_mut().filter(|_| !votes) {
-                    peers.pulse.links().add_observer(request.from, stream);
+                if let Some(peers) = env.peers.as_mut().filter(|_| !votes) {
+                    peers.keep_alive.links().add_observer(request.from, stream);
                 }
             }
-            Input::Request(request, answer) => {
-                let job = driver.read_piece(&request);
-                if let Some(peers) = &world.peers {
+            Input::ChunkRequest(request, answer) => {
+                let job = driver.read_snapshot_chunk(&request);
+                if let Some(peers) = &env.peers {
                     peers.read(job, answer);
                 }
             }
-            Input::Piece(from, piece) => driver.take_piece(from, piece, world)?,
-            Input::Introduced(asking, reply) => {
-                if let Some(answer) = driver.answer_to(&asking) {
+            Input::Chunk(from, chunk) => driver.handle_snapshot_chunk(from, chunk, env)?,
+            Input::Introduction(asking, reply) => {
+                if let Some(answer) = driver.handle_introduction(&asking) {
                     let _ = reply.send(Ok(answer.to_wire()));
                 }
             }
@@ -466,7 +475,7 @@ impl Runner {
                 let command = match OpenCommand::decode(&request.command) {
                     Ok(command) => command,
                     Err(error) => {
-                        world.shared.refused.note("malformed", &error);
+                        env.shared.refused.record("malformed", &error);
                         refuse(
                             reply,
                             CommandError::new(ErrorCode::InvalidRequest, error.to_string()),
@@ -474,7 +483,7 @@ impl Runner {
                         return Ok(());
                     }
                 };
-                let shared = Arc::clone(&world.shared);
+                let shared = Arc::clone(&env.shared);
                 let answer = move |outcome: OpenOutcome| {
                     // This node has already committed the command, so the image includes it.
                     let offset = lock(&shared.image).position().end.0;
@@ -483,14 +492,14 @@ impl Runner {
                         CommandResponse { reply: reply_bytes, offset, ..Default::default() };
                     let _ = reply.send(Ok(response));
                 };
-                driver.take_open(Box::new(answer), command, world);
+                driver.submit_open(Box::new(answer), command, env);
             }
-            Input::NotTaken(request) => self.take(request),
+            Input::NotAccepted(request) => self.route_command(request),
             Input::Heartbeat(heartbeat, reply) => {
                 let _ = reply.send(Ok(write_session(driver.heartbeat(&heartbeat))));
             }
-            Input::Refused(address) => {
-                let links = world.peers.as_ref().map(|peers| peers.pulse.links());
+            Input::ConnectionRefused(address) => {
+                let links = env.peers.as_ref().map(|peers| peers.keep_alive.links());
                 for node in links.iter().flat_map(|links| links.nodes_at(&address)) {
                     driver.refused(raft_id_of(node));
                 }
@@ -498,81 +507,84 @@ impl Runner {
             Input::BrokerGone(raft_id) => driver.refused(raft_id),
             Input::Report(_, report) => {
                 driver.take_report(*report);
-                if let Some(peers) = &mut world.peers {
+                if let Some(peers) = &mut env.peers {
                     peers.route(driver);
                 }
             }
-            Input::Ended(job) => driver.job_ended(job, world)?,
+            Input::JobEnded(job) => driver.job_ended(job, env)?,
         }
         Ok(())
     }
 
-    fn take_any(&mut self, ask: Ask) {
+    fn handle_request(&mut self, ask: ControllerRequest) {
         match ask {
-            Ask::Command(request) => self.take(request),
-            Ask::Snapshot => self.driver.request_snapshot(),
-            Ask::Heartbeat(heartbeat, answer) => answer(self.driver.heartbeat(&heartbeat)),
+            ControllerRequest::Command(request) => self.route_command(request),
+            ControllerRequest::Snapshot => self.driver.request_snapshot(),
+            ControllerRequest::Heartbeat(heartbeat, answer) => {
+                answer(self.driver.heartbeat(&heartbeat))
+            }
         }
     }
 
-    fn take(&mut self, request: Request) {
-        let Some(Peers { pulse, .. }) = &self.world.peers else { return self.decide(request) };
+    fn route_command(&mut self, request: PendingCommand) {
+        let Some(Peers { keep_alive, .. }) = &self.env.peers else { return self.decide(request) };
         let Target::Leader(until) = request.target else { return self.decide(request) };
         if self.driver.is_active() {
             return self.decide(request);
         }
         if Instant::now().into_std() >= until {
-            return request.caller.answer(Err(no_leader()));
+            return request.caller.respond(Err(no_leader()));
         }
         match self.driver.quorum().leader {
             Some(leader) if leader != self.driver.raft_id() => {
-                pulse.links().forward(leader, request, self.world.shared.applied.subscribe());
+                keep_alive.links().forward(leader, request, self.env.shared.applied.subscribe());
             }
             // An elected node becomes active once it has applied everything that earlier leaders committed.
             _ if self.leaderless.len() < LEADERLESS_MAX => self.leaderless.push(request),
-            _ => request.caller.answer(Err(overloaded())),
+            _ => request.caller.respond(Err(overloaded())),
         }
     }
 
-    fn decide(&mut self, request: Request) {
-        self.driver.take_open(request.caller.into_answer(), request.command, &mut self.world);
+    fn decide(&mut self, request: PendingCommand) {
+        self.driver.submit_open(request.caller.into_callback(), request.command, &mut self.env);
     }
 
     /// Retries the commands that wait for an active controller.
-    fn look_for_leader(&mut self) {
+    fn retry_leaderless(&mut self) {
         for request in std::mem::take(&mut self.leaderless) {
-            self.take(request);
+            self.route_command(request);
         }
     }
 
     fn work(&mut self) -> Result<(), DriveError> {
-        if let Some(peers) = &self.world.peers {
-            peers.pulse.follow(&self.driver);
+        if let Some(peers) = &self.env.peers {
+            peers.keep_alive.renew_after_election(&self.driver);
         }
         // Measure first, because a single voter commits within `work`.
-        self.measure();
-        self.driver.work(&mut self.world)?;
-        self.tell();
+        self.update_metrics();
+        self.driver.work(&mut self.env)?;
+        self.publish_status();
         Ok(())
     }
 
-    fn measure(&self) {
+    fn update_metrics(&self) {
         let metrics = self.driver.metrics();
-        *lock(&self.world.shared.metrics) = metrics;
-        lock(&self.world.shared.stopwatch).note(&metrics, Instant::now().into_std());
+        *lock(&self.env.shared.metrics) = metrics;
+        lock(&self.env.shared.stopwatch).record(&metrics, Instant::now().into_std());
     }
 
-    fn tell(&mut self) {
-        let shared = &self.world.shared;
+    fn publish_status(&mut self) {
+        let shared = &self.env.shared;
         // The driver publishes each image before this call.
         if self.driver.has_caught_up() {
             shared.caught_up.get_or_init(|| ());
         }
-        *lock(&self.world.shared.obstacle) = self.driver.obstacle().map(str::to_owned);
+        *lock(&self.env.shared.not_ready_reason) =
+            self.driver.not_ready_reason().map(str::to_owned);
         let now = self.driver.quorum();
-        let before = std::mem::replace(&mut *lock(&self.world.shared.quorum), now.clone());
-        self.measure();
-        if self.world.peers.is_some() {
+        let before = std::mem::replace(&mut *lock(&self.env.shared.quorum), now.clone());
+        self.update_metrics();
+        if self.env.peers.is_some() {
             log_changes(&before, &now);
         }
     }
@@ -613,7 +625,7 @@ async fn next_input(peers: &mut Option<Peers>) -> Input {
 }
 
 /// Waits for the snapshot that is being written. Never returns if there is none.
-async fn finished(
+async fn await_snapshot(
     snapshot: &mut Option<oneshot::Receiver<Result<WrittenSnapshot, StorageError>>>,
 ) -> Result<WrittenSnapshot, StorageError> {
     let outcome = match snapshot {

@@ -3,7 +3,7 @@
 use super::*;
 use crate::core::{Committed, SnapshotEvery};
 use crate::driver::{ControllerOptions, OpenError};
-use crate::first_start::{FolderRecord, Stage, Voter, VoterSet};
+use crate::first_start::{MetadataDirRecord, Stage, Voter, VoterSet};
 use headwater_log::{Disk, DiskOptions, MemoryDisk, RealDisk};
 use headwater_metadata::command::{
     Command, CommandError, CommandReply, CreateTopics, DeleteTopics, InitializeCluster, NewTopic,
@@ -21,11 +21,11 @@ use std::thread::JoinHandle;
 /// Only a failing test waits for this long.
 const WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(120);
 
-fn options(folder: &Path) -> ControllerOptions {
+fn options(dir: &Path) -> ControllerOptions {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::start(DiskOptions::default()).unwrap());
     ControllerOptions {
         disk,
-        log_folder: folder.to_owned(),
+        log_folder: dir.to_owned(),
         node: BrokerId(0),
         initialize: InitializeCluster {
             cluster_id: "first".into(),
@@ -52,7 +52,7 @@ fn start(options: ControllerOptions) -> Running {
 }
 
 impl Running {
-    fn ask(&self, command: Command) -> Result<CommandReply, CommandError> {
+    fn submit(&self, command: Command) -> Result<CommandReply, CommandError> {
         let (sender, receiver) = mpsc::channel();
         self.handle.submit(command, Box::new(move |outcome| sender.send(outcome).unwrap()));
         receiver.recv_timeout(WAIT_MAX).unwrap()
@@ -73,9 +73,9 @@ impl Running {
     }
 
     /// Copies the files that a crash at this moment would leave into a new directory.
-    fn crashed_copy(&self, folder: &Path) -> tempfile::TempDir {
+    fn crashed_copy(&self, dir: &Path) -> tempfile::TempDir {
         let copy = tempfile::tempdir().unwrap();
-        let from = folder.join("__cluster_metadata-0");
+        let from = dir.join("__cluster_metadata-0");
         let to = copy.path().join("__cluster_metadata-0");
         std::fs::create_dir(&to).unwrap();
         for entry in std::fs::read_dir(from).unwrap() {
@@ -113,29 +113,29 @@ fn content(image: &Image) -> Vec<headwater_metadata::record::MetadataRecord> {
 
 #[test]
 fn metadata_survives_a_clean_stop_and_a_crash() {
-    let folder = tempfile::tempdir().unwrap();
-    let running = start(options(folder.path()));
+    let dir = tempfile::tempdir().unwrap();
+    let running = start(options(dir.path()));
     assert_eq!(running.handle.image().cluster_id().map(|id| &**id), Some("first"));
-    running.ask(register(0)).unwrap();
-    let reply = running.ask(create(["a".into(), "b".into(), "not good".into()])).unwrap();
+    running.submit(register(0)).unwrap();
+    let reply = running.submit(create(["a".into(), "b".into(), "not good".into()])).unwrap();
     let CommandReply::TopicsCreated(results) = reply else { panic!("{reply:?}") };
     assert_eq!(results.iter().filter(|result| result.is_ok()).count(), 2);
     // The image with a change is always published before the response.
     assert!(running.handle.image().topic_named("a").is_some());
     let before = running.stop();
 
-    let mut other = options(folder.path());
+    let mut other = options(dir.path());
     other.initialize.cluster_id = "second".into();
     let running = start(other);
     assert_eq!(content(&running.handle.image()), content(&before));
     assert_eq!(running.handle.quorum().epoch.0, 2);
     assert_eq!(running.handle.quorum().leader, Some(1));
     let topics = vec![TopicRef::Name("a".into())];
-    running.ask(Command::DeleteTopics(DeleteTopics { topics })).unwrap();
+    running.submit(Command::DeleteTopics(DeleteTopics { topics })).unwrap();
     let before = running.handle.image();
     assert!(before.topic_named("a").is_none());
-    let copy = running.crashed_copy(folder.path());
-    running.ask(create(["after the copy".into()])).unwrap();
+    let copy = running.crashed_copy(dir.path());
+    running.submit(create(["after the copy".into()])).unwrap();
     running.stop();
 
     let running = start(options(copy.path()));
@@ -145,24 +145,24 @@ fn metadata_survives_a_clean_stop_and_a_crash() {
 
 #[test]
 fn the_log_stays_short_with_ten_thousand_topics() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut small = options(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let mut small = options(dir.path());
     small.snapshot_every = SnapshotEvery { entries: 100, bytes: u64::MAX };
     let running = start(small.clone());
-    running.ask(register(0)).unwrap();
+    running.submit(register(0)).unwrap();
     for batch in 0..100 {
         // 100 topics of one partition in a request: 200 records.
         let names = (0..100).map(|number| format!("topic-{batch}-{number}"));
-        running.ask(create(names)).unwrap();
+        running.submit(create(names)).unwrap();
     }
     let one_by_one = 400;
     for number in 0..one_by_one {
-        running.ask(create([format!("single-{number}")])).unwrap();
+        running.submit(create([format!("single-{number}")])).unwrap();
     }
     let before = running.stop();
     assert_eq!(before.topic_count(), 10_000 + one_by_one);
 
-    let metadata = folder.path().join("__cluster_metadata-0");
+    let metadata = dir.path().join("__cluster_metadata-0");
     let files: Vec<_> = std::fs::read_dir(&metadata)
         .unwrap()
         .map(|entry| entry.unwrap())
@@ -186,14 +186,14 @@ fn the_log_stays_short_with_ten_thousand_topics() {
 
 #[test]
 fn each_published_delta_continues_from_the_previous_image() {
-    let folder = tempfile::tempdir().unwrap();
-    let running = start(options(folder.path()));
-    running.ask(register(0)).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let running = start(options(dir.path()));
+    running.submit(register(0)).unwrap();
     for number in 0..20 {
-        running.ask(create([format!("t{number}")])).unwrap();
+        running.submit(create([format!("t{number}")])).unwrap();
     }
     let topics = vec![TopicRef::Name("t3".into())];
-    running.ask(Command::DeleteTopics(DeleteTopics { topics })).unwrap();
+    running.submit(Command::DeleteTopics(DeleteTopics { topics })).unwrap();
     let followed = running.followed.lock().unwrap();
     let mut previous = Image::default();
     let mut known = std::collections::BTreeSet::new();
@@ -218,16 +218,16 @@ fn each_published_delta_continues_from_the_previous_image() {
 
 #[test]
 fn many_callers_share_the_thread() {
-    let folder = tempfile::tempdir().unwrap();
-    let running = start(options(folder.path()));
-    running.ask(register(0)).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let running = start(options(dir.path()));
+    running.submit(register(0)).unwrap();
     let running = Arc::new(running);
     let callers: Vec<_> = (0..4)
         .map(|caller| {
             let running = Arc::clone(&running);
             std::thread::spawn(move || {
                 for number in 0..50 {
-                    running.ask(create([format!("c{caller}-{number}")])).unwrap();
+                    running.submit(create([format!("c{caller}-{number}")])).unwrap();
                 }
             })
         })
@@ -241,13 +241,13 @@ fn many_callers_share_the_thread() {
 
 #[test]
 fn an_unusable_metadata_directory_is_rejected_at_start() {
-    let folder = tempfile::tempdir().unwrap();
-    let running = start(options(folder.path()));
-    running.ask(register(0)).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let running = start(options(dir.path()));
+    running.submit(register(0)).unwrap();
     running.stop();
-    let state = folder.path().join("__cluster_metadata-0/raft-state");
+    let state = dir.path().join("__cluster_metadata-0/raft-state");
     std::fs::write(&state, b"damaged").unwrap();
-    let refused = ControllerHandle::start(options(folder.path()), Box::new(|_| {}));
+    let refused = ControllerHandle::start(options(dir.path()), Box::new(|_| {}));
     let Err(error) = refused else { panic!("it started") };
     assert!(matches!(error, StartError::Open(OpenError::Storage(_))));
     assert!(error.to_string().contains("raft-state is damaged"), "{error}");
@@ -256,9 +256,9 @@ fn an_unusable_metadata_directory_is_rejected_at_start() {
 #[test]
 fn a_voter_of_a_larger_quorum_does_not_start_alone() {
     let disk = MemoryDisk::new();
-    let folder = Path::new("/data/__cluster_metadata-0");
+    let dir = Path::new("/data/__cluster_metadata-0");
     disk.create_folder(Path::new("/data")).unwrap();
-    disk.create_folder(folder).unwrap();
+    disk.create_folder(dir).unwrap();
     let mut alone = options(Path::new("/data"));
     alone.disk = Arc::new(disk.clone());
     let voter = |node| Voter { node: BrokerId(node), folder: Uuid([node as u8 + 1; 16]) };
@@ -268,18 +268,18 @@ fn a_voter_of_a_larger_quorum_does_not_start_alone() {
         voters: nodes.map(voter).collect(),
     };
     for stage in [Stage::Prepared(set(0..3)), Stage::Committed(set(0..3))] {
-        let record = FolderRecord { folder: voter(0).folder, cluster_id: "c".into(), stage };
-        record.save(&disk, folder).unwrap();
+        let record = MetadataDirRecord { folder: voter(0).folder, cluster_id: "c".into(), stage };
+        record.save(&disk, dir).unwrap();
         let Err(error) = ControllerHandle::start(alone.clone(), Box::new(|_| {})) else {
             panic!("it started")
         };
         let text = error.to_string();
         assert!(text.contains("a quorum with nodes 1, 2"), "{text}");
-        assert_eq!(disk.list(folder).unwrap().len(), 1, "nothing was written");
+        assert_eq!(disk.list(dir).unwrap().len(), 1, "nothing was written");
     }
     let stage = Stage::Committed(set(0..1));
-    let record = FolderRecord { folder: voter(0).folder, cluster_id: "c".into(), stage };
-    record.save(&disk, folder).unwrap();
+    let record = MetadataDirRecord { folder: voter(0).folder, cluster_id: "c".into(), stage };
+    record.save(&disk, dir).unwrap();
     start(alone).stop();
 }
 
@@ -289,7 +289,7 @@ fn a_full_disk_delays_commands_and_loses_none() {
     let mut on_memory = options(Path::new("/data"));
     on_memory.disk = Arc::new(disk.clone());
     let running = start(on_memory.clone());
-    running.ask(register(0)).unwrap();
+    running.submit(register(0)).unwrap();
     // Room for a few more entries, but not for all.
     disk.plan_failures(|plan| plan.capacity_bytes = Some(8_000));
     let (sender, receiver) = mpsc::channel();
@@ -338,6 +338,6 @@ fn an_extension_gets_the_same_reply_as_an_open_and_as_a_released_command() {
     let answer = Box::new(move |outcome| sender.send(outcome).unwrap());
     running.handle.submit_open(extension.clone().into(), answer);
     assert_eq!(receiver.recv_timeout(WAIT_MAX).unwrap(), Ok(reply.clone()));
-    assert_eq!(running.ask(extension.into()), Ok(reply.into()));
+    assert_eq!(running.submit(extension.into()), Ok(reply.into()));
     running.stop();
 }

@@ -32,8 +32,8 @@ pub struct RaftTimings {
 pub(super) struct Stopwatch {
     /// The start of the present window.
     since: Option<Instant>,
-    present: Window,
-    before: Window,
+    current: Window,
+    previous: Window,
     log_end: Option<EndOffset>,
     uncommitted: VecDeque<(EndOffset, Instant)>,
     candidate_since: Option<Instant>,
@@ -55,7 +55,7 @@ struct Samples {
 
 impl Stopwatch {
     /// Records the controller's current state.
-    pub(super) fn note(&mut self, own: &RaftMetrics, now: Instant) {
+    pub(super) fn record(&mut self, own: &RaftMetrics, now: Instant) {
         self.advance(now);
         match own.state {
             "candidate" | "prospective" => {
@@ -64,7 +64,7 @@ impl Stopwatch {
             "unattached" => {}
             _ => {
                 if let Some(since) = self.candidate_since.take() {
-                    self.present.elections.add(now - since);
+                    self.current.elections.add(now - since);
                 }
             }
         }
@@ -74,19 +74,19 @@ impl Stopwatch {
             return self.uncommitted.clear();
         }
         if appended > 0 {
-            self.present.appends += appended;
+            self.current.appends += appended;
             self.uncommitted.push_back((own.log_end, now));
             self.uncommitted.truncate(TIMED_MAX);
         }
         let committed = self.uncommitted.partition_point(|(end, _)| *end <= own.high_watermark);
         for (_, since) in self.uncommitted.drain(..committed) {
-            self.present.commits.add(now - since);
+            self.current.commits.add(now - since);
         }
     }
 
     pub(super) fn read(&mut self, now: Instant) -> RaftTimings {
         let covered = WINDOW + self.advance(now);
-        let Self { present, before, .. } = self;
+        let Self { current: present, previous: before, .. } = self;
         let [commit_mean_ms, commit_max_ms] = present.commits.mean_and_max_ms(before.commits);
         let [election_mean_ms, election_max_ms] =
             present.elections.mean_and_max_ms(before.elections);
@@ -105,7 +105,7 @@ impl Stopwatch {
         let since = self.since.get_or_insert(now);
         while now - *since >= WINDOW {
             *since += WINDOW;
-            self.before = std::mem::take(&mut self.present);
+            self.previous = std::mem::take(&mut self.current);
         }
         now - *since
     }
@@ -139,7 +139,7 @@ mod tests {
             (9, "follower", 30, 30),
         ] {
             let (log_end, high_watermark) = (EndOffset(end), EndOffset(committed));
-            watch.note(
+            watch.record(
                 &RaftMetrics { state, log_end, high_watermark, ..Default::default() },
                 at(seconds),
             );

@@ -38,11 +38,7 @@ pub(super) struct EntryLog {
 
 impl EntryLog {
     /// Opens the log and validates all of it.
-    pub(super) fn open(
-        disk: Arc<dyn Disk>,
-        folder: &Path,
-        now_ms: i64,
-    ) -> Result<Self, StorageError> {
+    pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, now_ms: i64) -> Result<Self, StorageError> {
         let identity = LogIdentity {
             topic: METADATA_TOPIC.to_owned(),
             topic_id: METADATA_TOPIC_ID,
@@ -60,7 +56,7 @@ impl EntryLog {
         };
         let log = Log::open(
             Arc::clone(&disk),
-            folder,
+            dir,
             identity,
             Arc::new(config),
             now_ms,
@@ -128,7 +124,7 @@ impl EntryLog {
     }
 
     /// Discards the whole log, and restarts it after entry `index`.
-    pub(super) fn restart_behind(&mut self, index: u64, now_ms: i64) -> Result<(), StorageError> {
+    pub(super) fn restart_after(&mut self, index: u64, now_ms: i64) -> Result<(), StorageError> {
         let start = Offset(offset_of(index.saturating_add(1)));
         self.log.truncate_fully_and_start_at(start, now_ms)?;
         Ok(())

@@ -41,9 +41,9 @@ impl HardStateFile {
     /// directory not synced yet), or its first write was torn.
     pub(super) fn open(
         disk: &dyn Disk,
-        folder: &Path,
+        dir: &Path,
     ) -> Result<(Self, Option<HardState>), StorageError> {
-        let path = folder.join(RAFT_STATE_FILE);
+        let path = dir.join(RAFT_STATE_FILE);
         let content = read_whole(disk, &path, 2 * SLOT_DISTANCE)?;
         let newest = content.as_deref().and_then(newest);
         if let Some(bytes) = &content
@@ -56,7 +56,7 @@ impl HardStateFile {
         let (number, state) = newest.unwrap_or_default();
         let mut opened = Self { file, number, state, copies: 0 };
         let slots = content.as_deref().into_iter().flat_map(slots);
-        opened.copies = slots.filter(|(_, other)| is_same_promise(*other, state)).count();
+        opened.copies = slots.filter(|(_, other)| is_same_term_and_vote(*other, state)).count();
         if opened.copies > 0 {
             // The last process may have been killed before it synced its newest slot.
             opened.file.sync()?;
@@ -78,7 +78,7 @@ impl HardStateFile {
         let position = (number % 2) * SLOT_DISTANCE;
         self.file.write_at(&[&slot(number, state)], position)?;
         self.file.sync()?;
-        let kept = self.copies > 0 && is_same_promise(state, self.state);
+        let kept = self.copies > 0 && is_same_term_and_vote(state, self.state);
         self.copies = 1 + usize::from(kept);
         self.number = number;
         self.state = state;
@@ -88,29 +88,29 @@ impl HardStateFile {
 
 /// Whether a directory holds a voter's hard state, readable or damaged. A file that is empty or whose first write was
 /// torn holds none; an aborted start leaves such a file.
-pub(crate) fn has_votes(disk: &dyn Disk, folder: &Path) -> Result<bool, StorageError> {
-    let content = read_whole(disk, &path(folder), 2 * SLOT_DISTANCE)?;
+pub(crate) fn has_hard_state(disk: &dyn Disk, dir: &Path) -> Result<bool, StorageError> {
+    let content = read_whole(disk, &path(dir), 2 * SLOT_DISTANCE)?;
     Ok(content.is_some_and(|bytes| newest(&bytes).is_some() || !first_write_torn(&bytes)))
 }
 
 /// The commit index stored in a directory, or 0 if none can be read.
-pub(super) fn committed(disk: &dyn Disk, folder: &Path) -> Result<u64, StorageError> {
-    let content = read_whole(disk, &path(folder), 2 * SLOT_DISTANCE)?;
+pub(super) fn committed(disk: &dyn Disk, dir: &Path) -> Result<u64, StorageError> {
+    let content = read_whole(disk, &path(dir), 2 * SLOT_DISTANCE)?;
     Ok(content.as_deref().and_then(newest).map_or(0, |(_, state)| state.commit))
 }
 
 /// Creates the file durably, unless it is there.
-pub(crate) fn begin_votes(disk: &dyn Disk, folder: &Path) -> Result<(), StorageError> {
-    if let (mut file, None) = HardStateFile::open(disk, folder)? {
+pub(crate) fn create_hard_state(disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
+    if let (mut file, None) = HardStateFile::open(disk, dir)? {
         file.write(HardState::default())?;
-        disk.run(&DiskTask::SyncFolder(folder.to_owned()))?;
+        disk.run(&DiskTask::SyncFolder(dir.to_owned()))?;
     }
     Ok(())
 }
 
 /// The path of the file in a directory, for messages and tests.
-pub(super) fn path(folder: &Path) -> PathBuf {
-    folder.join(RAFT_STATE_FILE)
+pub(super) fn path(dir: &Path) -> PathBuf {
+    dir.join(RAFT_STATE_FILE)
 }
 
 fn slot(number: u64, state: HardState) -> BytesMut {
@@ -125,7 +125,7 @@ fn slot(number: u64, state: HardState) -> BytesMut {
     bytes
 }
 
-fn is_same_promise(one: HardState, other: HardState) -> bool {
+fn is_same_term_and_vote(one: HardState, other: HardState) -> bool {
     (one.term, one.vote) == (other.term, other.vote)
 }
 

@@ -2,7 +2,9 @@
 //! entry.
 
 use super::{METADATA_TOPIC, StorageError, hard_state, snapshot};
-use headwater_log::check::{CheckOptions, Severity, Surroundings, check_partition, find_first_gap};
+use headwater_log::check::{
+    CheckOptions, CheckpointedState, Severity, check_partition, find_first_gap,
+};
 use headwater_log::{Disk, DiskTask};
 use headwater_types::EndOffset;
 use std::path::{Path, PathBuf};
@@ -28,26 +30,26 @@ pub struct LostEntries {
 /// A file cannot be read.
 pub fn find_lost_entries(
     disk: &dyn Disk,
-    log_folder: &Path,
+    log_dir: &Path,
 ) -> Result<Option<LostEntries>, StorageError> {
-    let folder = log_folder.join(format!("{METADATA_TOPIC}-0"));
-    let committed = hard_state::committed(disk, &folder)?;
+    let dir = log_dir.join(format!("{METADATA_TOPIC}-0"));
+    let committed = hard_state::committed(disk, &dir)?;
     if committed == 0 {
         return Ok(None);
     }
     // The stored commit index may lag behind a snapshot.
-    let snapshots = snapshot::list(disk, &folder)?;
+    let snapshots = snapshot::list(disk, &dir)?;
     let committed = snapshots.iter().map(|file| file.index).fold(committed, u64::max);
     // Entry n has the offset n - 1.
     let end = EndOffset(i64::try_from(committed).unwrap_or(i64::MAX));
-    let around = Surroundings { recovery_point: Some(end), ..Surroundings::default() };
-    let report = check_partition(disk, &folder, &around, CheckOptions::default(), &mut |_| {})?;
+    let around = CheckpointedState { recovery_point: Some(end), ..CheckpointedState::default() };
+    let report = check_partition(disk, &dir, &around, CheckOptions::default(), &mut |_| {})?;
     let damage = report.findings.iter().filter(|finding| finding.severity() == Severity::Damage);
     let is_damaged = damage.filter_map(|finding| finding.offsets).any(|lost| lost.first.0 < end.0);
     // A power cut may leave a gap after the committed entries, because the sectors of one write reach the disk in any
     // order.
     let has_gap =
-        report.gaps > 0 && find_first_gap(disk, &folder)?.is_some_and(|first| end.covers(first));
+        report.gaps > 0 && find_first_gap(disk, &dir)?.is_some_and(|first| end.covers(first));
     if !is_damaged && !has_gap {
         return Ok(None);
     }
@@ -56,7 +58,7 @@ pub fn find_lost_entries(
     let last = committed.max(report.end.0.unsigned_abs());
     let mut covering = snapshots.into_iter().filter(|file| file.index >= last);
     let is_covered = covering.any(|file| snapshot::read(disk, &file).is_ok());
-    Ok((!is_covered).then_some(LostEntries { folder, committed }))
+    Ok((!is_covered).then_some(LostEntries { folder: dir, committed }))
 }
 
 /// Like `find_lost_entries`, for use before the log is opened. If entries are lost, it removes the segments that the
@@ -64,8 +66,8 @@ pub fn find_lost_entries(
 ///
 /// # Errors
 /// A file cannot be read or removed.
-pub fn salvage(disk: &dyn Disk, log_folder: &Path) -> Result<Option<LostEntries>, StorageError> {
-    let Some(lost) = find_lost_entries(disk, log_folder)? else { return Ok(None) };
+pub fn salvage(disk: &dyn Disk, log_dir: &Path) -> Result<Option<LostEntries>, StorageError> {
+    let Some(lost) = find_lost_entries(disk, log_dir)? else { return Ok(None) };
     let newest = snapshot::list(disk, &lost.folder)?.pop();
     let Some(newest) = newest.filter(|file| snapshot::read(disk, file).is_ok()) else {
         return Ok(Some(lost));
@@ -86,5 +88,5 @@ pub fn salvage(disk: &dyn Disk, log_folder: &Path) -> Result<Option<LostEntries>
         disk.run(&DiskTask::Unlink(lost.folder.join(name)))?;
         disk.run(&DiskTask::SyncFolder(lost.folder.clone()))?;
     }
-    find_lost_entries(disk, log_folder)
+    find_lost_entries(disk, log_dir)
 }

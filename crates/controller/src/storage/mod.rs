@@ -16,20 +16,19 @@ mod transfer;
 pub use batch::BatchError;
 pub use entry_log::{METADATA_TOPIC, METADATA_TOPIC_ID};
 pub use hard_state::RAFT_STATE_FILE;
-pub(crate) use hard_state::{begin_votes, has_votes};
+pub(crate) use hard_state::{create_hard_state, has_hard_state};
 pub use lost::{LostEntries, find_lost_entries, salvage};
-pub(crate) use rival::{note_rival_term, rival_term};
+pub(crate) use rival::{record_rival_term, rival_term};
 #[cfg(feature = "net")]
-pub(crate) use transfer::PIECE_BYTES;
-pub(crate) use transfer::{IncomingSnapshot, Piece, PieceError, ReceivedSnapshot, SnapshotSource};
+pub(crate) use transfer::CHUNK_BYTES;
+pub(crate) use transfer::{Chunk, ChunkError, IncomingSnapshot, ReceivedSnapshot, SnapshotSource};
 
 use self::entry_log::EntryLog;
 use self::hard_state::HardStateFile;
 use self::snapshot::SnapshotFile;
 use crate::core::{HardState, Restored, SnapshotMark, Write};
 use headwater_log::{
-    AppendError, ChangeError, Disk, DiskError, DiskTask, OpenError, ReadError,
-    create_folder_durably,
+    AppendError, ChangeError, Disk, DiskError, DiskTask, OpenError, ReadError, create_dir_durably,
 };
 use headwater_metadata::image::Image;
 use std::path::{Path, PathBuf};
@@ -130,7 +129,7 @@ impl StorageError {
     pub fn is_full(&self) -> bool {
         match self {
             Self::Disk(error) | Self::AppendLog(AppendError::Full(error)) => {
-                error.lacks_only_room()
+                error.is_retriable_full()
             }
             _ => false,
         }
@@ -138,11 +137,13 @@ impl StorageError {
 
     /// Whether the directory can no longer be trusted: it is gone, or a failed sync may have dropped the entries of
     /// other files.
-    pub(crate) fn is_final(&self) -> bool {
+    pub(crate) fn is_fatal(&self) -> bool {
         match self {
-            Self::Disk(error) | Self::AppendLog(AppendError::Offline(error)) => error.is_of_sync(),
+            Self::Disk(error) | Self::AppendLog(AppendError::Offline(error)) => {
+                error.is_sync_failure()
+            }
             Self::ChangeLog(ChangeError::Offline(error)) => {
-                error.is_of_sync() || error.is_not_found()
+                error.is_sync_failure() || error.is_not_found()
             }
             _ => false,
         }
@@ -157,7 +158,7 @@ fn damaged_list(damaged: &[String]) -> String {
 #[derive(Debug)]
 pub struct Storage {
     disk: Arc<dyn Disk>,
-    folder: PathBuf,
+    metadata_dir: PathBuf,
     log: EntryLog,
     hard_state: HardStateFile,
     /// Oldest first.
@@ -170,7 +171,7 @@ pub struct Storage {
 #[derive(Debug)]
 pub struct SnapshotJob {
     disk: Arc<dyn Disk>,
-    folder: PathBuf,
+    metadata_dir: PathBuf,
     mark: SnapshotMark,
     image: Arc<Image>,
 }
@@ -190,7 +191,7 @@ impl SnapshotJob {
     ///
     /// The snapshot cannot be written. Existing files are unchanged.
     pub fn run(self) -> Result<WrittenSnapshot, StorageError> {
-        let file = snapshot::write(&*self.disk, &self.folder, &self.mark, &self.image)?;
+        let file = snapshot::write(&*self.disk, &self.metadata_dir, &self.mark, &self.image)?;
         Ok(WrittenSnapshot { file, mark: self.mark })
     }
 }
@@ -210,23 +211,23 @@ pub struct Opened {
 #[cfg(feature = "net")]
 pub(crate) fn ends_with_snapshot(
     disk: &dyn Disk,
-    folder: &Path,
+    dir: &Path,
     term: u64,
 ) -> Result<bool, StorageError> {
-    let committed = hard_state::committed(disk, folder)?;
-    let newest = snapshot::list(disk, folder)?.pop();
+    let committed = hard_state::committed(disk, dir)?;
+    let newest = snapshot::list(disk, dir)?.pop();
     Ok(newest.is_some_and(|file| file.term == term && file.index >= committed))
 }
 
 /// Rejects a directory of Kafka's controller, which is recognized by its vote file. If the metadata directory is new,
 /// this creates the log directory, which may be missing too.
-fn prepare(disk: &dyn Disk, log_folder: &Path, folder: &Path) -> Result<(), StorageError> {
-    match disk.list(folder) {
+fn prepare(disk: &dyn Disk, log_dir: &Path, dir: &Path) -> Result<(), StorageError> {
+    match disk.list(dir) {
         Ok(entries) if entries.iter().any(|entry| entry.name == KAFKA_QUORUM_STATE) => {
-            Err(StorageError::OfKafka { folder: folder.to_owned() })
+            Err(StorageError::OfKafka { folder: dir.to_owned() })
         }
         Ok(_) => Ok(()),
-        Err(error) if error.is_not_found() => Ok(create_folder_durably(disk, log_folder)?),
+        Err(error) if error.is_not_found() => Ok(create_dir_durably(disk, log_dir)?),
         Err(error) => Err(error.into()),
     }
 }
@@ -237,22 +238,18 @@ impl Storage {
     /// # Errors
     ///
     /// The directory cannot be read, or its contents cannot be trusted. The error says what to do.
-    pub fn open(
-        disk: Arc<dyn Disk>,
-        log_folder: &Path,
-        now_ms: i64,
-    ) -> Result<Opened, StorageError> {
-        let folder = log_folder.join(format!("{METADATA_TOPIC}-0"));
-        prepare(&*disk, log_folder, &folder)?;
+    pub fn open(disk: Arc<dyn Disk>, log_dir: &Path, now_ms: i64) -> Result<Opened, StorageError> {
+        let dir = log_dir.join(format!("{METADATA_TOPIC}-0"));
+        prepare(&*disk, log_dir, &dir)?;
         // Open the log before creating the directory, so that a new log does no work until its first write.
-        let mut log = EntryLog::open(Arc::clone(&disk), &folder, now_ms)?;
-        create_folder_durably(&*disk, &folder)?;
-        let snapshots = snapshot::list(&*disk, &folder)?;
+        let mut log = EntryLog::open(Arc::clone(&disk), &dir, now_ms)?;
+        create_dir_durably(&*disk, &dir)?;
+        let snapshots = snapshot::list(&*disk, &dir)?;
         let (log_start, log_next) = log.range();
 
-        let (hard_state_file, hard_state) = HardStateFile::open(&*disk, &folder)?;
+        let (hard_state_file, hard_state) = HardStateFile::open(&*disk, &dir)?;
         if hard_state.is_none() && (log_next > 1 || !snapshots.is_empty()) {
-            return Err(StorageError::HardStateMissing { path: hard_state::path(&folder) });
+            return Err(StorageError::HardStateMissing { path: hard_state::path(&dir) });
         }
         let mut damaged = Vec::new();
         let mut newest = (SnapshotMark::default(), Image::default());
@@ -275,7 +272,7 @@ impl Storage {
         let (mark, image) = newest;
         if log_next <= mark.index {
             // The log is gone, or was being replaced by a peer's snapshot.
-            log.restart_behind(mark.index, now_ms)?;
+            log.restart_after(mark.index, now_ms)?;
         } else if log_start > mark.index.saturating_add(1) {
             return Err(StorageError::Gap { log_start, snapshot: mark.index, damaged });
         }
@@ -285,7 +282,7 @@ impl Storage {
                 entries.remove(0);
             } else {
                 // Power failed before a peer's snapshot had replaced this log.
-                log.restart_behind(mark.index, now_ms)?;
+                log.restart_after(mark.index, now_ms)?;
                 entries.clear();
             }
         }
@@ -297,8 +294,14 @@ impl Storage {
             hard_state = HardState { term: mark.term, vote: 0, ..hard_state };
         }
         let restored = Restored { hard_state, snapshot: mark, image, entries };
-        let storage =
-            Self { disk, folder, log, hard_state: hard_state_file, snapshots: kept, fresh };
+        let storage = Self {
+            disk,
+            metadata_dir: dir,
+            log,
+            hard_state: hard_state_file,
+            snapshots: kept,
+            fresh,
+        };
         Ok(Opened { storage, restored, damaged_snapshots: damaged })
     }
 
@@ -309,7 +312,7 @@ impl Storage {
     /// A write failed. The node must not acknowledge anything after that.
     pub fn persist(&mut self, write: &Write, now_ms: i64) -> Result<(), StorageError> {
         if let Some(mark) = &write.install {
-            self.log.restart_behind(mark.index, now_ms)?;
+            self.log.restart_after(mark.index, now_ms)?;
         }
         if let Some(mut state) = write.hard_state {
             if let Some(first) = write.entries.first() {
@@ -323,7 +326,7 @@ impl Storage {
             // Directory entries may reach the disk in any order, so sync the hard state file's entry before the log's.
             // The parent directory is synced with the first Raft entries, if there are any.
             let levels = if write.entries.is_empty() { 2 } else { 1 };
-            let folders = self.folder.ancestors().take(levels).map(Path::to_owned).collect();
+            let folders = self.metadata_dir.ancestors().take(levels).map(Path::to_owned).collect();
             self.disk.run(&DiskTask::Sync { files: Vec::new(), folders })?;
         }
         self.log.append(&write.entries, now_ms)
@@ -341,7 +344,12 @@ impl Storage {
         now_ms: i64,
     ) -> Result<SnapshotJob, StorageError> {
         self.log.roll(now_ms)?;
-        Ok(SnapshotJob { disk: Arc::clone(&self.disk), folder: self.folder.clone(), mark, image })
+        Ok(SnapshotJob {
+            disk: Arc::clone(&self.disk),
+            metadata_dir: self.metadata_dir.clone(),
+            mark,
+            image,
+        })
     }
 
     /// Adds a finished snapshot to the list of stored snapshots.
@@ -373,12 +381,13 @@ impl Storage {
 
     /// A reader that serves this directory's snapshots to other members, even while the directory is being written to.
     pub(crate) fn snapshot_source(&self) -> SnapshotSource {
-        SnapshotSource::new(Arc::clone(&self.disk), self.folder.clone())
+        SnapshotSource::new(Arc::clone(&self.disk), self.metadata_dir.clone())
     }
 
     /// The directory of the metadata partition.
-    pub fn folder(&self) -> &Path {
-        &self.folder
+    #[doc(alias = "folder")]
+    pub fn metadata_dir(&self) -> &Path {
+        &self.metadata_dir
     }
 
     /// Closes the storage cleanly.

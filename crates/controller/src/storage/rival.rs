@@ -13,8 +13,8 @@ const VERSION_LINE: &str = "1\n";
 const FILE_BYTES_MAX: u64 = 64;
 
 /// The highest initial term of any recovered quorum that this node has seen, or 0 if it has seen none.
-pub(crate) fn rival_term(disk: &dyn Disk, folder: &Path) -> Result<u64, DiskError> {
-    let path = folder.join(FILE);
+pub(crate) fn rival_term(disk: &dyn Disk, dir: &Path) -> Result<u64, DiskError> {
+    let path = dir.join(FILE);
     let Some(bytes) = read_whole(disk, &path, FILE_BYTES_MAX)? else { return Ok(0) };
     let text = String::from_utf8_lossy(&bytes);
     let term = text.strip_prefix(VERSION_LINE).and_then(|term| term.trim_end().parse().ok());
@@ -22,7 +22,7 @@ pub(crate) fn rival_term(disk: &dyn Disk, folder: &Path) -> Result<u64, DiskErro
 }
 
 /// Durably raises the stored term to at least `term`.
-pub(crate) fn note_rival_term(disk: &dyn Disk, folder: &Path, term: u64) -> Result<(), DiskError> {
-    let term = term.max(rival_term(disk, folder).unwrap_or(0));
-    write_whole_durably(disk, &folder.join(FILE), format!("{VERSION_LINE}{term}\n").as_bytes())
+pub(crate) fn record_rival_term(disk: &dyn Disk, dir: &Path, term: u64) -> Result<(), DiskError> {
+    let term = term.max(rival_term(disk, dir).unwrap_or(0));
+    write_whole_durably(disk, &dir.join(FILE), format!("{VERSION_LINE}{term}\n").as_bytes())
 }

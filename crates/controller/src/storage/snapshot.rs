@@ -18,14 +18,14 @@ use std::path::{Path, PathBuf};
 /// First bytes of a file; the last one is the format's version.
 const MAGIC: [u8; 8] = *b"HWSNAP\0\x01";
 /// The suffix of a snapshot's file name.
-const ENDING: &str = ".checkpoint";
+const SUFFIX: &str = ".checkpoint";
 /// The number of records per chunk.
-const PIECE_RECORDS: usize = 1_000;
-/// The size limit of a chunk. `PIECE_RECORDS` records of the largest size stay below it.
-const PIECE_BYTES_MAX: usize = 256 * 1024 * 1024;
+const CHUNK_RECORDS: usize = 1_000;
+/// The size limit of a chunk. `CHUNK_RECORDS` records of the largest size stay below it.
+const CHUNK_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-const HEAD: u8 = 1;
-const PIECE: u8 = 2;
+const HEADER: u8 = 1;
+const CHUNK: u8 = 2;
 const END: u8 = 3;
 
 /// A snapshot file in the metadata directory.
@@ -39,16 +39,16 @@ pub(super) struct SnapshotFile {
 }
 
 /// The snapshot files in a directory, oldest first. Removes the temporary files of unfinished snapshots.
-pub(super) fn list(disk: &dyn Disk, folder: &Path) -> Result<Vec<SnapshotFile>, StorageError> {
+pub(super) fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<SnapshotFile>, StorageError> {
     let mut files = Vec::new();
-    for entry in disk.list(folder)? {
-        let path = folder.join(&entry.name);
+    for entry in disk.list(dir)? {
+        let path = dir.join(&entry.name);
         if entry.name.ends_with(".checkpoint.tmp") {
             disk.run(&DiskTask::Unlink(path))?;
             continue;
         }
         let Some((offset, epoch)) =
-            entry.name.strip_suffix(ENDING).and_then(|name| name.split_once('-'))
+            entry.name.strip_suffix(SUFFIX).and_then(|name| name.split_once('-'))
         else {
             continue;
         };
@@ -61,18 +61,18 @@ pub(super) fn list(disk: &dyn Disk, folder: &Path) -> Result<Vec<SnapshotFile>, 
 }
 
 /// The path of the snapshot that `mark` identifies.
-pub(super) fn path_of(folder: &Path, mark: &SnapshotMark) -> PathBuf {
-    folder.join(format!("{:020}-{:010}{ENDING}", mark.index, mark.term))
+pub(super) fn path_of(dir: &Path, mark: &SnapshotMark) -> PathBuf {
+    dir.join(format!("{:020}-{:010}{SUFFIX}", mark.index, mark.term))
 }
 
 /// Writes a snapshot durably.
 pub(super) fn write(
     disk: &dyn Disk,
-    folder: &Path,
+    dir: &Path,
     mark: &SnapshotMark,
     image: &Image,
 ) -> Result<SnapshotFile, StorageError> {
-    let path = path_of(folder, mark);
+    let path = path_of(dir, mark);
     let mut temporary = path.clone().into_os_string();
     temporary.push(".tmp");
     let temporary = PathBuf::from(temporary);
@@ -90,19 +90,19 @@ pub(super) fn write(
         position += (head.len() + body.len()) as u64;
         Ok(())
     };
-    put(HEAD, &encode_mark(mark))?;
+    put(HEADER, &encode_mark(mark))?;
     let mut count = 0u64;
     let mut records = image.to_records().peekable();
     while records.peek().is_some() {
-        let records = records.by_ref().take(PIECE_RECORDS).collect();
+        let records = records.by_ref().take(CHUNK_RECORDS).collect();
         let entry = MetadataEntry { records, ..MetadataEntry::default() };
         count += entry.records.len() as u64;
-        put(PIECE, &entry.encode_to_vec())?;
+        put(CHUNK, &entry.encode_to_vec())?;
     }
     put(END, &count.to_be_bytes())?;
     file.sync()?;
     disk.rename(&temporary, &path)?;
-    disk.run(&DiskTask::SyncFolder(folder.to_owned()))?;
+    disk.run(&DiskTask::SyncFolder(dir.to_owned()))?;
     Ok(SnapshotFile { index: mark.index, term: mark.term, path })
 }
 
@@ -128,7 +128,7 @@ pub(super) fn read(
         let crc = fields.get_u32();
         // Check the length against the file's size before allocating.
         let left = handle.length()?.saturating_sub(position).saturating_sub(head.len() as u64);
-        if length > PIECE_BYTES_MAX || length as u64 > left {
+        if length > CHUNK_BYTES_MAX || length as u64 > left {
             return Err(damaged("a piece is longer than the file"));
         }
         let mut body = vec![0; length];
@@ -145,7 +145,7 @@ pub(super) fn read(
         Ok((kind, Bytes::from(body)))
     };
     let mark = match next()? {
-        (HEAD, body) => decode_mark(body).ok_or_else(|| damaged("its head cannot be read"))?,
+        (HEADER, body) => decode_mark(body).ok_or_else(|| damaged("its head cannot be read"))?,
         _ => return Err(damaged("it has no head")),
     };
     if (mark.index, mark.term) != (file.index, file.term) {
@@ -155,7 +155,7 @@ pub(super) fn read(
     let mut count = 0u64;
     loop {
         match next()? {
-            (PIECE, body) => {
+            (CHUNK, body) => {
                 let entry = MetadataEntry::decode(body)
                     .map_err(|error| damaged(&format!("a piece cannot be read: {error}")))?;
                 for record in &entry.records {

@@ -18,8 +18,8 @@ fn state(term: u64) -> HardState {
 
 #[test]
 fn a_vote_survives_damage_to_either_slot() {
-    let (disk, folder) = (MemoryDisk::new(), Path::new("/"));
-    let (mut file, _) = HardStateFile::open(&disk, folder).unwrap();
+    let (disk, dir) = (MemoryDisk::new(), Path::new("/"));
+    let (mut file, _) = HardStateFile::open(&disk, dir).unwrap();
     for term in 1..=2 {
         file.write(state(term)).unwrap();
     }
@@ -27,8 +27,8 @@ fn a_vote_survives_damage_to_either_slot() {
         let disk = disk.kill();
         // Each start repairs the damaged slot.
         for slot in slots {
-            assert!(disk.flip_bit(&hard_state::path(folder), (slot + 20) * 8));
-            assert_eq!(HardStateFile::open(&disk, folder).unwrap().1, Some(state(2)));
+            assert!(disk.flip_bit(&hard_state::path(dir), (slot + 20) * 8));
+            assert_eq!(HardStateFile::open(&disk, dir).unwrap().1, Some(state(2)));
         }
     }
 }
@@ -36,24 +36,24 @@ fn a_vote_survives_damage_to_either_slot() {
 #[test]
 fn a_torn_slot_falls_back_to_the_previous_one() {
     let state = |commit| HardState { commit, ..state(1) };
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let disk = disk();
-    let open = || HardStateFile::open(&*disk, folder.path());
+    let open = || HardStateFile::open(&*disk, dir.path());
     let (mut file, found) = open().unwrap();
     assert_eq!(found, None);
     for commit in 0..=3 {
         file.write(state(commit)).unwrap();
         assert_eq!(open().unwrap().1, Some(state(commit)));
     }
-    let path = hard_state::path(folder.path());
+    let path = hard_state::path(dir.path());
     let whole = std::fs::read(&path).unwrap();
     // The previous slot survives damage to any byte of the newest one.
     let newest = 4096;
-    for place in newest..newest + 44 {
+    for index in newest..newest + 44 {
         let mut torn = whole.clone();
-        torn[place] ^= 0xff;
+        torn[index] ^= 0xff;
         std::fs::write(&path, &torn).unwrap();
-        assert_eq!(open().unwrap().1, Some(state(2)), "byte {place}");
+        assert_eq!(open().unwrap().1, Some(state(2)), "byte {index}");
     }
     std::fs::write(&path, &whole[..newest + 7]).unwrap();
     let (mut file, found) = open().unwrap();
@@ -83,29 +83,29 @@ fn mark(index: u64) -> SnapshotMark {
 
 #[test]
 fn a_snapshot_round_trips_and_any_damage_is_detected() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let disk = disk();
     let image = image(9, 40);
-    let file = snapshot::write(&*disk, folder.path(), &mark(40), &image).unwrap();
+    let file = snapshot::write(&*disk, dir.path(), &mark(40), &image).unwrap();
     assert_eq!(file.path.file_name().unwrap(), "00000000000000000040-0000000001.checkpoint");
-    let files = snapshot::list(&*disk, folder.path()).unwrap();
+    let files = snapshot::list(&*disk, dir.path()).unwrap();
     assert_eq!(files, std::slice::from_ref(&file));
     assert_eq!(snapshot::read(&*disk, &file).unwrap(), (mark(40), image));
     let whole = std::fs::read(&file.path).unwrap();
-    for place in 0..whole.len() {
+    for index in 0..whole.len() {
         let mut bad = whole.clone();
-        bad[place] ^= 0x04;
+        bad[index] ^= 0x04;
         std::fs::write(&file.path, bad).unwrap();
         let error = snapshot::read(&*disk, &file).unwrap_err();
-        assert!(matches!(error, StorageError::SnapshotDamaged { .. }), "byte {place}: {error}");
+        assert!(matches!(error, StorageError::SnapshotDamaged { .. }), "byte {index}: {error}");
     }
     for length in 0..whole.len() {
         std::fs::write(&file.path, &whole[..length]).unwrap();
         assert!(snapshot::read(&*disk, &file).is_err(), "{length} bytes");
     }
-    let unfinished = folder.path().join("00000000000000000050-0000000001.checkpoint.tmp");
+    let unfinished = dir.path().join("00000000000000000050-0000000001.checkpoint.tmp");
     std::fs::write(&unfinished, b"half").unwrap();
-    assert_eq!(snapshot::list(&*disk, folder.path()).unwrap().len(), 1);
+    assert_eq!(snapshot::list(&*disk, dir.path()).unwrap().len(), 1);
     assert!(!unfinished.exists());
 }
 
@@ -125,9 +125,9 @@ fn indexes(opened: &Opened) -> Vec<u64> {
 
 #[test]
 fn entries_and_hard_state_survive_a_crash() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let disk = disk();
-    let open = || Storage::open(Arc::clone(&disk), folder.path(), 0).unwrap();
+    let open = || Storage::open(Arc::clone(&disk), dir.path(), 0).unwrap();
     let mut opened = open();
     assert!(opened.restored.entries.is_empty());
     let write = Write {
@@ -153,7 +153,7 @@ fn entries_and_hard_state_survive_a_crash() {
 
 #[test]
 fn replaced_entries_never_count_as_committed_after_a_power_cut() {
-    let folder = Path::new("/data");
+    let dir = Path::new("/data");
     let write = |term, commit, indexes: std::ops::RangeInclusive<u64>| Write {
         install: None,
         hard_state: Some(HardState { term, vote: 0, commit }),
@@ -161,9 +161,9 @@ fn replaced_entries_never_count_as_committed_after_a_power_cut() {
     };
     let begin = || {
         let disk = MemoryDisk::new();
-        disk.create_folder(folder).unwrap();
+        disk.create_folder(dir).unwrap();
         let disk = disk.crash(|_| Fate::Kept);
-        let mut storage = Storage::open(Arc::new(disk.clone()), folder, 0).unwrap().storage;
+        let mut storage = Storage::open(Arc::new(disk.clone()), dir, 0).unwrap().storage;
         storage.persist(&write(1, 5, 1..=12), 0).unwrap();
         (disk, storage)
     };
@@ -179,7 +179,7 @@ fn replaced_entries_never_count_as_committed_after_a_power_cut() {
         disk.plan_failures(|plan| plan.all_from = Some(end));
         assert_eq!(storage.persist(&replacing, 0).is_ok(), done == operations);
         let found = disk.crash(|_| Fate::Lost);
-        let restored = Storage::open(Arc::new(found), folder, 0).unwrap().restored;
+        let restored = Storage::open(Arc::new(found), dir, 0).unwrap().restored;
         let commit = restored.hard_state.commit;
         let stale = restored
             .entries
@@ -191,9 +191,9 @@ fn replaced_entries_never_count_as_committed_after_a_power_cut() {
 
 #[test]
 fn a_damaged_snapshot_is_replaced_by_the_one_before_and_a_longer_log() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let disk = disk();
-    let open = || Storage::open(Arc::clone(&disk), folder.path(), 0);
+    let open = || Storage::open(Arc::clone(&disk), dir.path(), 0);
     let mut storage = open().unwrap().storage;
     let append = |storage: &mut Storage, range: std::ops::RangeInclusive<u64>| {
         let entries = range.map(|index| entry(index, 1)).collect();
@@ -240,8 +240,8 @@ fn damage_loses_committed_entries_unless_a_snapshot_covers_it() {
     let flip: fn(&mut Vec<u8>) = |bytes| bytes[2_000] ^= 1;
     let shorten: fn(&mut Vec<u8>) = |bytes| bytes.truncate(bytes.len() / 10);
     for (damage, base) in [(flip, 0), (shorten, 0), (flip, 10), (shorten, 10)] {
-        let (folder, disk) = (tempfile::tempdir().unwrap(), disk());
-        let open = || Storage::open(Arc::clone(&disk), folder.path(), 0).unwrap();
+        let (dir, disk) = (tempfile::tempdir().unwrap(), disk());
+        let open = || Storage::open(Arc::clone(&disk), dir.path(), 0).unwrap();
         let mut storage = open().storage;
         for commit in [10, 20] {
             let entries = (commit - 9..=commit).map(|index| entry(index, 1)).collect();
@@ -253,14 +253,14 @@ fn damage_loses_committed_entries_unless_a_snapshot_covers_it() {
                 write_snapshot(&mut storage, 10, 3);
             }
         }
-        let segment = storage.folder().join(format!("{base:020}.log"));
+        let segment = storage.metadata_dir().join(format!("{base:020}.log"));
         drop(storage);
-        assert_eq!(find_lost_entries(&*disk, folder.path()).unwrap(), None);
+        assert_eq!(find_lost_entries(&*disk, dir.path()).unwrap(), None);
         let mut bytes = std::fs::read(&segment).unwrap();
         damage(&mut bytes);
         std::fs::write(&segment, &bytes).unwrap();
-        assert_eq!(find_lost_entries(&*disk, folder.path()).unwrap().unwrap().committed, 20);
-        match salvage(&*disk, folder.path()).unwrap() {
+        assert_eq!(find_lost_entries(&*disk, dir.path()).unwrap().unwrap().committed, 20);
+        match salvage(&*disk, dir.path()).unwrap() {
             None => assert_eq!((base, indexes(&open())), (0, (11..=20).collect())),
             Some(_) => assert_eq!((base, std::fs::read(&segment).unwrap()), (10, bytes)),
         }
@@ -278,7 +278,7 @@ fn a_torn_entry_after_the_commit_index_is_not_data_loss() {
         let entries = written.map(|index| entry(index, 1)).collect();
         storage.persist(&Write { install: None, hard_state: Some(state(1)), entries }, 0).unwrap();
     }
-    assert!(disk.flip_bit(&storage.folder().join(format!("{:020}.log", 0)), torn_at * 8));
+    assert!(disk.flip_bit(&storage.metadata_dir().join(format!("{:020}.log", 0)), torn_at * 8));
     drop(storage);
     assert_eq!(find_lost_entries(&disk, root).unwrap(), None);
     assert_eq!(indexes(&open()), Vec::from_iter(1..=10));
@@ -295,7 +295,7 @@ fn damage_covered_by_a_snapshot_loses_no_acknowledged_entry() {
     storage.persist(&write((1..=10).map(|index| entry(index, 1)).collect()), 0).unwrap();
     write_snapshot(&mut storage, 10, 3);
     storage.persist(&write(vec![entry(11, 1)]), 0).unwrap();
-    assert!(disk.flip_bit(&storage.folder().join(format!("{:020}.log", 0)), 2_800 * 8));
+    assert!(disk.flip_bit(&storage.metadata_dir().join(format!("{:020}.log", 0)), 2_800 * 8));
     drop(storage);
     assert_eq!(salvage(&disk, root).unwrap(), None);
     assert_eq!(indexes(&open()), [11]);
@@ -303,14 +303,14 @@ fn damage_covered_by_a_snapshot_loses_no_acknowledged_entry() {
 
 #[test]
 fn only_a_snapshot_that_can_be_read_covers_damage() {
-    let (folder, disk) = (tempfile::tempdir().unwrap(), disk());
-    let mut storage = Storage::open(Arc::clone(&disk), folder.path(), 0).unwrap().storage;
+    let (dir, disk) = (tempfile::tempdir().unwrap(), disk());
+    let mut storage = Storage::open(Arc::clone(&disk), dir.path(), 0).unwrap().storage;
     for entries in [(1..=10).map(|index| entry(index, 1)).collect(), Vec::new()] {
         let hard_state = Some(HardState { commit: 10, ..state(1) });
         storage.persist(&Write { install: None, hard_state, entries }, 0).unwrap();
     }
     write_snapshot(&mut storage, 10, 3);
-    let segment = storage.folder().join(format!("{:020}.log", 0));
+    let segment = storage.metadata_dir().join(format!("{:020}.log", 0));
     let snapshot = storage.snapshots[0].path.clone();
     drop(storage);
     let lost = [segment, snapshot].map(|file| {
@@ -318,7 +318,7 @@ fn only_a_snapshot_that_can_be_read_covers_damage() {
         let middle = bytes.len() / 2;
         bytes[middle] ^= 1;
         std::fs::write(&file, bytes).unwrap();
-        find_lost_entries(&*disk, folder.path()).unwrap().map(|lost| lost.committed)
+        find_lost_entries(&*disk, dir.path()).unwrap().map(|lost| lost.committed)
     });
     assert_eq!(lost, [None, Some(10)]);
 }
@@ -336,13 +336,13 @@ fn a_new_log_directory_survives_a_power_cut() {
 
 #[test]
 fn a_missing_hard_state_file_is_not_treated_as_a_first_start() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let disk = disk();
-    let open = || Storage::open(Arc::clone(&disk), folder.path(), 0);
+    let open = || Storage::open(Arc::clone(&disk), dir.path(), 0);
     let mut storage = open().unwrap().storage;
     let write = Write { install: None, hard_state: Some(state(1)), entries: vec![entry(1, 1)] };
     storage.persist(&write, 0).unwrap();
-    let path = hard_state::path(storage.folder());
+    let path = hard_state::path(storage.metadata_dir());
     drop(storage);
     std::fs::remove_file(path).unwrap();
     assert!(matches!(open(), Err(StorageError::HardStateMissing { .. })));
@@ -350,9 +350,9 @@ fn a_missing_hard_state_file_is_not_treated_as_a_first_start() {
 
 #[test]
 fn the_log_restarts_after_an_installed_snapshot() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let disk = disk();
-    let open = || Storage::open(Arc::clone(&disk), folder.path(), 0).unwrap();
+    let open = || Storage::open(Arc::clone(&disk), dir.path(), 0).unwrap();
     let mut storage = open().storage;
     write_snapshot(&mut storage, 40, 2);
     let write = Write {
@@ -369,13 +369,13 @@ fn the_log_restarts_after_an_installed_snapshot() {
 
 #[test]
 fn a_metadata_directory_of_kafka_is_rejected_and_left_unchanged() {
-    let folder = tempfile::tempdir().unwrap();
-    let metadata = folder.path().join("__cluster_metadata-0");
+    let dir = tempfile::tempdir().unwrap();
+    let metadata = dir.path().join("__cluster_metadata-0");
     std::fs::create_dir(&metadata).unwrap();
     let state = r#"{"leaderId":1,"leaderEpoch":1,"votedId":-1,"data_version":1}"#;
     std::fs::write(metadata.join("quorum-state"), state).unwrap();
     std::fs::write(metadata.join("00000000000000000000.log"), b"theirs").unwrap();
-    let Err(error) = Storage::open(disk(), folder.path(), 0) else { panic!("opened") };
+    let Err(error) = Storage::open(disk(), dir.path(), 0) else { panic!("opened") };
     assert!(error.to_string().contains("Apache Kafka"), "{error}");
     assert_eq!(std::fs::read_dir(&metadata).unwrap().count(), 2);
     assert_eq!(std::fs::read(metadata.join("00000000000000000000.log")).unwrap(), b"theirs");
@@ -399,7 +399,8 @@ fn a_lost_segment_is_an_error_unless_a_snapshot_covers_it() {
     for lost in [&[0][..], &[10], &[20], &[0, 10], &[0, 10, 20]] {
         let disk = disk.kill();
         for base in lost {
-            disk.run(&DiskTask::Unlink(storage.folder().join(format!("{base:020}.log")))).unwrap();
+            disk.run(&DiskTask::Unlink(storage.metadata_dir().join(format!("{base:020}.log"))))
+                .unwrap();
         }
         let opened = match salvage(&disk, root).unwrap() {
             None => Storage::open(Arc::new(disk), root, 0).ok(),

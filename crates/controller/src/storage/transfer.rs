@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// The size of one chunk.
-pub(crate) const PIECE_BYTES: usize = 256 * 1024;
+pub(crate) const CHUNK_BYTES: usize = 256 * 1024;
 
 /// The size limit of a snapshot. A cluster with a million partitions needs a few hundred MB.
 const SNAPSHOT_BYTES_MAX: u64 = 16 * 1024 * 1024 * 1024;
@@ -28,14 +28,14 @@ type OpenSnapshot = (SnapshotMark, Arc<dyn DiskFile>);
 #[derive(Clone, Debug)]
 pub(crate) struct SnapshotSource {
     disk: Arc<dyn Disk>,
-    folder: PathBuf,
+    metadata_dir: PathBuf,
     /// The snapshot read last. Its handle outlives the file's removal, so a slow member can finish.
     open: Arc<Mutex<Option<OpenSnapshot>>>,
 }
 
 /// A part of a snapshot's file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Piece {
+pub(crate) struct Chunk {
     /// The byte position in the file.
     pub(crate) position: u64,
     /// The bytes.
@@ -45,8 +45,8 @@ pub(crate) struct Piece {
 }
 
 impl SnapshotSource {
-    pub(super) fn new(disk: Arc<dyn Disk>, folder: PathBuf) -> Self {
-        Self { disk, folder, open: Arc::default() }
+    pub(super) fn new(disk: Arc<dyn Disk>, dir: PathBuf) -> Self {
+        Self { disk, metadata_dir: dir, open: Arc::default() }
     }
 
     /// Reads the chunk at a position.
@@ -54,14 +54,14 @@ impl SnapshotSource {
     /// # Errors
     ///
     /// This node has no such snapshot any more, or cannot read it.
-    pub(crate) fn read(&self, mark: &SnapshotMark, position: u64) -> Result<Piece, DiskError> {
+    pub(crate) fn read(&self, mark: &SnapshotMark, position: u64) -> Result<Chunk, DiskError> {
         let file = self.file(mark)?;
         let total_bytes = file.length()?;
         let left = usize::try_from(total_bytes.saturating_sub(position)).unwrap_or(usize::MAX);
-        let mut data = vec![0; left.min(PIECE_BYTES)];
+        let mut data = vec![0; left.min(CHUNK_BYTES)];
         let read = file.read_at(&mut data, position)?;
         data.truncate(read);
-        Ok(Piece { position, data: data.into(), total_bytes })
+        Ok(Chunk { position, data: data.into(), total_bytes })
     }
 
     fn file(&self, mark: &SnapshotMark) -> Result<Arc<dyn DiskFile>, DiskError> {
@@ -71,16 +71,24 @@ impl SnapshotSource {
         {
             return Ok(Arc::clone(file));
         }
-        let file = self.disk.open(&snapshot::path_of(&self.folder, mark), OpenMode::Read)?;
+        let file = self.disk.open(&snapshot::path_of(&self.metadata_dir, mark), OpenMode::Read)?;
         *open = Some((mark.clone(), Arc::clone(&file)));
         Ok(file)
     }
 
     /// Starts receiving a snapshot from another member. The first chunk creates the file.
     pub(crate) fn receive(&self, mark: SnapshotMark) -> IncomingSnapshot {
-        let path = self.folder.join(INCOMING);
-        let (disk, folder) = (Arc::clone(&self.disk), self.folder.clone());
-        IncomingSnapshot { disk, folder, path, file: None, mark, position: 0, total_bytes: None }
+        let path = self.metadata_dir.join(INCOMING);
+        let (disk, dir) = (Arc::clone(&self.disk), self.metadata_dir.clone());
+        IncomingSnapshot {
+            disk,
+            metadata_dir: dir,
+            path,
+            file: None,
+            mark,
+            position: 0,
+            total_bytes: None,
+        }
     }
 }
 
@@ -88,7 +96,7 @@ impl SnapshotSource {
 #[derive(Debug)]
 pub(crate) struct IncomingSnapshot {
     disk: Arc<dyn Disk>,
-    folder: PathBuf,
+    metadata_dir: PathBuf,
     path: PathBuf,
     /// `None` until the first chunk arrives.
     file: Option<Arc<dyn DiskFile>>,
@@ -101,10 +109,10 @@ pub(crate) struct IncomingSnapshot {
 
 /// Why a chunk was rejected.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum PieceError {
+pub(crate) enum ChunkError {
     /// The chunk does not continue the previous ones.
     #[error("a piece at byte {position} of {total_bytes} does not continue the snapshot")]
-    Misfit {
+    Mismatch {
         /// The chunk's byte position.
         position: u64,
         /// The file length that the chunk claims.
@@ -131,8 +139,8 @@ impl IncomingSnapshot {
     /// # Errors
     ///
     /// The chunk contradicts the others, or cannot be written.
-    pub(crate) fn take(&mut self, piece: &Piece) -> Result<(), PieceError> {
-        let Piece { position, data, total_bytes } = piece;
+    pub(crate) fn write_chunk(&mut self, chunk: &Chunk) -> Result<(), ChunkError> {
+        let Chunk { position, data, total_bytes } = chunk;
         if *position < self.position && self.total_bytes == Some(*total_bytes) {
             return Ok(());
         }
@@ -143,7 +151,7 @@ impl IncomingSnapshot {
             && *total_bytes <= SNAPSHOT_BYTES_MAX
             && self.total_bytes.is_none_or(|known| known == *total_bytes);
         if !fits {
-            return Err(PieceError::Misfit { position: *position, total_bytes: *total_bytes });
+            return Err(ChunkError::Mismatch { position: *position, total_bytes: *total_bytes });
         }
         let file = match &self.file {
             Some(file) => Arc::clone(file),
@@ -156,7 +164,7 @@ impl IncomingSnapshot {
     }
 
     /// Whether all chunks have arrived.
-    pub(crate) fn is_whole(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.total_bytes == Some(self.position)
     }
 
@@ -166,7 +174,7 @@ impl IncomingSnapshot {
     ///
     /// The snapshot is damaged or is not the one that was offered, or the disk fails.
     pub(crate) fn finish(self) -> Result<ReceivedSnapshot, StorageError> {
-        let Self { disk, folder, path, file, mark, .. } = self;
+        let Self { disk, metadata_dir: dir, path, file, mark, .. } = self;
         if let Some(file) = file {
             file.sync()?;
         }
@@ -177,10 +185,10 @@ impl IncomingSnapshot {
             let reason = "its members are not those that were offered".to_owned();
             return Err(StorageError::SnapshotDamaged { path, reason });
         }
-        let place = snapshot::path_of(&folder, &mark);
-        disk.rename(&path, &place)?;
-        disk.run(&DiskTask::SyncFolder(folder))?;
-        let file = SnapshotFile { index, term, path: place };
+        let destination = snapshot::path_of(&dir, &mark);
+        disk.rename(&path, &destination)?;
+        disk.run(&DiskTask::SyncFolder(dir))?;
+        let file = SnapshotFile { index, term, path: destination };
         Ok(ReceivedSnapshot { written: WrittenSnapshot { file, mark }, image: Arc::new(image) })
     }
 }
@@ -199,8 +207,8 @@ mod tests {
     use super::*;
     use headwater_log::MemoryDisk;
 
-    fn piece(position: u64, data: &'static [u8], total_bytes: u64) -> Piece {
-        Piece { position, data: Bytes::from_static(data), total_bytes }
+    fn chunk(position: u64, data: &'static [u8], total_bytes: u64) -> Chunk {
+        Chunk { position, data: Bytes::from_static(data), total_bytes }
     }
 
     #[test]
@@ -211,18 +219,18 @@ mod tests {
         let source = SnapshotSource::new(disk, "/m".into());
         assert!(source.read(&mark, 0).unwrap_err().is_not_found());
         let mut incoming = source.receive(mark);
-        let refused = |outcome| matches!(outcome, Err(PieceError::Misfit { .. }));
-        assert!(refused(incoming.take(&piece(1, b"x", 10))), "the first byte is missing");
-        assert!(refused(incoming.take(&piece(0, b"", 10))), "an empty piece leads nowhere");
-        assert!(refused(incoming.take(&piece(0, b"x", SNAPSHOT_BYTES_MAX + 1))));
-        assert!(refused(incoming.take(&piece(0, b"xyz", 2))), "longer than the whole");
-        incoming.take(&piece(0, b"abc", 5)).unwrap();
-        incoming.take(&piece(0, b"abc", 5)).unwrap();
+        let refused = |outcome| matches!(outcome, Err(ChunkError::Mismatch { .. }));
+        assert!(refused(incoming.write_chunk(&chunk(1, b"x", 10))), "the first byte is missing");
+        assert!(refused(incoming.write_chunk(&chunk(0, b"", 10))), "an empty piece leads nowhere");
+        assert!(refused(incoming.write_chunk(&chunk(0, b"x", SNAPSHOT_BYTES_MAX + 1))));
+        assert!(refused(incoming.write_chunk(&chunk(0, b"xyz", 2))), "longer than the whole");
+        incoming.write_chunk(&chunk(0, b"abc", 5)).unwrap();
+        incoming.write_chunk(&chunk(0, b"abc", 5)).unwrap();
         assert_eq!(incoming.position(), 3, "a piece that comes twice counts once");
-        assert!(refused(incoming.take(&piece(3, b"de", 6))), "the length has changed");
-        assert!(!incoming.is_whole());
-        incoming.take(&piece(3, b"de", 5)).unwrap();
-        assert!(incoming.is_whole());
+        assert!(refused(incoming.write_chunk(&chunk(3, b"de", 6))), "the length has changed");
+        assert!(!incoming.is_complete());
+        incoming.write_chunk(&chunk(3, b"de", 5)).unwrap();
+        assert!(incoming.is_complete());
         let error = incoming.finish().unwrap_err();
         assert!(matches!(error, StorageError::SnapshotDamaged { .. }), "{error}");
     }

@@ -20,8 +20,8 @@ impl GroupCoordinator {
             .classic_step(turn, &request.group_id, |group, step| group.heartbeat(step, request))
             .unwrap_or(Err(ErrorCode::UnknownMemberId));
         let error_code = outcome.err().unwrap_or(ErrorCode::None).code();
-        let answer = HeartbeatResponse { error_code, ..Default::default() };
-        turn.reply(ticket, Response::Heartbeat(answer));
+        let response = HeartbeatResponse { error_code, ..Default::default() };
+        turn.reply(ticket, Response::Heartbeat(response));
     }
 
     /// Checks whether a classic group accepts an OffsetCommit. The commit also counts as a heartbeat.
@@ -32,7 +32,7 @@ impl GroupCoordinator {
     ) -> Result<(), ErrorCode> {
         self.classic_step(turn, &request.group_id, |group, step| {
             group.check_commit(request)?;
-            group.touch(step, &request.member_id);
+            group.renew_session(step, &request.member_id);
             Ok(())
         })
         .unwrap_or(Err(ErrorCode::GroupIdNotFound))
@@ -49,7 +49,7 @@ impl ClassicGroup {
         if request.generation_id != self.generation {
             return Err(ErrorCode::IllegalGeneration);
         }
-        self.touch(step, &request.member_id);
+        self.renew_session(step, &request.member_id);
         match self.phase {
             Phase::Empty => Err(ErrorCode::UnknownMemberId),
             Phase::PreparingRebalance { .. } => Err(ErrorCode::RebalanceInProgress),
@@ -79,24 +79,24 @@ impl ClassicGroup {
     }
 
     /// Handles the session timer of a member or of a pending member id.
-    pub(super) fn session_due(&mut self, step: &mut Step<'_, '_>, member_id: &Str) {
+    pub(super) fn handle_session_timer(&mut self, step: &mut Step<'_, '_>, member_id: &Str) {
         let now_ms = step.now.monotonic_ms;
-        if let Some((id, &deadline_ms)) = self.pending.get_key_value(member_id) {
+        if let Some((id, &deadline_ms)) = self.pending_members.get_key_value(member_id) {
             if now_ms < deadline_ms {
-                return step.remind_of_session(id, deadline_ms);
+                return step.schedule_session_timer(id, deadline_ms);
             }
-            self.pending.remove(member_id);
-            return self.begin_generation_if_all_are_there(step);
+            self.pending_members.remove(member_id);
+            return self.maybe_complete_join(step);
         }
         let Some((id, member)) = self.members.get_key_value(member_id) else { return };
         if now_ms < member.deadline_ms {
-            return step.remind_of_session(id, member.deadline_ms);
+            return step.schedule_session_timer(id, member.deadline_ms);
         }
         // The member is waiting for the coordinator's response, which will restart its session.
-        if member.is_excused() {
+        if member.is_exempt_from_heartbeats() {
             return;
         }
-        self.expel(step, member_id, Removal::Silent);
-        self.rebalance_or_go_on(step, Cause::Removed);
+        self.expire_member(step, member_id, Removal::Silent);
+        self.start_or_advance_rebalance(step, Cause::Removed);
     }
 }

@@ -1,10 +1,10 @@
 //! JoinGroup: joining and rejoining a classic group.
 
-use super::member::{ClassicMember, kept_protocols};
+use super::member::{ClassicMember, copy_protocols};
 use super::{ClassicGroup, Phase, Step};
 use crate::api::{Caller, Response, refused_join};
+use crate::copy::copy_str;
 use crate::event::CoordinatorEvent;
-use crate::keep::kept;
 use crate::{Cause, Event, GroupCoordinator, Removal, Settings, Turn};
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::join_group::{
@@ -97,16 +97,16 @@ impl ClassicGroup {
         caller: &Caller,
         request: &JoinGroupRequest,
     ) -> Result<(), ErrorCode> {
-        if !self.has_room_for(&request.member_id, step.settings.group_max_size) {
+        if !self.has_capacity_for(&request.member_id, step.settings.group_max_size) {
             self.remove(step, &request.member_id, ErrorCode::UnknownMemberId);
-            self.begin_generation_if_all_are_there(step);
+            self.maybe_complete_join(step);
             return Err(ErrorCode::GroupMaxSizeReached);
         }
         if !self.supports(request) {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
         if !request.member_id.is_empty() {
-            return self.join_again(step, ticket, caller, request);
+            return self.rejoin(step, ticket, caller, request);
         }
         let member_id = new_member_id(request.group_instance_id.as_ref(), caller);
         if let Some(instance) = &request.group_instance_id {
@@ -118,12 +118,12 @@ impl ClassicGroup {
         } else if caller.api_version < MEMBER_ID_REQUIRED_FROM {
             self.add(step, ticket, caller, request, member_id);
         } else {
-            if self.pending.len() >= PENDING_MAX {
+            if self.pending_members.len() >= PENDING_MAX {
                 return Err(ErrorCode::GroupMaxSizeReached);
             }
             let deadline_ms = step.now.deadline_after(request.session_timeout_ms.into());
-            step.remind_of_session(&member_id, deadline_ms);
-            self.pending.insert(member_id.clone(), deadline_ms);
+            step.schedule_session_timer(&member_id, deadline_ms);
+            self.pending_members.insert(member_id.clone(), deadline_ms);
             step.reply_join(ticket, refused_join(member_id, ErrorCode::MemberIdRequired));
         }
         Ok(())
@@ -131,12 +131,13 @@ impl ClassicGroup {
 
     /// Whether the group's size limit allows this member. While preparing a rebalance, only members that have rejoined
     /// count, so an oversized group rejects the last ones to rejoin.
-    fn has_room_for(&self, member_id: &str, members_max: usize) -> bool {
+    fn has_capacity_for(&self, member_id: &str, members_max: usize) -> bool {
         let known = self.members.get(member_id);
         match self.phase {
             Phase::Empty => true,
             Phase::PreparingRebalance { .. } => {
-                known.is_some_and(|member| member.joining.is_some()) || self.joining < members_max
+                known.is_some_and(|member| member.awaiting_join.is_some())
+                    || self.awaiting_join_count < members_max
             }
             Phase::CompletingRebalance { .. } | Phase::Stable { .. } => {
                 known.is_some() || self.members.len() < members_max
@@ -149,14 +150,15 @@ impl ClassicGroup {
         if self.is_empty() {
             return !request.protocol_type.is_empty() && !request.protocols.is_empty();
         }
-        let known_to_all =
-            |name: &str| self.supported.get(name).copied().unwrap_or(0) == self.members.len();
+        let known_to_all = |name: &str| {
+            self.supported_protocols.get(name).copied().unwrap_or(0) == self.members.len()
+        };
         self.protocol_type.as_ref() == Some(&request.protocol_type)
             && request.protocols.iter().any(|protocol| known_to_all(&protocol.name))
     }
 
     /// Handles a JoinGroup that has a member id.
-    fn join_again(
+    fn rejoin(
         &mut self,
         step: &mut Step<'_, '_>,
         ticket: Ticket,
@@ -164,19 +166,19 @@ impl ClassicGroup {
         request: &JoinGroupRequest,
     ) -> Result<(), ErrorCode> {
         let member_id = &request.member_id;
-        if self.pending.contains_key(member_id) {
+        if self.pending_members.contains_key(member_id) {
             // Only dynamic members get pending ids.
             if request.group_instance_id.is_some() {
                 return Err(ErrorCode::UnknownMemberId);
             }
-            self.add(step, ticket, caller, request, kept(member_id));
+            self.add(step, ticket, caller, request, copy_str(member_id));
             return Ok(());
         }
         self.check_member(member_id, request.group_instance_id.as_deref())?;
         let says_the_same = self
             .members
             .get(member_id)
-            .is_some_and(|member| member.says_the_same(&request.protocols));
+            .is_some_and(|member| member.matches_protocols(&request.protocols));
         let rejoins = match self.phase {
             Phase::Empty => return Err(ErrorCode::UnknownMemberId),
             Phase::PreparingRebalance { .. } => true,
@@ -186,11 +188,11 @@ impl ClassicGroup {
         };
         if rejoins {
             self.update(step, ticket, request, member_id);
-            self.rebalance_or_go_on(step, Cause::Rejoined);
+            self.start_or_advance_rebalance(step, Cause::Rejoined);
             return Ok(());
         }
         // The response to an earlier JoinGroup was lost, so send it again.
-        step.reply_join(ticket, self.joined(member_id));
+        step.reply_join(ticket, self.join_response(member_id));
         Ok(())
     }
 
@@ -204,38 +206,38 @@ impl ClassicGroup {
         member_id: Str,
     ) {
         if let Phase::PreparingRebalance { initial: Some(initial), .. } = &mut self.phase {
-            initial.somebody_came = true;
+            initial.new_member_added = true;
         }
         let deadline_ms = step.now.deadline_after(NEW_MEMBER_JOIN_TIMEOUT_MS);
         let member = ClassicMember {
-            instance_id: request.group_instance_id.as_deref().map(kept),
-            client_id: kept(&caller.client_id),
+            instance_id: request.group_instance_id.as_deref().map(copy_str),
+            client_id: copy_str(&caller.client_id),
             client_host: java_address(caller.host),
             rebalance_timeout_ms: rebalance_timeout_ms(request),
             session_timeout_ms: request.session_timeout_ms,
-            protocols: kept_protocols(&request.protocols),
-            joining: Some(ticket),
+            protocols: copy_protocols(&request.protocols),
+            awaiting_join: Some(ticket),
             is_new: true,
             deadline_ms,
             ..Default::default()
         };
         if self.members.is_empty() {
-            self.protocol_type = Some(kept(&request.protocol_type));
+            self.protocol_type = Some(copy_str(&request.protocol_type));
         }
-        self.joining += 1;
-        self.pending.remove(&member_id);
-        step.remind_of_session(&member_id, deadline_ms);
+        self.awaiting_join_count += 1;
+        self.pending_members.remove(&member_id);
+        step.schedule_session_timer(&member_id, deadline_ms);
         self.insert(member_id, member);
-        self.rebalance_or_go_on(step, Cause::Joined);
+        self.start_or_advance_rebalance(step, Cause::Joined);
     }
 
     /// Inserts a member into the group and all its indexes.
     pub(super) fn insert(&mut self, member_id: Str, member: ClassicMember) {
         for (protocol, _) in &member.protocols {
-            *self.supported.entry(protocol.clone()).or_default() += 1;
+            *self.supported_protocols.entry(protocol.clone()).or_default() += 1;
         }
         if let Some(instance) = &member.instance_id {
-            self.unwritten_ids.remove(instance);
+            self.rolled_back_ids.remove(instance);
             self.static_members.insert(instance.clone(), member_id.clone());
         }
         self.leader.get_or_insert_with(|| member_id.clone());
@@ -252,22 +254,22 @@ impl ClassicGroup {
     ) {
         let Some(member) = self.members.get_mut(member_id) else { return };
         for (protocol, _) in &member.protocols {
-            release_protocol(&mut self.supported, protocol);
+            release_protocol(&mut self.supported_protocols, protocol);
         }
-        member.protocols = kept_protocols(&request.protocols);
+        member.protocols = copy_protocols(&request.protocols);
         for (protocol, _) in &member.protocols {
-            *self.supported.entry(protocol.clone()).or_default() += 1;
+            *self.supported_protocols.entry(protocol.clone()).or_default() += 1;
         }
         member.rebalance_timeout_ms = rebalance_timeout_ms(request);
         member.session_timeout_ms = request.session_timeout_ms;
-        match member.joining.replace(ticket) {
-            None => self.joining += 1,
+        match member.awaiting_join.replace(ticket) {
+            None => self.awaiting_join_count += 1,
             // This is a retry, perhaps on the same connection. Respond to the earlier request, or it would block the
             // new response.
             Some(earlier) => {
                 step.reply_join(
                     earlier,
-                    refused_join(kept(member_id), ErrorCode::RebalanceInProgress),
+                    refused_join(copy_str(member_id), ErrorCode::RebalanceInProgress),
                 );
             }
         }
@@ -285,11 +287,13 @@ impl ClassicGroup {
         member_id: Str,
     ) {
         let leader_before = self.leader.clone();
-        let Some(mut member) = self.take_out(known_id) else { return };
-        step.forget_session(known_id);
+        let Some(mut member) = self.take_member(known_id) else { return };
+        step.cancel_session_timer(known_id);
         // A request that still waits under the old id comes from a second process with the same instance id.
-        for (waiting, answer) in member.abandon(known_id.clone(), ErrorCode::FencedInstanceId) {
-            step.reply(waiting, answer);
+        for (waiting, response) in
+            member.fail_waiting(known_id.clone(), ErrorCode::FencedInstanceId)
+        {
+            step.reply(waiting, response);
         }
         member.is_new = false;
         self.insert(member_id.clone(), member);
@@ -297,37 +301,37 @@ impl ClassicGroup {
             self.leader = Some(member_id.clone());
         }
         self.update(step, ticket, request, &member_id);
-        self.touch(step, &member_id);
+        self.renew_session(step, &member_id);
 
         match self.phase {
             Phase::Stable { .. } if self.select_protocol() == self.protocol => {
                 // No rebalance is needed. The new id must be in the log before the member receives it.
                 step.write = true;
                 let skips = caller.api_version >= SKIP_ASSIGNMENT_FROM;
-                let mut answer = self.joined(&member_id);
+                let mut response = self.join_response(&member_id);
                 if skips {
-                    answer.skip_assignment = self.is_leader(&member_id);
+                    response.skip_assignment = self.is_leader(&member_id);
                 } else {
                     // The member must not think that it is the leader, or it would compute an assignment that no member
                     // fetches.
-                    answer.leader = leader_before.unwrap_or_default();
-                    answer.members.clear();
+                    response.leader = leader_before.unwrap_or_default();
+                    response.members.clear();
                 }
-                self.take_joining(&member_id);
-                step.reply_join(ticket, answer);
+                self.take_awaiting_join(&member_id);
+                step.reply_join(ticket, response);
             }
             // In a generation that is being completed, the leader may be about to assign to the old id.
             Phase::Stable { .. } | Phase::CompletingRebalance { .. } => {
-                self.prepare(step, Cause::Rejoined);
+                self.prepare_rebalance(step, Cause::Rejoined);
             }
             Phase::PreparingRebalance { .. } | Phase::Empty => {
-                self.rebalance_or_go_on(step, Cause::Rejoined);
+                self.start_or_advance_rebalance(step, Cause::Rejoined);
             }
         }
     }
 
     /// The JoinGroup response for a member of this generation. Only the leader's response lists the members.
-    pub(super) fn joined(&self, member_id: &str) -> JoinGroupResponse {
+    pub(super) fn join_response(&self, member_id: &str) -> JoinGroupResponse {
         let protocol = self.protocol.clone().unwrap_or_default();
         let members = if self.is_leader(member_id) {
             let members = self.members.iter().map(|(id, member)| JoinGroupResponseMember {
@@ -356,23 +360,23 @@ impl ClassicGroup {
     }
 
     /// Takes the ticket of the member's waiting JoinGroup, if there is one.
-    pub(super) fn take_joining(&mut self, member_id: &str) -> Option<Ticket> {
-        let ticket = self.members.get_mut(member_id)?.joining.take()?;
-        self.joining -= 1;
+    pub(super) fn take_awaiting_join(&mut self, member_id: &str) -> Option<Ticket> {
+        let ticket = self.members.get_mut(member_id)?.awaiting_join.take()?;
+        self.awaiting_join_count -= 1;
         Some(ticket)
     }
 
     /// Removes a member from the group and all its indexes. If it was the leader, another member takes over.
-    pub(super) fn take_out(&mut self, member_id: &str) -> Option<ClassicMember> {
+    pub(super) fn take_member(&mut self, member_id: &str) -> Option<ClassicMember> {
         let member = self.members.remove(member_id)?;
         for (protocol, _) in &member.protocols {
-            release_protocol(&mut self.supported, protocol);
+            release_protocol(&mut self.supported_protocols, protocol);
         }
         if let Some(instance) = &member.instance_id {
             self.static_members.remove(instance);
         }
-        if member.joining.is_some() {
-            self.joining -= 1;
+        if member.awaiting_join.is_some() {
+            self.awaiting_join_count -= 1;
         }
         if self.is_leader(member_id) {
             self.leader = self.members.keys().next().cloned();
@@ -381,19 +385,24 @@ impl ClassicGroup {
     }
 
     /// Removes a member that missed a deadline, and reports the removal.
-    pub(super) fn expel(&mut self, step: &mut Step<'_, '_>, member_id: &Str, removal: Removal) {
+    pub(super) fn expire_member(
+        &mut self,
+        step: &mut Step<'_, '_>,
+        member_id: &Str,
+        removal: Removal,
+    ) {
         let (group, member) = (step.id.clone(), member_id.clone());
-        step.turn.tell(CoordinatorEvent::Group(Event::MemberRemoved { group, member, removal }));
+        step.turn.report(CoordinatorEvent::Group(Event::MemberRemoved { group, member, removal }));
         self.remove(step, member_id, ErrorCode::UnknownMemberId);
     }
 
     /// Removes a member or a pending member id. Its waiting requests fail with `error`.
     pub(super) fn remove(&mut self, step: &mut Step<'_, '_>, member_id: &str, error: ErrorCode) {
-        self.pending.remove(member_id);
-        step.forget_session(member_id);
-        if let Some(mut member) = self.take_out(member_id) {
-            for (ticket, answer) in member.abandon(Str::new(), error) {
-                step.reply(ticket, answer);
+        self.pending_members.remove(member_id);
+        step.cancel_session_timer(member_id);
+        if let Some(mut member) = self.take_member(member_id) {
+            for (ticket, response) in member.fail_waiting(Str::new(), error) {
+                step.reply(ticket, response);
             }
         }
     }

@@ -21,11 +21,11 @@ impl GroupCoordinator {
                 group.leave(step, &request.members)
             })
             .unwrap_or_else(|| {
-                let unknown = |one| left(one, Err(ErrorCode::UnknownMemberId));
+                let unknown = |one| member_response(one, Err(ErrorCode::UnknownMemberId));
                 request.members.iter().map(unknown).collect()
             });
-        let answer = LeaveGroupResponse { members, ..Default::default() };
-        turn.reply(ticket, Response::LeaveGroup(answer));
+        let response = LeaveGroupResponse { members, ..Default::default() };
+        turn.reply(ticket, Response::LeaveGroup(response));
     }
 }
 
@@ -35,14 +35,16 @@ impl ClassicGroup {
         step: &mut Step<'_, '_>,
         leaving: &[MemberIdentity],
     ) -> Vec<MemberResponse> {
-        let answers: Vec<MemberResponse> =
-            leaving.iter().map(|one| left(one, self.remove_leaving(step, one))).collect();
-        if answers.iter().any(|answer| answer.error_code == ErrorCode::None.code()) {
+        let answers: Vec<MemberResponse> = leaving
+            .iter()
+            .map(|one| member_response(one, self.remove_leaving(step, one)))
+            .collect();
+        if answers.iter().any(|response| response.error_code == ErrorCode::None.code()) {
             match self.phase {
                 Phase::Empty => {}
                 Phase::PreparingRebalance { .. }
                 | Phase::CompletingRebalance { .. }
-                | Phase::Stable { .. } => self.rebalance_or_go_on(step, Cause::Left),
+                | Phase::Stable { .. } => self.start_or_advance_rebalance(step, Cause::Left),
             }
         }
         answers
@@ -59,7 +61,7 @@ impl ClassicGroup {
             let known = instance.and_then(|instance| self.static_members.get(instance));
             known.cloned().ok_or(ErrorCode::UnknownMemberId)?
         } else {
-            if !self.pending.contains_key(&leaving.member_id) {
+            if !self.pending_members.contains_key(&leaving.member_id) {
                 self.check_member(&leaving.member_id, instance)?;
             }
             leaving.member_id.clone()
@@ -70,7 +72,7 @@ impl ClassicGroup {
 }
 
 /// The result for one leaving member.
-fn left(leaving: &MemberIdentity, outcome: Result<(), ErrorCode>) -> MemberResponse {
+fn member_response(leaving: &MemberIdentity, outcome: Result<(), ErrorCode>) -> MemberResponse {
     MemberResponse {
         member_id: leaving.member_id.clone(),
         group_instance_id: leaving.group_instance_id.clone(),

@@ -1,7 +1,7 @@
 //! A member of a classic group.
 
 use crate::api::{Response, refused_join};
-use crate::keep::{kept, kept_bytes};
+use crate::copy::{copy_bytes, copy_str};
 use bytes::Bytes;
 use headwater_protocol::messages::join_group::JoinGroupRequestProtocol;
 use headwater_protocol::messages::sync_group::SyncGroupResponse;
@@ -23,9 +23,9 @@ pub(crate) struct ClassicMember {
     /// The opaque assignment from the leader.
     pub assignment: Bytes,
     /// Its JoinGroup, while that waits for the other members to join.
-    pub joining: Option<Ticket>,
+    pub awaiting_join: Option<Ticket>,
     /// Its SyncGroup, while that waits for the leader's assignment.
-    pub syncing: Option<Ticket>,
+    pub awaiting_sync: Option<Ticket>,
     /// Whether it has asked for the assignment of this generation.
     pub synced: bool,
     /// Whether the member has not been in a generation yet, and so cannot send heartbeats.
@@ -42,7 +42,7 @@ impl ClassicMember {
     }
 
     /// Whether `protocols` matches the member's protocols and metadata.
-    pub fn says_the_same(&self, protocols: &[JoinGroupRequestProtocol]) -> bool {
+    pub fn matches_protocols(&self, protocols: &[JoinGroupRequestProtocol]) -> bool {
         self.protocols.len() == protocols.len()
             && self.protocols.iter().zip(protocols).all(|((name, metadata), protocol)| {
                 *name == protocol.name && *metadata == protocol.metadata
@@ -51,19 +51,19 @@ impl ClassicMember {
 
     /// Whether the member is exempt from heartbeats, because it waits for a JoinGroup or SyncGroup response. That
     /// response must restart its session. Otherwise a static member that died meanwhile would never expire.
-    pub fn is_excused(&self) -> bool {
-        !self.is_new && (self.joining.is_some() || self.syncing.is_some())
+    pub fn is_exempt_from_heartbeats(&self) -> bool {
+        !self.is_new && (self.awaiting_join.is_some() || self.awaiting_sync.is_some())
     }
 
-    /// Fails the member's waiting requests with `error`. A JoinGroup response carries `told_id` as the member id.
-    pub fn abandon(
+    /// Fails the member's waiting requests with `error`. A JoinGroup response carries `member_id` as the member id.
+    pub fn fail_waiting(
         &mut self,
-        told_id: Str,
+        member_id: Str,
         error: ErrorCode,
     ) -> impl Iterator<Item = (Ticket, Response)> + use<> {
-        let join = self.joining.take();
-        let join = join.map(|ticket| (ticket, Response::JoinGroup(refused_join(told_id, error))));
-        let sync = self.syncing.take();
+        let join = self.awaiting_join.take();
+        let join = join.map(|ticket| (ticket, Response::JoinGroup(refused_join(member_id, error))));
+        let sync = self.awaiting_sync.take();
         let sync = sync.map(|ticket| (ticket, Response::SyncGroup(refused_sync(error))));
         join.into_iter().chain(sync)
     }
@@ -75,11 +75,11 @@ pub(super) fn refused_sync(error: ErrorCode) -> SyncGroupResponse {
 }
 
 /// Copies a request's protocols out of its buffer. If a name repeats, the first one wins.
-pub(super) fn kept_protocols(protocols: &[JoinGroupRequestProtocol]) -> Vec<(Str, Bytes)> {
+pub(super) fn copy_protocols(protocols: &[JoinGroupRequestProtocol]) -> Vec<(Str, Bytes)> {
     let mut known: Vec<(Str, Bytes)> = Vec::with_capacity(protocols.len());
     for protocol in protocols {
         if !known.iter().any(|(name, _)| *name == protocol.name) {
-            known.push((kept(&protocol.name), kept_bytes(&protocol.metadata)));
+            known.push((copy_str(&protocol.name), copy_bytes(&protocol.metadata)));
         }
     }
     known

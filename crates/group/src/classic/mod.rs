@@ -36,14 +36,14 @@ pub(crate) const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 #[derive(Debug, Default)]
 pub(crate) struct ClassicGroup {
     /// The group's latest record in the log, if there is one.
-    pub written: Option<GroupMetadataValue>,
+    pub stored: Option<GroupMetadataValue>,
     phase: Phase,
     /// When the phase began, in wall-clock ms. `None` if an old record lacks the time.
     since_ms: Option<i64>,
     generation: i32,
     /// The highest generation that this coordinator has begun. It exceeds `generation` after a failed write rolled one
     /// back. That number is not reused, because members may still send it.
-    generation_begun: i32,
+    highest_generation: i32,
     /// The members' protocol type. `None` if the group has only been used to commit offsets.
     protocol_type: Option<Str>,
     /// The protocol of this generation, which all members support.
@@ -53,13 +53,13 @@ pub(crate) struct ClassicGroup {
     /// Member ids by `group.instance.id`.
     static_members: BTreeMap<Str, Str>,
     /// The newer ids of static members that a failed write has rolled back. Their clients may still use them.
-    unwritten_ids: BTreeMap<Str, Str>,
+    rolled_back_ids: BTreeMap<Str, Str>,
     /// Member ids that were issued but not yet used to join, each with its expiry time.
-    pending: BTreeMap<Str, u64>,
+    pending_members: BTreeMap<Str, u64>,
     /// How many members support each protocol.
-    supported: BTreeMap<Str, usize>,
+    supported_protocols: BTreeMap<Str, usize>,
     /// How many members wait in JoinGroup.
-    joining: usize,
+    awaiting_join_count: usize,
     /// The subscribed topics, or `None` if they are unknown.
     topics: Option<BTreeSet<Str>>,
 }
@@ -88,7 +88,7 @@ struct InitialDelay {
     /// How much longer the delay may be extended, in ms.
     remaining_ms: i64,
     /// Whether a member has joined since the delay was started or last extended.
-    somebody_came: bool,
+    new_member_added: bool,
 }
 
 /// The context of one step of a classic group.
@@ -107,30 +107,30 @@ impl Step<'_, '_> {
         self.turn.reply(ticket, response);
     }
 
-    fn reply_join(&mut self, ticket: Ticket, answer: JoinGroupResponse) {
-        self.reply(ticket, Response::JoinGroup(answer));
+    fn reply_join(&mut self, ticket: Ticket, response: JoinGroupResponse) {
+        self.reply(ticket, Response::JoinGroup(response));
     }
 
-    fn reply_sync(&mut self, ticket: Ticket, answer: SyncGroupResponse) {
-        self.reply(ticket, Response::SyncGroup(answer));
+    fn reply_sync(&mut self, ticket: Ticket, response: SyncGroupResponse) {
+        self.reply(ticket, Response::SyncGroup(response));
     }
 
-    fn remind_of_join(&mut self, deadline_ms: u64) {
-        self.timers.remind(Timer::Join { group: self.id.clone() }, deadline_ms);
+    fn schedule_join_timer(&mut self, deadline_ms: u64) {
+        self.timers.schedule(Timer::Join { group: self.id.clone() }, deadline_ms);
     }
 
-    fn remind_of_sync(&mut self, deadline_ms: u64) {
-        self.timers.remind(Timer::Sync { group: self.id.clone() }, deadline_ms);
+    fn schedule_sync_timer(&mut self, deadline_ms: u64) {
+        self.timers.schedule(Timer::Sync { group: self.id.clone() }, deadline_ms);
     }
 
-    fn remind_of_session(&mut self, member: &Str, deadline_ms: u64) {
+    fn schedule_session_timer(&mut self, member: &Str, deadline_ms: u64) {
         let timer = Timer::Session { group: self.id.clone(), member: member.clone() };
-        self.timers.remind(timer, deadline_ms);
+        self.timers.schedule(timer, deadline_ms);
     }
 
     /// Cancels a removed member's session timer, which would otherwise keep its ids in memory until the session
     /// timeout.
-    fn forget_session(&mut self, member: &str) {
+    fn cancel_session_timer(&mut self, member: &str) {
         self.timers.cancel(&Timer::Session { group: self.id.clone(), member: member.into() });
     }
 }
@@ -147,8 +147,8 @@ impl GroupCoordinator {
         let Self { groups, timers, .. } = self;
         let id = groups.get_key_value(group_id)?.0.clone();
         let group = groups.get_mut(group_id)?.classic_mut()?;
-        let (now, world) = (turn.now, turn.world);
-        let settings = world.settings();
+        let (now, cluster) = (turn.now, turn.world);
+        let settings = cluster.settings();
         let mut step = Step { id: &id, now, settings, timers, turn, write: false };
         let outcome = act(group, &mut step);
         let record = step.write.then(|| group.to_record(&id));
@@ -160,27 +160,31 @@ impl GroupCoordinator {
 
     /// Makes all members of a classic group rejoin.
     pub(crate) fn rebalance_classic_group(&mut self, turn: &mut Turn<'_>, group_id: &str) {
-        self.classic_step(turn, group_id, |group, step| group.prepare(step, Cause::Migrated));
+        self.classic_step(turn, group_id, |group, step| {
+            group.prepare_rebalance(step, Cause::Migrated)
+        });
     }
 
     /// Handles a classic group's join timer.
-    pub(crate) fn classic_join_due(&mut self, turn: &mut Turn<'_>, group_id: &str) {
-        self.classic_step(turn, group_id, ClassicGroup::join_due);
+    pub(crate) fn handle_classic_join_timer(&mut self, turn: &mut Turn<'_>, group_id: &str) {
+        self.classic_step(turn, group_id, ClassicGroup::handle_join_timer);
     }
 
     /// Handles a classic group's sync timer.
-    pub(crate) fn classic_sync_due(&mut self, turn: &mut Turn<'_>, group_id: &str) {
-        self.classic_step(turn, group_id, ClassicGroup::sync_due);
+    pub(crate) fn handle_classic_sync_timer(&mut self, turn: &mut Turn<'_>, group_id: &str) {
+        self.classic_step(turn, group_id, ClassicGroup::handle_sync_timer);
     }
 
     /// Handles the session timer of a classic group's member.
-    pub(crate) fn classic_session_due(
+    pub(crate) fn handle_classic_session_timer(
         &mut self,
         turn: &mut Turn<'_>,
         group_id: &str,
         member_id: &Str,
     ) {
-        self.classic_step(turn, group_id, |group, step| group.session_due(step, member_id));
+        self.classic_step(turn, group_id, |group, step| {
+            group.handle_session_timer(step, member_id)
+        });
     }
 }
 
@@ -191,8 +195,8 @@ impl ClassicGroup {
     }
 
     /// Whether the group has no state, and can be dropped from memory.
-    pub fn is_vacant(&self) -> bool {
-        self.is_empty() && self.written.is_none() && self.pending.is_empty()
+    pub fn is_unused(&self) -> bool {
+        self.is_empty() && self.stored.is_none() && self.pending_members.is_empty()
     }
 
     /// Kafka's name of the group's state.
@@ -226,8 +230,8 @@ impl ClassicGroup {
     }
 
     /// The ids of all members, including pending ids that have not joined yet.
-    pub fn given_ids(&self) -> impl Iterator<Item = &Str> {
-        self.members.keys().chain(self.pending.keys())
+    pub fn issued_ids(&self) -> impl Iterator<Item = &Str> {
+        self.members.keys().chain(self.pending_members.keys())
     }
 
     /// The number of this generation.
@@ -236,25 +240,27 @@ impl ClassicGroup {
     }
 
     /// Whether the members are Kafka consumers, whose subscriptions can be read.
-    pub fn is_of_consumers(&self) -> bool {
+    pub fn uses_consumer_protocol(&self) -> bool {
         self.protocol_type.as_deref() == Some(CONSUMER_PROTOCOL_TYPE)
     }
 
     /// Whether the group subscribes to a topic. Assumed true for consumers whose subscriptions are unknown.
-    pub fn reads(&self, topic: &str) -> bool {
+    pub fn is_subscribed_to(&self, topic: &str) -> bool {
         match &self.topics {
             Some(topics) => topics.contains(topic),
-            None => self.is_of_consumers(),
+            None => self.uses_consumer_protocol(),
         }
     }
 
     /// When the retention period starts for an offset committed at `committed_ms` (both in wall-clock ms). `None` while
     /// the group's offsets do not expire (KIP-211).
-    pub fn offsets_age_from(&self, committed_ms: i64) -> Option<i64> {
+    pub fn retention_start_ms(&self, committed_ms: i64) -> Option<i64> {
         match (&self.protocol_type, self.phase) {
             (None, _) => Some(committed_ms),
             (Some(_), Phase::Empty) => Some(self.since_ms.unwrap_or(committed_ms)),
-            (Some(_), Phase::Stable { .. }) if self.is_of_consumers() && self.topics.is_some() => {
+            (Some(_), Phase::Stable { .. })
+                if self.uses_consumer_protocol() && self.topics.is_some() =>
+            {
                 Some(committed_ms)
             }
             (Some(_), _) => None,
@@ -267,7 +273,7 @@ impl ClassicGroup {
             match self.static_members.get(instance) {
                 None => return Err(ErrorCode::UnknownMemberId),
                 // Do not fence the member: no other process has replaced it, and clients treat fencing as fatal.
-                Some(_) if self.unwritten_ids.get(instance).is_some_and(|id| id == member_id) => {
+                Some(_) if self.rolled_back_ids.get(instance).is_some_and(|id| id == member_id) => {
                     return Err(ErrorCode::UnknownMemberId);
                 }
                 Some(known) if known != member_id => return Err(ErrorCode::FencedInstanceId),
@@ -278,12 +284,15 @@ impl ClassicGroup {
     }
 
     /// Fails all waiting requests with `error`, and returns their responses.
-    pub fn abandon(&mut self, error: ErrorCode) -> Vec<(Ticket, Response)> {
-        self.joining = 0;
-        self.members.values_mut().flat_map(|member| member.abandon(Str::new(), error)).collect()
+    pub fn fail_waiting(&mut self, error: ErrorCode) -> Vec<(Ticket, Response)> {
+        self.awaiting_join_count = 0;
+        self.members
+            .values_mut()
+            .flat_map(|member| member.fail_waiting(Str::new(), error))
+            .collect()
     }
 
-    fn enter(&mut self, phase: Phase, now: Now) {
+    fn transition_to(&mut self, phase: Phase, now: Now) {
         self.phase = phase;
         self.since_ms = Some(now.wall_ms);
     }
@@ -298,11 +307,11 @@ impl ClassicGroup {
     }
 
     /// Restarts the member's session timeout.
-    fn touch(&mut self, step: &mut Step<'_, '_>, member_id: &str) {
+    fn renew_session(&mut self, step: &mut Step<'_, '_>, member_id: &str) {
         let Some((id, _)) = self.members.get_key_value(member_id) else { return };
         let id = id.clone();
         let Some(member) = self.members.get_mut(member_id) else { return };
         member.deadline_ms = step.now.deadline_after(member.session_timeout_ms.into());
-        step.remind_of_session(&id, member.deadline_ms);
+        step.schedule_session_timer(&id, member.deadline_ms);
     }
 }

@@ -49,11 +49,11 @@ impl ClassicGroup {
     /// members carry over. Sessions begin at `now`; the caller sets their timers.
     pub fn restored(&mut self, now: Now) -> Self {
         let mut group = Self {
-            written: self.written.take(),
-            generation_begun: self.generation_begun,
+            stored: self.stored.take(),
+            highest_generation: self.highest_generation,
             ..Self::default()
         };
-        let Some(value) = group.written.clone() else { return group };
+        let Some(value) = group.stored.clone() else { return group };
         group.generation = value.generation;
         group.protocol_type = Some(value.protocol_type).filter(|name| !name.is_empty());
         group.protocol = value.protocol;
@@ -80,13 +80,13 @@ impl ClassicGroup {
                 ..Default::default()
             };
             // Guard against a damaged record that lists a member twice.
-            group.take_out(&member.member_id);
+            group.take_member(&member.member_id);
             group.insert(member.member_id, live);
         }
         for (instance, written) in &group.static_members {
-            let newest = self.unwritten_ids.get(instance).or(self.static_members.get(instance));
+            let newest = self.rolled_back_ids.get(instance).or(self.static_members.get(instance));
             if let Some(newest) = newest.filter(|newest| *newest != written) {
-                group.unwritten_ids.insert(instance.clone(), newest.clone());
+                group.rolled_back_ids.insert(instance.clone(), newest.clone());
             }
         }
         group.leader =
@@ -97,7 +97,7 @@ impl ClassicGroup {
 
     /// The subscribed topics, if the members are consumers and their subscriptions can be decoded.
     pub(super) fn read_subscriptions(&self) -> Option<BTreeSet<Str>> {
-        if !self.is_of_consumers() {
+        if !self.uses_consumer_protocol() {
             return None;
         }
         let mut topics = BTreeSet::new();

@@ -15,41 +15,41 @@ const RESUMED_REBALANCE_MIN_MS: i64 = 100;
 
 impl ClassicGroup {
     /// Starts a rebalance after a change, or advances the one in progress.
-    pub(super) fn rebalance_or_go_on(&mut self, step: &mut Step<'_, '_>, cause: Cause) {
+    pub(super) fn start_or_advance_rebalance(&mut self, step: &mut Step<'_, '_>, cause: Cause) {
         match self.phase {
-            Phase::PreparingRebalance { .. } => self.begin_generation_if_all_are_there(step),
+            Phase::PreparingRebalance { .. } => self.maybe_complete_join(step),
             Phase::Empty | Phase::CompletingRebalance { .. } | Phase::Stable { .. } => {
-                self.prepare(step, cause);
+                self.prepare_rebalance(step, cause);
             }
         }
     }
 
     /// Begins a rebalance: members learn of it from their heartbeats, and join again.
-    pub(super) fn prepare(&mut self, step: &mut Step<'_, '_>, cause: Cause) {
+    pub(super) fn prepare_rebalance(&mut self, step: &mut Step<'_, '_>, cause: Cause) {
         // Report the rebalance only if some member still has to rejoin.
-        if self.joining < self.members.len() {
+        if self.awaiting_join_count < self.members.len() {
             let (group, generation) = (step.id.clone(), self.generation);
-            step.turn.tell(CoordinatorEvent::Group(Event::RebalanceBegun {
+            step.turn.report(CoordinatorEvent::Group(Event::RebalanceBegun {
                 group,
                 generation,
                 cause,
             }));
         }
         if matches!(self.phase, Phase::CompletingRebalance { .. }) {
-            self.end_waiting_for_assignment(step);
+            self.fail_waiting_syncs(step);
         }
         let timeout_ms = self.rebalance_timeout_ms();
         let (delay_ms, initial) = if self.is_empty() {
             let delay_ms = i64::from(step.settings.group_initial_rebalance_delay_ms);
             let remaining_ms = (timeout_ms - delay_ms).max(0);
-            (delay_ms, Some(InitialDelay { remaining_ms, somebody_came: false }))
+            (delay_ms, Some(InitialDelay { remaining_ms, new_member_added: false }))
         } else {
             (timeout_ms, None)
         };
         let deadline_ms = step.now.deadline_after(delay_ms);
-        self.enter(Phase::PreparingRebalance { deadline_ms, initial }, step.now);
-        step.remind_of_join(deadline_ms);
-        self.begin_generation_if_all_are_there(step);
+        self.transition_to(Phase::PreparingRebalance { deadline_ms, initial }, step.now);
+        step.schedule_join_timer(deadline_ms);
+        self.maybe_complete_join(step);
     }
 
     /// Starts a rebalance of a loaded group if it exceeds the size limit, or if no leader has assigned yet. Returns the
@@ -57,111 +57,112 @@ impl ClassicGroup {
     pub fn rebalance_after_load(&mut self, members_max: usize, now: Now) -> Option<u64> {
         // A downgrade writes no leader, and the partitions of the members that left have no owner.
         let is_downgraded = !self.members.is_empty()
-            && self.written.as_ref().is_some_and(|value| value.leader.is_none());
+            && self.stored.as_ref().is_some_and(|value| value.leader.is_none());
         if self.members.len() <= members_max && !is_downgraded {
             return None;
         }
         let deadline_ms =
             now.deadline_after(self.rebalance_timeout_ms().max(RESUMED_REBALANCE_MIN_MS));
-        self.enter(Phase::PreparingRebalance { deadline_ms, initial: None }, now);
+        self.transition_to(Phase::PreparingRebalance { deadline_ms, initial: None }, now);
         Some(deadline_ms)
     }
 
     /// Fails the SyncGroup requests that wait for an assignment. Restarts those members' sessions, because they were
     /// exempt from heartbeats while waiting.
-    fn end_waiting_for_assignment(&mut self, step: &mut Step<'_, '_>) {
+    fn fail_waiting_syncs(&mut self, step: &mut Step<'_, '_>) {
         let ids: Vec<Str> = self.members.keys().cloned().collect();
         for member_id in ids {
             let Some(member) = self.members.get_mut(&member_id) else { continue };
             member.assignment = Bytes::new();
-            if let Some(ticket) = member.syncing.take() {
+            if let Some(ticket) = member.awaiting_sync.take() {
                 step.reply_sync(ticket, refused_sync(ErrorCode::RebalanceInProgress));
-                self.touch(step, &member_id);
+                self.renew_session(step, &member_id);
             }
         }
     }
 
-    pub(super) fn begin_generation_if_all_are_there(&mut self, step: &mut Step<'_, '_>) {
+    pub(super) fn maybe_complete_join(&mut self, step: &mut Step<'_, '_>) {
         if let Phase::PreparingRebalance { initial: None, .. } = self.phase
-            && self.joining == self.members.len()
-            && self.pending.is_empty()
+            && self.awaiting_join_count == self.members.len()
+            && self.pending_members.is_empty()
         {
-            self.begin_generation(step);
+            self.complete_join(step);
         }
     }
 
     /// Handles the join timer.
-    pub(super) fn join_due(&mut self, step: &mut Step<'_, '_>) {
+    pub(super) fn handle_join_timer(&mut self, step: &mut Step<'_, '_>) {
         let Phase::PreparingRebalance { deadline_ms, initial } = self.phase else { return };
         if step.now.monotonic_ms < deadline_ms {
-            return step.remind_of_join(deadline_ms);
+            return step.schedule_join_timer(deadline_ms);
         }
         match initial {
-            Some(InitialDelay { remaining_ms, somebody_came: true }) if remaining_ms > 0 => {
+            Some(InitialDelay { remaining_ms, new_member_added: true }) if remaining_ms > 0 => {
                 let delay_ms =
                     remaining_ms.min(step.settings.group_initial_rebalance_delay_ms.into());
                 let deadline_ms = step.now.deadline_after(delay_ms);
                 let initial =
-                    InitialDelay { remaining_ms: remaining_ms - delay_ms, somebody_came: false };
+                    InitialDelay { remaining_ms: remaining_ms - delay_ms, new_member_added: false };
                 self.phase = Phase::PreparingRebalance { deadline_ms, initial: Some(initial) };
-                step.remind_of_join(deadline_ms);
+                step.schedule_join_timer(deadline_ms);
             }
-            _ => self.begin_generation(step),
+            _ => self.complete_join(step),
         }
     }
 
     /// Completes the join phase with the members that have joined. Static members stay even if they have not rejoined.
-    fn begin_generation(&mut self, step: &mut Step<'_, '_>) {
+    fn complete_join(&mut self, step: &mut Step<'_, '_>) {
         let gone: Vec<Str> = self
             .members
             .iter()
-            .filter(|(_, member)| member.joining.is_none() && member.instance_id.is_none())
+            .filter(|(_, member)| member.awaiting_join.is_none() && member.instance_id.is_none())
             .map(|(id, _)| id.clone())
             .collect();
         for member_id in gone {
-            self.expel(step, &member_id, Removal::Late);
+            self.expire_member(step, &member_id, Removal::Late);
         }
-        if !self.members.is_empty() && !self.elect_leader_among_the_joined() {
+        if !self.members.is_empty() && !self.elect_joined_leader() {
             // Only static members remain, and none has rejoined. Wait until their sessions expire or a member joins.
             let deadline_ms = step.now.deadline_after(self.rebalance_timeout_ms().max(1));
             if let Phase::PreparingRebalance { deadline_ms: until_ms, .. } = &mut self.phase {
                 *until_ms = deadline_ms;
             }
-            return step.remind_of_join(deadline_ms);
+            return step.schedule_join_timer(deadline_ms);
         }
-        let newest = self.generation.max(self.generation_begun);
+        let newest = self.generation.max(self.highest_generation);
         self.generation = newest.checked_add(1).unwrap_or(1);
-        self.generation_begun = self.generation;
+        self.highest_generation = self.generation;
         self.protocol = self.select_protocol();
         self.topics = self.read_subscriptions();
         if self.members.is_empty() {
-            self.enter(Phase::Empty, step.now);
+            self.transition_to(Phase::Empty, step.now);
             step.write = true;
             return;
         }
         let sync_deadline_ms = step.now.deadline_after(self.rebalance_timeout_ms());
-        self.enter(Phase::CompletingRebalance { sync_deadline_ms }, step.now);
-        step.remind_of_sync(sync_deadline_ms);
+        self.transition_to(Phase::CompletingRebalance { sync_deadline_ms }, step.now);
+        step.schedule_sync_timer(sync_deadline_ms);
         let ids: Vec<Str> = self.members.keys().cloned().collect();
         for member_id in ids {
-            if let Some(ticket) = self.take_joining(&member_id) {
-                step.reply_join(ticket, self.joined(&member_id));
+            if let Some(ticket) = self.take_awaiting_join(&member_id) {
+                step.reply_join(ticket, self.join_response(&member_id));
             }
             if let Some(member) = self.members.get_mut(&member_id) {
                 member.is_new = false;
                 member.synced = false;
             }
-            self.touch(step, &member_id);
+            self.renew_session(step, &member_id);
         }
     }
 
     /// Ensures that the leader is a member that has joined. Returns `false` if none has.
-    fn elect_leader_among_the_joined(&mut self) -> bool {
-        let has_joined = |id: &Str| self.members.get(id).is_some_and(|one| one.joining.is_some());
+    fn elect_joined_leader(&mut self) -> bool {
+        let has_joined =
+            |id: &Str| self.members.get(id).is_some_and(|one| one.awaiting_join.is_some());
         if self.leader.as_ref().is_some_and(has_joined) {
             return true;
         }
-        let joined = self.members.iter().find(|(_, member)| member.joining.is_some());
+        let joined = self.members.iter().find(|(_, member)| member.awaiting_join.is_some());
         match joined.map(|(id, _)| id.clone()) {
             Some(id) => {
                 self.leader = Some(id);
@@ -174,7 +175,7 @@ impl ClassicGroup {
     /// The protocol that most members prefer, among those that all support.
     pub(super) fn select_protocol(&self) -> Option<Str> {
         let known_to_all =
-            |name: &Str| self.supported.get(name).copied() == Some(self.members.len());
+            |name: &Str| self.supported_protocols.get(name).copied() == Some(self.members.len());
         let mut votes: BTreeMap<&Str, usize> = BTreeMap::new();
         for member in self.members.values() {
             let mut names = member.protocols.iter().map(|(name, _)| name);

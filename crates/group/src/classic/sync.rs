@@ -3,8 +3,8 @@
 use super::member::refused_sync;
 use super::{ClassicGroup, Phase, Step};
 use crate::api::Response;
+use crate::copy::copy_bytes;
 use crate::event::CoordinatorEvent;
-use crate::keep::kept_bytes;
 use crate::{Cause, Event, GroupCoordinator, Removal, Turn};
 use bytes::Bytes;
 use headwater_protocol::messages::sync_group::{SyncGroupRequest, SyncGroupResponse};
@@ -63,7 +63,7 @@ impl ClassicGroup {
                 let Some(member) = self.members.get_mut(member_id) else { return Ok(()) };
                 member.synced = true;
                 let assignment = member.assignment.clone();
-                step.reply_sync(ticket, self.synced(assignment));
+                step.reply_sync(ticket, self.sync_response(assignment));
                 Ok(())
             }
         }
@@ -72,7 +72,7 @@ impl ClassicGroup {
     fn wait_for_assignment(&mut self, step: &mut Step<'_, '_>, ticket: Ticket, member_id: &str) {
         let Some(member) = self.members.get_mut(member_id) else { return };
         member.synced = true;
-        if let Some(earlier) = member.syncing.replace(ticket) {
+        if let Some(earlier) = member.awaiting_sync.replace(ticket) {
             step.reply_sync(earlier, refused_sync(ErrorCode::RebalanceInProgress));
         }
     }
@@ -86,10 +86,10 @@ impl ClassicGroup {
     ) {
         let mut given: BTreeMap<Str, Bytes> =
             request.assignments.into_iter().map(|one| (one.member_id, one.assignment)).collect();
-        self.enter(Phase::Stable { sync_deadline_ms: Some(sync_deadline_ms) }, step.now);
+        self.transition_to(Phase::Stable { sync_deadline_ms: Some(sync_deadline_ms) }, step.now);
         step.write = true;
         let (group, generation, members) = (step.id.clone(), self.generation, self.members.len());
-        step.turn.tell(CoordinatorEvent::Group(Event::RebalanceDone {
+        step.turn.report(CoordinatorEvent::Group(Event::RebalanceDone {
             group,
             generation,
             members,
@@ -97,16 +97,16 @@ impl ClassicGroup {
         let ids: Vec<Str> = self.members.keys().cloned().collect();
         for member_id in ids {
             let Some(member) = self.members.get_mut(&member_id) else { continue };
-            let assignment = given.remove(&member_id).map(|it| kept_bytes(&it)).unwrap_or_default();
+            let assignment = given.remove(&member_id).map(|it| copy_bytes(&it)).unwrap_or_default();
             member.assignment = assignment.clone();
-            if let Some(ticket) = member.syncing.take() {
-                step.reply_sync(ticket, self.synced(assignment));
-                self.touch(step, &member_id);
+            if let Some(ticket) = member.awaiting_sync.take() {
+                step.reply_sync(ticket, self.sync_response(assignment));
+                self.renew_session(step, &member_id);
             }
         }
     }
 
-    fn synced(&self, assignment: Bytes) -> SyncGroupResponse {
+    fn sync_response(&self, assignment: Bytes) -> SyncGroupResponse {
         SyncGroupResponse {
             protocol_type: self.protocol_type.clone(),
             protocol_name: self.protocol.clone(),
@@ -116,14 +116,14 @@ impl ClassicGroup {
     }
 
     /// Handles the sync timer: after the deadline, removes the members that have not synced.
-    pub(super) fn sync_due(&mut self, step: &mut Step<'_, '_>) {
+    pub(super) fn handle_sync_timer(&mut self, step: &mut Step<'_, '_>) {
         let deadline_ms = match self.phase {
             Phase::CompletingRebalance { sync_deadline_ms } => sync_deadline_ms,
             Phase::Stable { sync_deadline_ms: Some(deadline_ms) } => deadline_ms,
             Phase::Empty | Phase::PreparingRebalance { .. } | Phase::Stable { .. } => return,
         };
         if step.now.monotonic_ms < deadline_ms {
-            return step.remind_of_sync(deadline_ms);
+            return step.schedule_sync_timer(deadline_ms);
         }
         let missing: Vec<Str> = self
             .members
@@ -138,13 +138,13 @@ impl ClassicGroup {
             return;
         }
         for member_id in missing {
-            self.expel(step, &member_id, Removal::Unsynced);
+            self.expire_member(step, &member_id, Removal::Unsynced);
         }
-        self.prepare(step, Cause::Removed);
+        self.prepare_rebalance(step, Cause::Removed);
     }
 }
 
 /// Old request versions omit the field, and an absent value never counts as a mismatch.
-fn differs(told: Option<&Str>, known: Option<&Str>) -> bool {
-    matches!((told, known), (Some(told), Some(known)) if told != known)
+fn differs(received: Option<&Str>, known: Option<&Str>) -> bool {
+    matches!((received, known), (Some(received), Some(known)) if received != known)
 }

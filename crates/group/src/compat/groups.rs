@@ -2,8 +2,8 @@
 
 use super::{Record, Request, Response};
 use crate::api::{Request as AnyRequest, Response as AnyResponse};
-use crate::event::{CoordinatorEvent as AnyEvent, News as AnyNews};
-use crate::{Event, GroupCoordinator, GroupFigures, World};
+use crate::event::{CoordinatorEvent as AnyEvent, Notification as AnyNews};
+use crate::{ClusterView, Event, GroupCoordinator, GroupStats};
 use bytes::Bytes;
 use headwater_coordinator::internal::Conversions;
 use headwater_coordinator::{LogRecord, Machine, Replies, Turn};
@@ -48,8 +48,8 @@ impl Groups {
     }
 
     /// Every group, by id.
-    pub fn figures(&self) -> impl Iterator<Item = GroupFigures<'_>> {
-        self.inner.figures()
+    pub fn figures(&self) -> impl Iterator<Item = GroupStats<'_>> {
+        self.inner.stats()
     }
 }
 
@@ -57,7 +57,7 @@ impl Machine for Groups {
     type Record = Record;
     type Request = Request;
     type Response = Response;
-    type World = dyn World;
+    type World = dyn ClusterView;
     type News = News;
     type Event = Event;
 
@@ -73,8 +73,8 @@ impl Machine for Groups {
         Record::from_internal(self.inner.apply(record.into()))
     }
 
-    fn loaded(&mut self, now: Now, world: &Self::World) {
-        self.inner.loaded(now, world);
+    fn loaded(&mut self, now: Now, cluster: &Self::World) {
+        self.inner.loaded(now, cluster);
     }
 
     fn handle(&mut self, turn: &mut Turn<'_, Self>, ticket: Ticket, request: Request) {
@@ -82,12 +82,12 @@ impl Machine for Groups {
         turn.delegate(&CONVERSIONS, |turn| self.inner.handle(turn, ticket, request));
     }
 
-    fn learn(&mut self, turn: &mut Turn<'_, Self>, news: News) {
-        let news = match news {
+    fn learn(&mut self, turn: &mut Turn<'_, Self>, notification: News) {
+        let notification = match notification {
             News::TopicsChanged => AnyNews::TopicsChanged,
             News::TopicsDeleted(topics) => AnyNews::TopicsDeleted(topics),
         };
-        turn.delegate(&CONVERSIONS, |turn| self.inner.learn(turn, news));
+        turn.delegate(&CONVERSIONS, |turn| self.inner.learn(turn, notification));
     }
 
     fn tick(&mut self, turn: &mut Turn<'_, Self>) {
@@ -101,11 +101,11 @@ impl Machine for Groups {
     fn reverted(
         &mut self,
         now: Now,
-        world: &Self::World,
+        cluster: &Self::World,
         reverted: &[Record],
     ) -> Replies<Response> {
         let reverted: Vec<_> = reverted.iter().map(Record::to_internal).collect();
-        released(self.inner.reverted(now, world, &reverted))
+        released(self.inner.reverted(now, cluster, &reverted))
     }
 
     fn abandon(self) -> Replies<Response> {

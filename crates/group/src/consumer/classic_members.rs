@@ -11,7 +11,7 @@ use super::state::{ConsumerGroup, Member, by_topic};
 use crate::api::{Caller, Response, refused_join};
 use crate::classic::{CONSUMER_PROTOCOL_TYPE, check_join, java_address, rebalance_timeout_ms};
 use crate::record::Record;
-use crate::{GroupCoordinator, MigrationPolicy, Turn, World};
+use crate::{ClusterView, GroupCoordinator, MigrationPolicy, Turn};
 use bytes::Bytes;
 use headwater_protocol::Message;
 use headwater_protocol::messages::consumer_group_records::{
@@ -53,20 +53,20 @@ impl GroupCoordinator {
         }
         let group_id = request.group_id.clone();
         // The member may have replaced a static member that was the last one using the consumer protocol.
-        if self.becomes_classic(turn, &group_id, &BTreeSet::new()) {
+        if self.should_downgrade(turn, &group_id, &BTreeSet::new()) {
             self.downgrade(turn, &group_id, &BTreeSet::new());
             request.member_id = member_id;
             return self.join_classic_group(turn, ticket, caller, request);
         }
         let member = self.consumer(&group_id).and_then(|group| group.member(&member_id));
-        let answer = JoinGroupResponse {
+        let response = JoinGroupResponse {
             generation_id: member.map_or(0, Member::epoch),
             protocol_type: Some(Str::from_static(CONSUMER_PROTOCOL_TYPE)),
             protocol_name: member.and_then(|member| Some(first_protocol(member)?.name.clone())),
             member_id,
             ..Default::default()
         };
-        turn.reply(ticket, Response::JoinGroup(answer));
+        turn.reply(ticket, Response::JoinGroup(response));
     }
 
     fn join_as_classic(
@@ -112,15 +112,15 @@ impl GroupCoordinator {
         }
 
         let before = self.consumer(&group_id).and_then(|group| group.member(member_id)?.metadata());
-        let wants = told(before, caller, request, &subscription);
+        let wants = metadata_after(before, caller, request, &subscription);
         let changed = before.is_none_or(|before| !same_subscription(before, &wants));
         let is_news = before != Some(&wants);
         if is_news {
             let key = member_key(&group_id, member_id);
             turn.emit(self, Record::ConsumerGroupMemberMetadata(key, Some(wants)));
         }
-        self.look_at_topics(turn, &group_id, changed);
-        self.assign(turn, &group_id);
+        self.maybe_bump_consumer_epoch(turn, &group_id, changed);
+        self.update_target_assignment(turn, &group_id);
         let owned = owned_partitions(&subscription, turn.world);
         self.reconcile(turn, &group_id, member_id, Some(&owned), changed);
 
@@ -149,14 +149,14 @@ impl GroupCoordinator {
         let group = self.consumer_mut(&request.group_id).ok_or(ErrorCode::UnknownMemberId)?;
         let claims = subscription.owned_partitions.iter().any(|topic| !topic.partitions.is_empty());
         if !request.member_id.is_empty() {
-            let is_new = group.soft.take_pending(member_id) || !claims;
+            let is_new = group.transient.take_pending(member_id) || !claims;
             return is_new.then_some(()).ok_or(ErrorCode::UnknownMemberId);
         }
         if caller.api_version < MEMBER_ID_REQUIRED_FROM {
             return Ok(());
         }
         if claims {
-            group.soft.add_pending(member_id.clone());
+            group.transient.add_pending(member_id.clone());
         }
         Err(ErrorCode::MemberIdRequired)
     }
@@ -168,10 +168,10 @@ impl GroupCoordinator {
         ticket: Ticket,
         request: SyncGroupRequest,
     ) {
-        let answer = self.sync_as_classic(turn, &request).unwrap_or_else(|error| {
+        let response = self.sync_as_classic(turn, &request).unwrap_or_else(|error| {
             SyncGroupResponse { error_code: error.code(), ..Default::default() }
         });
-        turn.reply(ticket, Response::SyncGroup(answer));
+        turn.reply(ticket, Response::SyncGroup(response));
     }
 
     fn sync_as_classic(
@@ -199,7 +199,7 @@ impl GroupCoordinator {
         if group.assignment_epoch() > current.epoch
             && current.state != MemberState::UnrevokedPartitions
         {
-            self.expect_to_join(turn, &group_id, &member_id);
+            self.schedule_join_timeout(turn, &group_id, &member_id);
             return Err(ErrorCode::RebalanceInProgress);
         }
         let assignment = assignment_of(member, protocol, turn.world)
@@ -225,8 +225,8 @@ impl GroupCoordinator {
         request: HeartbeatRequest,
     ) {
         let error = self.heartbeat_as_classic(turn, &request).err().unwrap_or(ErrorCode::None);
-        let answer = HeartbeatResponse { error_code: error.code(), ..Default::default() };
-        turn.reply(ticket, Response::Heartbeat(answer));
+        let response = HeartbeatResponse { error_code: error.code(), ..Default::default() };
+        turn.reply(ticket, Response::Heartbeat(response));
     }
 
     fn heartbeat_as_classic(
@@ -235,8 +235,8 @@ impl GroupCoordinator {
         request: &HeartbeatRequest,
     ) -> Result<(), ErrorCode> {
         let group_id = request.group_id.clone();
-        self.look_at_topics(turn, &group_id, false);
-        self.assign(turn, &group_id);
+        self.maybe_bump_consumer_epoch(turn, &group_id, false);
+        self.update_target_assignment(turn, &group_id);
         let group = self.consumer(&group_id).ok_or(ErrorCode::UnknownMemberId)?;
         let (member_id, member, classic) =
             group.classic_member(&request.member_id, request.group_instance_id.as_deref())?;
@@ -248,19 +248,19 @@ impl GroupCoordinator {
             || match member.current().state {
                 MemberState::Stable => false,
                 MemberState::UnrevokedPartitions | MemberState::Unknown => true,
-                MemberState::UnreleasedPartitions => group.has_all_released(member),
+                MemberState::UnreleasedPartitions => group.is_target_released(member),
             };
         let heard_until_ms = turn.now.deadline_after(classic.session_timeout_ms.into());
         self.set_deadlines(&group_id, &member_id, |it| it.session_ms = Some(heard_until_ms));
         if has_step_to_take {
-            self.expect_to_join(turn, &group_id, &member_id);
+            self.schedule_join_timeout(turn, &group_id, &member_id);
             return Err(ErrorCode::RebalanceInProgress);
         }
         Ok(())
     }
 
     /// Starts the rebalance timeout within which the member must rejoin.
-    fn expect_to_join(&mut self, turn: &Turn<'_>, group_id: &Str, member_id: &Str) {
+    fn schedule_join_timeout(&mut self, turn: &Turn<'_>, group_id: &Str, member_id: &Str) {
         let member = self.consumer(group_id).and_then(|group| group.member(member_id)?.metadata());
         let Some(timeout_ms) = member.map(|member| member.rebalance_timeout_ms) else { return };
         let join_ms = turn.now.deadline_after(timeout_ms.into());
@@ -282,14 +282,15 @@ impl GroupCoordinator {
             request.members.iter().map(|leaving| group.leaving_member(leaving)).collect();
         let leaving: BTreeSet<Str> = found.iter().flatten().cloned().collect();
         self.remove_members(turn, &group_id, &leaving);
-        let members = request.members.into_iter().zip(found).map(|(asked, found)| MemberResponse {
-            member_id: asked.member_id,
-            group_instance_id: asked.group_instance_id,
-            error_code: found.err().unwrap_or(ErrorCode::None).code(),
-            ..Default::default()
-        });
-        let answer = LeaveGroupResponse { members: members.collect(), ..Default::default() };
-        turn.reply(ticket, Response::LeaveGroup(answer));
+        let members =
+            request.members.into_iter().zip(found).map(|(requested, found)| MemberResponse {
+                member_id: requested.member_id,
+                group_instance_id: requested.group_instance_id,
+                error_code: found.err().unwrap_or(ErrorCode::None).code(),
+                ..Default::default()
+            });
+        let response = LeaveGroupResponse { members: members.collect(), ..Default::default() };
+        turn.reply(ticket, Response::LeaveGroup(response));
     }
 }
 
@@ -336,14 +337,14 @@ impl ConsumerGroup {
     }
 
     /// Whether other members have released all partitions in this member's target assignment.
-    fn has_all_released(&self, member: &Member) -> bool {
+    fn is_target_released(&self, member: &Member) -> bool {
         let assigned = &member.current().assigned;
         member.target().iter().all(|it| assigned.contains_key(it) || self.is_free(it))
     }
 }
 
 /// The member's metadata after this request.
-fn told(
+fn metadata_after(
     before: Option<&ConsumerGroupMemberMetadataValue>,
     caller: &Caller,
     request: &JoinGroupRequest,
@@ -392,10 +393,10 @@ pub(super) fn read<T: Message>(bytes: Bytes) -> Result<(T, i16), DecodeError> {
 /// The partitions that a joining member reports as owned, without those of deleted topics.
 pub(super) fn owned_partitions(
     subscription: &ConsumerProtocolSubscription,
-    world: &(impl World + ?Sized),
+    cluster: &(impl ClusterView + ?Sized),
 ) -> BTreeSet<TopicPartition> {
     let topics = subscription.owned_partitions.iter();
-    let topics = topics.filter_map(|it| Some((world.topic(&it.topic)?.id, &it.partitions)));
+    let topics = topics.filter_map(|it| Some((cluster.topic(&it.topic)?.id, &it.partitions)));
     let partitions = |(topic, partitions): (_, &Vec<i32>)| {
         let partition = move |&index| TopicPartition { topic, partition: PartitionIndex(index) };
         partitions.iter().map(partition).collect::<Vec<_>>()
@@ -407,22 +408,22 @@ pub(super) fn owned_partitions(
 fn assignment_of(
     member: &Member,
     protocol: &ClassicProtocol,
-    world: &(impl World + ?Sized),
+    cluster: &(impl ClusterView + ?Sized),
 ) -> Result<Bytes, EncodeError> {
     let version = Reader::new(protocol.metadata.clone()).i16().unwrap_or(0);
-    write_assignment(member.current().assigned.keys(), version, world)
+    write_assignment(member.current().assigned.keys(), version, cluster)
 }
 
 /// Encodes partitions as the leader of a classic group would.
 pub(super) fn write_assignment<'a>(
     partitions: impl IntoIterator<Item = &'a TopicPartition>,
     version: i16,
-    world: &(impl World + ?Sized),
+    cluster: &(impl ClusterView + ?Sized),
 ) -> Result<Bytes, EncodeError> {
     let version = version.clamp(0, *ConsumerProtocolAssignment::VERSIONS.end());
     let topics = by_topic(partitions).into_iter();
     let topics = topics.filter_map(|(topic, partitions)| {
-        Some(AssignedTopicPartition { topic: world.topic_name(topic)?, partitions })
+        Some(AssignedTopicPartition { topic: cluster.topic_name(topic)?, partitions })
     });
     let assignment =
         ConsumerProtocolAssignment { assigned_partitions: topics.collect(), user_data: None };

@@ -5,7 +5,7 @@ use super::state::{Member, by_topic};
 use super::target::assignor_of;
 use crate::api::{Api, Response};
 use crate::groups::GroupRef;
-use crate::{GroupCoordinator, Turn, World};
+use crate::{ClusterView, GroupCoordinator, Turn};
 use headwater_protocol::messages::consumer_group_describe::{
     Assignment, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribedGroup,
     Member as DescribedMember, TopicPartitions,
@@ -22,13 +22,13 @@ impl GroupCoordinator {
         ticket: Ticket,
         request: ConsumerGroupDescribeRequest,
     ) {
-        let world = turn.world;
-        if !world.settings().consumer_protocol {
+        let cluster = turn.world;
+        if !cluster.settings().consumer_protocol {
             let api = Api::ConsumerGroupDescribe(request);
             return turn.reply(ticket, api.refuse(ErrorCode::UnsupportedVersion));
         }
         let groups = request.group_ids.into_iter().map(|group_id| match self.find(&group_id) {
-            Some(GroupRef::Consumer(group)) => group.describe(group_id, world),
+            Some(GroupRef::Consumer(group)) => group.describe(group_id, cluster),
             _ if group_id.is_empty() => DescribedGroup {
                 group_id,
                 error_code: ErrorCode::InvalidGroupId.code(),
@@ -49,21 +49,21 @@ impl GroupCoordinator {
             }
         });
         let groups = groups.collect();
-        let answer = ConsumerGroupDescribeResponse { groups, ..Default::default() };
-        turn.reply(ticket, Response::ConsumerGroupDescribe(answer));
+        let response = ConsumerGroupDescribeResponse { groups, ..Default::default() };
+        turn.reply(ticket, Response::ConsumerGroupDescribe(response));
     }
 }
 
 impl ConsumerGroup {
-    fn describe(&self, group_id: Str, world: &(impl World + ?Sized)) -> DescribedGroup {
+    fn describe(&self, group_id: Str, cluster: &(impl ClusterView + ?Sized)) -> DescribedGroup {
         let members = self.members();
         DescribedGroup {
             group_id,
             group_state: Str::from_static(self.state()),
             group_epoch: self.epoch(),
             assignment_epoch: self.assignment_epoch(),
-            assignor_name: Str::from_static(assignor_of(self, world.settings()).name()),
-            members: members.map(|(id, member, it)| describe(id, member, it, world)).collect(),
+            assignor_name: Str::from_static(assignor_of(self, cluster.settings()).name()),
+            members: members.map(|(id, member, it)| describe(id, member, it, cluster)).collect(),
             ..Default::default()
         }
     }
@@ -73,7 +73,7 @@ fn describe(
     id: &Str,
     member: &Member,
     metadata: &ConsumerGroupMemberMetadataValue,
-    world: &(impl World + ?Sized),
+    cluster: &(impl ClusterView + ?Sized),
 ) -> DescribedMember {
     DescribedMember {
         member_id: id.clone(),
@@ -84,8 +84,8 @@ fn describe(
         client_host: metadata.client_host.clone(),
         subscribed_topic_names: metadata.subscribed_topic_names.clone(),
         subscribed_topic_regex: metadata.subscribed_topic_regex.clone(),
-        assignment: assignment(member.current().assigned.keys(), world),
-        target_assignment: assignment(member.target(), world),
+        assignment: assignment(member.current().assigned.keys(), cluster),
+        target_assignment: assignment(member.target(), cluster),
         member_type: i8::from(metadata.classic_member_metadata.is_none()),
         ..Default::default()
     }
@@ -94,10 +94,10 @@ fn describe(
 /// Partitions with the names of their topics; those of topics that are gone are left out.
 fn assignment<'a>(
     partitions: impl IntoIterator<Item = &'a TopicPartition>,
-    world: &(impl World + ?Sized),
+    cluster: &(impl ClusterView + ?Sized),
 ) -> Assignment {
     let topics = by_topic(partitions).into_iter().filter_map(|(topic_id, partitions)| {
-        let topic_name = world.topic_name(topic_id)?;
+        let topic_name = cluster.topic_name(topic_id)?;
         Some(TopicPartitions { topic_id, topic_name, partitions, ..Default::default() })
     });
     Assignment { topic_partitions: topics.collect(), ..Default::default() }

@@ -22,13 +22,13 @@ use std::collections::BTreeSet;
 use thiserror::Error;
 
 /// `MemberEpoch` of a member that joins.
-const JOINS: i32 = 0;
+const JOIN_EPOCH: i32 = 0;
 
 /// `MemberEpoch` of a member that leaves.
-const LEAVES: i32 = -1;
+const LEAVE_EPOCH: i32 = -1;
 
 /// `MemberEpoch` of a static member that leaves temporarily. The member keeps this epoch while it is away.
-pub(super) const WILL_BE_BACK: i32 = -2;
+pub(super) const STATIC_LEAVE_EPOCH: i32 = -2;
 
 /// The maximum number of distinct regular expressions per group. Each is matched against all topics while the
 /// partition's other groups wait.
@@ -41,8 +41,8 @@ pub(super) enum Refusal {
     Disabled,
     #[error("{0}")]
     Invalid(&'static str),
-    #[error("no assignor here is called {asked}: there are {}", offered.join(", "))]
-    UnsupportedAssignor { asked: Str, offered: Vec<String> },
+    #[error("no assignor here is called {requested}: there are {}", offered.join(", "))]
+    UnsupportedAssignor { requested: Str, offered: Vec<String> },
     #[error(transparent)]
     Pattern(#[from] InvalidPattern),
     #[error("the group subscribes by {EXPRESSIONS_MAX} regular expressions, and may not by more")]
@@ -64,10 +64,10 @@ pub(super) enum Refusal {
     #[error("{member} is {instance} no longer: {by} is")]
     FencedInstance { member: Str, instance: Str, by: Str },
     #[error(
-        "the member names epoch {named} and is in {known}: it must give up all partitions and join \
+        "the member names epoch {received} and is in {expected}: it must give up all partitions and join \
          again"
     )]
-    FencedEpoch { named: i32, known: i32 },
+    FencedEpoch { received: i32, expected: i32 },
 }
 
 impl Refusal {
@@ -103,8 +103,8 @@ impl GroupCoordinator {
             false => check(&request, caller.api_version, turn.world.settings()),
         };
         let response = checked.and_then(|()| match request.member_epoch {
-            LEAVES | WILL_BE_BACK => self.leave(turn, &request),
-            _ => self.stay(turn, caller, &request),
+            LEAVE_EPOCH | STATIC_LEAVE_EPOCH => self.handle_leave_heartbeat(turn, &request),
+            _ => self.update_consumer_member(turn, caller, &request),
         });
         let response = response.unwrap_or_else(|refusal| ConsumerGroupHeartbeatResponse {
             error_code: refusal.code().code(),
@@ -115,7 +115,7 @@ impl GroupCoordinator {
     }
 
     /// Handles the heartbeat of a joining or existing member.
-    fn stay(
+    fn update_consumer_member(
         &mut self,
         turn: &mut Turn<'_>,
         caller: &Caller,
@@ -128,19 +128,24 @@ impl GroupCoordinator {
         };
         let owned = request.topic_partitions.as_deref().map(partitions_of);
         self.check_pattern(request)?;
-        self.open_group(turn, &group_id, &member_id, request.member_epoch == JOINS)?;
-        self.admit(turn, &group_id, &member_id, request, owned.as_ref())?;
+        self.prepare_consumer_group(
+            turn,
+            &group_id,
+            &member_id,
+            request.member_epoch == JOIN_EPOCH,
+        )?;
+        self.admit_to_consumer_group(turn, &group_id, &member_id, request, owned.as_ref())?;
 
         let before = self.member_metadata(&group_id, &member_id);
-        let wants = told(before, caller, request);
+        let wants = metadata_after(before, caller, request);
         let changed = before.is_none_or(|before| !same_subscription(before, &wants));
         let is_news = before != Some(&wants);
         if is_news {
             let key = member_key(&group_id, &member_id);
             turn.emit(self, Record::ConsumerGroupMemberMetadata(key, Some(wants)));
         }
-        self.look_at_topics(turn, &group_id, changed);
-        self.assign(turn, &group_id);
+        self.maybe_bump_consumer_epoch(turn, &group_id, changed);
+        self.update_target_assignment(turn, &group_id);
         let has_other = self.reconcile(turn, &group_id, &member_id, owned.as_ref(), changed);
 
         let settings = turn.world.group_settings(&group_id);
@@ -157,7 +162,7 @@ impl GroupCoordinator {
             && owned.is_some();
         let member = self.consumer(&group_id).and_then(|group| group.member(&member_id));
         let assignment = member
-            .filter(|_| request.member_epoch == JOINS || tells_all || has_other)
+            .filter(|_| request.member_epoch == JOIN_EPOCH || tells_all || has_other)
             .map(|member| assignment_of(member.current()));
         Ok(ConsumerGroupHeartbeatResponse {
             member_epoch: member.map_or(0, Member::epoch),
@@ -169,7 +174,7 @@ impl GroupCoordinator {
     }
 
     /// The time until the member's next heartbeat, in ms. It is shorter while a new target assignment is being delayed;
-    /// see [`GroupCoordinator::assign`].
+    /// see [`GroupCoordinator::update_target_assignment`].
     fn next_heartbeat_ms(&self, turn: &Turn<'_>, group_id: &str) -> i32 {
         let own = turn.world.group_settings(group_id).consumer_heartbeat_interval_ms;
         let interval_ms = own.unwrap_or(turn.world.settings().group_consumer_heartbeat_interval_ms);
@@ -196,7 +201,7 @@ impl GroupCoordinator {
     }
 
     /// Checks that the group can accept the member, and upgrades a classic group if needed.
-    fn open_group(
+    fn prepare_consumer_group(
         &mut self,
         turn: &mut Turn<'_>,
         group_id: &Str,
@@ -221,7 +226,7 @@ impl GroupCoordinator {
 
     /// Validates the sender's member id, instance id and epoch. A returning static member replaces its previous
     /// incarnation.
-    fn admit(
+    fn admit_to_consumer_group(
         &mut self,
         turn: &mut Turn<'_>,
         group_id: &Str,
@@ -229,7 +234,7 @@ impl GroupCoordinator {
         request: &ConsumerGroupHeartbeatRequest,
         owned: Option<&BTreeSet<TopicPartition>>,
     ) -> Result<(), Refusal> {
-        let joins = request.member_epoch == JOINS;
+        let joins = request.member_epoch == JOIN_EPOCH;
         let Some(group) = self.consumer(group_id) else { return Ok(()) };
         let Some(instance_id) = &request.instance_id else {
             return match group.member(member_id) {
@@ -241,7 +246,7 @@ impl GroupCoordinator {
         let Some((former_id, former)) = group.static_member(instance_id) else {
             return if joins { Ok(()) } else { Err(Refusal::UnknownInstance(instance_id.clone())) };
         };
-        if joins && (former.classic().is_some() || former.epoch() == WILL_BE_BACK) {
+        if joins && (former.classic().is_some() || former.epoch() == STATIC_LEAVE_EPOCH) {
             let former_id = former_id.clone();
             self.replace_member(turn, group_id, &former_id, member_id);
             return Ok(());
@@ -259,7 +264,7 @@ impl GroupCoordinator {
     }
 
     /// Handles a member that leaves permanently or temporarily.
-    fn leave(
+    fn handle_leave_heartbeat(
         &mut self,
         turn: &mut Turn<'_>,
         request: &ConsumerGroupHeartbeatRequest,
@@ -280,8 +285,8 @@ impl GroupCoordinator {
                 Some((member_id, _)) => member_id.clone(),
             },
         };
-        if request.instance_id.is_some() && request.member_epoch == WILL_BE_BACK {
-            self.leave_for_a_while(turn, &group_id, &member_id);
+        if request.instance_id.is_some() && request.member_epoch == STATIC_LEAVE_EPOCH {
+            self.leave_temporarily(turn, &group_id, &member_id);
         } else {
             self.remove_members(turn, &group_id, &BTreeSet::from([member_id.clone()]));
         }
@@ -314,7 +319,7 @@ fn check(
     let blank = |text: &str| text.trim().is_empty();
     let epoch = request.member_epoch;
     // Since version 1, members generate their own ids (KIP-1082).
-    let named = version >= 1 || epoch > JOINS || epoch == LEAVES;
+    let named = version >= 1 || epoch > JOIN_EPOCH || epoch == LEAVE_EPOCH;
     let subscribes =
         request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
     let wrong = if named && blank(&request.member_id) {
@@ -325,22 +330,24 @@ fn check(
         "InstanceId is there and says nothing"
     } else if request.rack_id.as_deref().is_some_and(blank) {
         "RackId is there and says nothing"
-    } else if epoch == JOINS && request.rebalance_timeout_ms == -1 {
+    } else if epoch == JOIN_EPOCH && request.rebalance_timeout_ms == -1 {
         "a joining member must send its RebalanceTimeoutMs"
-    } else if epoch == JOINS && request.topic_partitions.as_ref().is_none_or(|it| !it.is_empty()) {
+    } else if epoch == JOIN_EPOCH
+        && request.topic_partitions.as_ref().is_none_or(|it| !it.is_empty())
+    {
         "a joining member must send an empty TopicPartitions list"
-    } else if epoch == JOINS && !subscribes {
+    } else if epoch == JOIN_EPOCH && !subscribes {
         "a joining member must send SubscribedTopicNames or SubscribedTopicRegex"
-    } else if epoch == WILL_BE_BACK && request.instance_id.is_none() {
+    } else if epoch == STATIC_LEAVE_EPOCH && request.instance_id.is_none() {
         "only a member with an InstanceId can leave for a while"
-    } else if epoch < WILL_BE_BACK {
+    } else if epoch < STATIC_LEAVE_EPOCH {
         "there is no such MemberEpoch"
     } else {
         let offered = &settings.group_consumer_assignors;
         return match &request.server_assignor {
-            Some(asked) if !offered.iter().any(|name| **name == **asked) => {
-                let (asked, offered) = (asked.clone(), offered.clone());
-                Err(Refusal::UnsupportedAssignor { asked, offered })
+            Some(requested) if !offered.iter().any(|name| **name == **requested) => {
+                let (requested, offered) = (requested.clone(), offered.clone());
+                Err(Refusal::UnsupportedAssignor { requested, offered })
             }
             _ => Ok(()),
         };
@@ -362,17 +369,17 @@ fn check_epoch(
         owned.is_some_and(|owned| owned.iter().all(|owned| current.assigned.contains_key(owned)))
     };
     let lost = current.state == MemberState::Unknown && !owned.is_some_and(BTreeSet::is_empty);
-    let known = named == JOINS
+    let known = named == JOIN_EPOCH
         || named == current.epoch
         || (named < current.epoch && named == current.previous_epoch && within());
     if lost || !known {
-        return Err(Refusal::FencedEpoch { named, known: current.epoch });
+        return Err(Refusal::FencedEpoch { received: named, expected: current.epoch });
     }
     Ok(())
 }
 
 /// The member's metadata after this request. Omitted fields keep their values.
-fn told(
+fn metadata_after(
     before: Option<&ConsumerGroupMemberMetadataValue>,
     caller: &Caller,
     request: &ConsumerGroupHeartbeatRequest,

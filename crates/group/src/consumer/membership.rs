@@ -1,14 +1,14 @@
 //! Members that leave, are replaced, or time out.
 
-use super::heartbeat::WILL_BE_BACK;
-use super::reconcile::{CurrentAssignment, MemberState, Owned};
+use super::heartbeat::STATIC_LEAVE_EPOCH;
+use super::reconcile::{CurrentAssignment, MemberState, PartitionEpochs};
 use super::state::{current_value, target_value};
 use super::{ConsumerGroup, group_key, member_key};
 use crate::deadlines::Deadlines;
 use crate::event::CoordinatorEvent;
 use crate::record::Record;
-use crate::sweep::Sweep;
-use crate::{Event, GroupCoordinator, Turn, World};
+use crate::tombstones::TombstoneBatch;
+use crate::{ClusterView, Event, GroupCoordinator, Turn};
 use headwater_protocol::messages::group_record_keys::ConsumerGroupRegularExpressionKey;
 use headwater_protocol::wire::Str;
 use headwater_types::Now;
@@ -22,34 +22,39 @@ impl GroupCoordinator {
         group_id: &Str,
         members: &BTreeSet<Str>,
     ) {
-        self.take_out_members(turn, group_id, members);
-        self.assign(turn, group_id);
+        self.remove_members_or_downgrade(turn, group_id, members);
+        self.update_target_assignment(turn, group_id);
     }
 
     /// Takes members out of a group. If only members of the classic protocol are left, it becomes a
     /// classic one.
-    fn take_out_members(&mut self, turn: &mut Turn<'_>, group_id: &Str, members: &BTreeSet<Str>) {
+    fn remove_members_or_downgrade(
+        &mut self,
+        turn: &mut Turn<'_>,
+        group_id: &Str,
+        members: &BTreeSet<Str>,
+    ) {
         if members.is_empty() {
             return;
         }
-        if self.becomes_classic(turn, group_id, members) {
+        if self.should_downgrade(turn, group_id, members) {
             self.downgrade(turn, group_id, members);
             return;
         }
         for member_id in members {
-            self.forget_member(turn, group_id, member_id);
+            self.emit_member_tombstones(turn, group_id, member_id);
         }
-        self.forget_unused_expressions(turn, group_id);
+        self.delete_unused_expressions(turn, group_id);
         self.members_changed(turn, group_id);
     }
 
-    fn forget_member(&mut self, turn: &mut Turn<'_>, group_id: &Str, member_id: &Str) {
+    fn emit_member_tombstones(&mut self, turn: &mut Turn<'_>, group_id: &Str, member_id: &Str) {
         for tombstone in member_tombstones(group_id, member_id) {
             turn.emit(self, tombstone);
         }
     }
 
-    pub(super) fn forget_unused_expressions(&mut self, turn: &mut Turn<'_>, group_id: &Str) {
+    pub(super) fn delete_unused_expressions(&mut self, turn: &mut Turn<'_>, group_id: &Str) {
         let Some(group) = self.consumer(group_id) else { return };
         let unused: Vec<Str> = group.unused_expressions().cloned().collect();
         for regular_expression in unused {
@@ -72,7 +77,7 @@ impl GroupCoordinator {
         let current = CurrentAssignment { epoch: 0, previous_epoch: 0, ..former.current().clone() };
         let key = || member_key(group_id, member_id);
         if former_id != member_id {
-            self.forget_member(turn, group_id, former_id);
+            self.emit_member_tombstones(turn, group_id, former_id);
             let metadata = former.metadata().cloned();
             turn.emit(self, Record::ConsumerGroupMemberMetadata(key(), metadata));
             let target = Some(target_value(former.target()));
@@ -83,7 +88,7 @@ impl GroupCoordinator {
     }
 
     /// Handles a static member that leaves temporarily. Its partitions stay reserved until its session expires.
-    pub(super) fn leave_for_a_while(
+    pub(super) fn leave_temporarily(
         &mut self,
         turn: &mut Turn<'_>,
         group_id: &Str,
@@ -94,9 +99,9 @@ impl GroupCoordinator {
         };
         let assigned = member.current().assigned.keys().map(|&partition| (partition, 0)).collect();
         let current = CurrentAssignment {
-            epoch: WILL_BE_BACK,
+            epoch: STATIC_LEAVE_EPOCH,
             assigned,
-            revoking: Owned::new(),
+            revoking: PartitionEpochs::new(),
             ..member.current().clone()
         };
         let value = Some(current_value(&current));
@@ -117,48 +122,53 @@ impl GroupCoordinator {
         };
         change(deadlines);
         if let Some(first_ms) = deadlines.first_ms() {
-            self.remind_of_members(group_id, first_ms);
+            self.schedule_consumer_timer(group_id, first_ms);
         }
     }
 
     /// Handles the group's timer: removes members that missed a deadline, and computes a delayed target assignment.
-    pub(crate) fn consumer_timer(&mut self, turn: &mut Turn<'_>, group_id: &Str) {
+    pub(crate) fn handle_consumer_timer(&mut self, turn: &mut Turn<'_>, group_id: &Str) {
         let Some(group) = self.consumer(group_id) else { return };
         let now_ms = turn.now.monotonic_ms;
         let mut late = group
             .members()
             .filter_map(|(id, member, _)| Some((id, member.deadlines.missed(now_ms)?)))
             .peekable();
-        let (mut sweep, mut gone) = (Sweep::default(), BTreeSet::new());
-        while !sweep.is_full()
+        let (mut batch, mut gone) = (TombstoneBatch::default(), BTreeSet::new());
+        while !batch.is_full()
             && let Some((id, removal)) = late.next()
         {
-            sweep.extend(member_tombstones(group_id, id));
+            batch.extend(member_tombstones(group_id, id));
             gone.insert(id.clone());
             let (group, member) = (group_id.clone(), id.clone());
-            turn.tell(CoordinatorEvent::Group(Event::MemberRemoved { group, member, removal }));
+            turn.report(CoordinatorEvent::Group(Event::MemberRemoved { group, member, removal }));
         }
         let are_all = late.peek().is_none();
         drop(late);
-        self.take_out_members(turn, group_id, &gone);
+        self.remove_members_or_downgrade(turn, group_id, &gone);
         // Assign only after all expired members are removed, so that none of them gets partitions.
         if are_all {
-            self.assign(turn, group_id);
+            self.update_target_assignment(turn, group_id);
         }
 
         let Some(group) = self.consumer(group_id) else { return };
         let next = group.members().filter_map(|(_, member, _)| member.deadlines.first_ms()).min();
         if let Some(next_ms) = next {
-            self.remind_of_members(group_id, next_ms);
+            self.schedule_consumer_timer(group_id, next_ms);
         }
     }
 
     /// After loading, and after a failed write: members whose deadlines are not known get new ones.
-    pub(crate) fn arm_consumer_group(&mut self, now: Now, world: &dyn World, group_id: &Str) {
-        let settings = world.group_settings(group_id);
+    pub(crate) fn restore_consumer_deadlines(
+        &mut self,
+        now: Now,
+        cluster: &dyn ClusterView,
+        group_id: &Str,
+    ) {
+        let settings = cluster.group_settings(group_id);
         let session_ms = settings
             .consumer_session_timeout_ms
-            .unwrap_or(world.settings().group_consumer_session_timeout_ms);
+            .unwrap_or(cluster.settings().group_consumer_session_timeout_ms);
         let Some(group) = self.consumer(group_id) else { return };
         let unarmed =
             group.members().filter(|(_, member, _)| member.deadlines.session_ms.is_none());
@@ -195,7 +205,7 @@ fn member_tombstones(group_id: &Str, member_id: &Str) -> [Record; 3] {
 impl ConsumerGroup {
     /// The tombstones for the group, in Kafka's order.
     pub(crate) fn tombstones(&self, group_id: &Str) -> Vec<Record> {
-        let keys = || self.members_ids().map(|id| member_key(group_id, id));
+        let keys = || self.member_ids().map(|id| member_key(group_id, id));
         let currents = keys().map(|key| Record::ConsumerGroupCurrentMemberAssignment(key, None));
         let targets = keys().map(|key| Record::ConsumerGroupTargetAssignmentMember(key, None));
         let metadata = keys().map(|key| Record::ConsumerGroupMemberMetadata(key, None));

@@ -6,13 +6,13 @@
 
 use super::classic_members::{first_protocol, owned_partitions, read, write_assignment};
 use super::heartbeat::Refusal;
-use super::reconcile::{CurrentAssignment, MemberState, Owned};
+use super::reconcile::{CurrentAssignment, MemberState, PartitionEpochs};
 use super::state::{Member, current_value, target_value};
 use super::{ConsumerGroup, group_key, member_key};
 use crate::classic::{CONSUMER_PROTOCOL_TYPE, ClassicGroup, ClassicMember};
 use crate::groups::Members;
 use crate::record::Record;
-use crate::{GroupCoordinator, MigrationPolicy, Turn, World};
+use crate::{ClusterView, GroupCoordinator, MigrationPolicy, Turn};
 use headwater_protocol::messages::classic_group_records::{GroupMetadataValue, MemberMetadata};
 use headwater_protocol::messages::consumer_group_records::{
     ClassicMemberMetadata, ClassicProtocol, ConsumerGroupMemberMetadataValue,
@@ -34,25 +34,25 @@ impl GroupCoordinator {
             return Ok(());
         };
         let mut records = Vec::new();
-        if group.written.is_some() {
+        if group.stored.is_some() {
             records.push(Record::GroupMetadata(classic_key(group_id), None));
         }
         if !group.is_empty() {
-            records.extend(upgraded(group, group_id, turn)?);
+            records.extend(upgrade_records(group, group_id, turn)?);
             // Members that wait in JoinGroup or SyncGroup must rejoin, and then find the consumer group.
-            for (ticket, answer) in group.abandon(ErrorCode::RebalanceInProgress) {
-                turn.reply(ticket, answer);
+            for (ticket, response) in group.fail_waiting(ErrorCode::RebalanceInProgress) {
+                turn.reply(ticket, response);
             }
         }
         for record in records {
             turn.emit(self, record);
         }
-        self.arm_consumer_group(turn.now, turn.world, group_id);
+        self.restore_consumer_deadlines(turn.now, turn.world, group_id);
         Ok(())
     }
 
     /// Whether the group should be downgraded to a classic group once the `leaving` members are gone.
-    pub(super) fn becomes_classic(
+    pub(super) fn should_downgrade(
         &self,
         turn: &Turn<'_>,
         group_id: &str,
@@ -64,7 +64,8 @@ impl GroupCoordinator {
             MigrationPolicy::Downgrade | MigrationPolicy::Bidirectional => true,
         };
         let Some(group) = self.consumer(group_id) else { return false };
-        let staying: Vec<&Member> = group.staying(leaving).map(|(_, member)| member).collect();
+        let staying: Vec<&Member> =
+            group.remaining_members(leaving).map(|(_, member)| member).collect();
         may && !staying.is_empty()
             && staying.len() <= settings.group_max_size
             && staying.iter().all(|member| member.classic().is_some())
@@ -78,11 +79,11 @@ impl GroupCoordinator {
         leaving: &BTreeSet<Str>,
     ) {
         let Some(group) = self.consumer(group_id) else { return };
-        let value = downgraded(group, leaving, turn);
+        let value = downgrade_value(group, leaving, turn);
         let is_settled = |member: &Member| {
             member.current().state == MemberState::Stable && member.epoch() == group.epoch()
         };
-        let settled = group.staying(leaving).all(|(_, member)| is_settled(member));
+        let settled = group.remaining_members(leaving).all(|(_, member)| is_settled(member));
         let rebalance = !leaving.is_empty() || !settled;
         let mut records = group.tombstones(group_id);
         records.push(Record::GroupMetadata(classic_key(group_id), Some(value)));
@@ -97,7 +98,7 @@ impl GroupCoordinator {
 }
 
 impl ConsumerGroup {
-    fn staying(&self, leaving: &BTreeSet<Str>) -> impl Iterator<Item = (&Str, &Member)> {
+    fn remaining_members(&self, leaving: &BTreeSet<Str>) -> impl Iterator<Item = (&Str, &Member)> {
         self.members().filter(|(id, ..)| !leaving.contains(*id)).map(|(id, member, _)| (id, member))
     }
 }
@@ -107,7 +108,11 @@ fn classic_key(group_id: &Str) -> GroupMetadataKey {
 }
 
 /// The records that turn a classic group into a consumer group. Each member keeps its partitions.
-fn upgraded(group: &ClassicGroup, group_id: &Str, turn: &Turn<'_>) -> Result<Vec<Record>, Refusal> {
+fn upgrade_records(
+    group: &ClassicGroup,
+    group_id: &Str,
+    turn: &Turn<'_>,
+) -> Result<Vec<Record>, Refusal> {
     let refuse = |reason| Refusal::NotUpgraded { group: group_id.clone(), reason };
     let settings = turn.world.settings();
     match settings.group_consumer_migration_policy {
@@ -116,7 +121,7 @@ fn upgraded(group: &ClassicGroup, group_id: &Str, turn: &Turn<'_>) -> Result<Vec
         }
         MigrationPolicy::Upgrade | MigrationPolicy::Bidirectional => {}
     }
-    if !group.is_of_consumers() {
+    if !group.uses_consumer_protocol() {
         return Err(refuse("its members are no Kafka consumers"));
     }
     let members_max = settings.group_consumer_max_size;
@@ -148,7 +153,7 @@ fn upgraded(group: &ClassicGroup, group_id: &Str, turn: &Turn<'_>) -> Result<Vec
 
     let (mut metadata, mut targets, mut currents) = (Vec::new(), Vec::new(), Vec::new());
     for (id, has, (wants, _)) in members {
-        let assigned: Owned = has.iter().map(|&partition| (partition, epoch)).collect();
+        let assigned: PartitionEpochs = has.iter().map(|&partition| (partition, epoch)).collect();
         let current =
             CurrentAssignment { epoch, previous_epoch: epoch, assigned, ..Default::default() };
         let key = || member_key(group_id, id);
@@ -175,7 +180,7 @@ fn upgraded(group: &ClassicGroup, group_id: &Str, turn: &Turn<'_>) -> Result<Vec
 /// The partitions that a classic group's leader assigned to a member.
 fn assigned_partitions(
     member: &ClassicMember,
-    world: &(impl World + ?Sized),
+    cluster: &(impl ClusterView + ?Sized),
 ) -> Result<BTreeSet<TopicPartition>, &'static str> {
     if member.assignment.is_empty() {
         return Ok(BTreeSet::new());
@@ -186,7 +191,7 @@ fn assigned_partitions(
         return Err("a custom assignor gives its members more than partitions");
     }
     let topics = assignment.assigned_partitions.iter();
-    let topics = topics.filter_map(|it| Some((world.topic(&it.topic)?.id, &it.partitions)));
+    let topics = topics.filter_map(|it| Some((cluster.topic(&it.topic)?.id, &it.partitions)));
     let mut partitions = BTreeSet::new();
     for (topic, indexes) in topics {
         let partition = |&index| TopicPartition { topic, partition: PartitionIndex(index) };
@@ -230,7 +235,7 @@ fn member_metadata(
 
 /// The classic group record for the remaining members. Each keeps its assigned and its unrevoked partitions, so that no
 /// other member gets them if the group is upgraded again before they rejoin.
-fn downgraded(
+fn downgrade_value(
     group: &ConsumerGroup,
     leaving: &BTreeSet<Str>,
     turn: &Turn<'_>,
@@ -240,13 +245,13 @@ fn downgraded(
         protocols.iter().map(|protocol| protocol.name.clone()).collect()
     };
     // The members have a common protocol, because JoinGroup checks that.
-    let known = group.staying(leaving).map(|(_, member)| names(member));
+    let known = group.remaining_members(leaving).map(|(_, member)| names(member));
     let common = known.reduce(|one, other| &one & &other).unwrap_or_default();
-    let best = group.staying(leaving).filter_map(|(_, member)| first_protocol(member));
+    let best = group.remaining_members(leaving).filter_map(|(_, member)| first_protocol(member));
     let best = best.map(|it| &it.name).find(|name| common.contains(*name)).or(common.first());
     let protocol = best.cloned().unwrap_or_default();
 
-    let members = group.staying(leaving).filter_map(|(id, member)| {
+    let members = group.remaining_members(leaving).filter_map(|(id, member)| {
         let (metadata, classic) = (member.metadata()?, member.classic()?);
         let spoken = classic.supported_protocols.iter().find(|it| it.name == protocol)?;
         let version = Reader::new(spoken.metadata.clone()).i16().unwrap_or(0);

@@ -18,13 +18,13 @@ mod reconcile;
 mod state;
 mod target;
 
-pub(crate) use offsets::EPOCHS_FROM;
+pub(crate) use offsets::MEMBER_EPOCHS_FROM;
 pub(crate) use state::{ConsumerGroup, by_topic, target_value};
 
 use crate::groups::{Group, Members};
 use crate::record::Record;
 use crate::timer::Timer;
-use crate::{GroupCoordinator, World};
+use crate::{ClusterView, GroupCoordinator};
 use headwater_protocol::messages::group_record_keys::{ConsumerGroupKey, ConsumerGroupMemberKey};
 use headwater_protocol::wire::Str;
 use headwater_types::Now;
@@ -50,35 +50,41 @@ impl GroupCoordinator {
     pub(crate) fn apply_consumer(&mut self, record: Record) -> Record {
         match record {
             Record::ConsumerGroupMetadata(key, value) => {
-                let before = self.change(&key.group_id, |group| group.put_metadata(value));
+                let before =
+                    self.update_consumer_group(&key.group_id, |group| group.put_metadata(value));
                 Record::ConsumerGroupMetadata(key, before)
             }
             Record::ConsumerGroupPartitionMetadata(key, value) => {
-                let before =
-                    self.change(&key.group_id, |group| group.put_partition_metadata(value));
+                let before = self.update_consumer_group(&key.group_id, |group| {
+                    group.put_partition_metadata(value)
+                });
                 Record::ConsumerGroupPartitionMetadata(key, before)
             }
             Record::ConsumerGroupMemberMetadata(key, value) => {
-                let before =
-                    self.change(&key.group_id, |group| group.put_member(&key.member_id, value));
+                let before = self.update_consumer_group(&key.group_id, |group| {
+                    group.put_member(&key.member_id, value)
+                });
                 Record::ConsumerGroupMemberMetadata(key, before)
             }
             Record::ConsumerGroupTargetAssignmentMetadata(key, value) => {
-                let before = self.change(&key.group_id, |group| group.put_target_metadata(value));
+                let before = self
+                    .update_consumer_group(&key.group_id, |group| group.put_target_metadata(value));
                 Record::ConsumerGroupTargetAssignmentMetadata(key, before)
             }
             Record::ConsumerGroupTargetAssignmentMember(key, value) => {
-                let before =
-                    self.change(&key.group_id, |group| group.put_target(&key.member_id, value));
+                let before = self.update_consumer_group(&key.group_id, |group| {
+                    group.put_target(&key.member_id, value)
+                });
                 Record::ConsumerGroupTargetAssignmentMember(key, before)
             }
             Record::ConsumerGroupCurrentMemberAssignment(key, value) => {
-                let before =
-                    self.change(&key.group_id, |group| group.put_current(&key.member_id, value));
+                let before = self.update_consumer_group(&key.group_id, |group| {
+                    group.put_current(&key.member_id, value)
+                });
                 Record::ConsumerGroupCurrentMemberAssignment(key, before)
             }
             Record::ConsumerGroupRegularExpression(key, value) => {
-                let before = self.change(&key.group_id, |group| {
+                let before = self.update_consumer_group(&key.group_id, |group| {
                     group.put_resolved(&key.regular_expression, value)
                 });
                 Record::ConsumerGroupRegularExpression(key, before)
@@ -89,34 +95,34 @@ impl GroupCoordinator {
 
     /// Changes a consumer group, which exists while it has at least one record. Only a record with a value replaces a
     /// classic group, whose own record has been deleted by then.
-    fn change<T>(
+    fn update_consumer_group<T>(
         &mut self,
         group_id: &Str,
         change: impl FnOnce(&mut ConsumerGroup) -> Option<T>,
     ) -> Option<T> {
         let before = if let Members::Consumer(group) = &mut self.group_mut(group_id).members {
             let before = change(group);
-            if group.is_forgotten() {
+            if group.has_no_records() {
                 self.replace_members(group_id, Members::default());
             }
             before
         } else {
             let mut group = ConsumerGroup::default();
             let before = change(&mut group);
-            if !group.is_forgotten() {
+            if !group.has_no_records() {
                 self.replace_members(group_id, Members::Consumer(group));
             }
             before
         };
-        self.forget_if_vacant(group_id);
+        self.remove_if_unused(group_id);
         before
     }
 
     /// After loading: the sessions of all members begin.
-    pub(crate) fn consumer_groups_loaded(&mut self, now: Now, world: &dyn World) {
+    pub(crate) fn consumer_groups_loaded(&mut self, now: Now, cluster: &dyn ClusterView) {
         let ids: Vec<Str> = self.groups.keys().cloned().collect();
         for group_id in ids {
-            self.arm_consumer_group(now, world, &group_id);
+            self.restore_consumer_deadlines(now, cluster, &group_id);
         }
     }
 
@@ -125,15 +131,15 @@ impl GroupCoordinator {
     pub(crate) fn consumer_groups_reverted(
         &mut self,
         now: Now,
-        world: &dyn World,
+        cluster: &dyn ClusterView,
         reverted: &[Record],
     ) {
         let ids: BTreeSet<&Str> = reverted.iter().filter_map(Record::consumer_group).collect();
         for group_id in ids {
             if let Some(group) = self.consumer_mut(group_id) {
-                group.soft.look_again();
+                group.transient.request_metadata_refresh();
             }
-            self.arm_consumer_group(now, world, group_id);
+            self.restore_consumer_deadlines(now, cluster, group_id);
         }
     }
 
@@ -142,15 +148,15 @@ impl GroupCoordinator {
     pub(crate) fn consumer_groups_topics_changed(&mut self) {
         for group in self.groups.values_mut() {
             if let Members::Consumer(group) = &mut group.members {
-                group.soft.look_again();
+                group.transient.request_metadata_refresh();
             }
         }
     }
 
     /// Schedules the group's timer for `at_ms` at the latest.
-    fn remind_of_members(&mut self, group_id: &str, at_ms: u64) {
+    fn schedule_consumer_timer(&mut self, group_id: &str, at_ms: u64) {
         let Some((group, _)) = self.groups.get_key_value(group_id) else { return };
-        self.timers.remind(Timer::Consumer { group: group.clone() }, at_ms);
+        self.timers.schedule(Timer::Consumer { group: group.clone() }, at_ms);
     }
 }
 

@@ -6,7 +6,7 @@ use headwater_types::{ErrorCode, PartitionIndex, TopicPartition};
 
 /// The first version of OffsetCommit that members with the consumer protocol may use. Older versions lack the error
 /// that lets them recover from a rejection.
-pub(crate) const EPOCHS_FROM: i16 = 9;
+pub(crate) const MEMBER_EPOCHS_FROM: i16 = 9;
 
 impl ConsumerGroup {
     /// Checks whether the sender may commit all partitions in the request.
@@ -27,7 +27,7 @@ impl ConsumerGroup {
         }
         let member = self.member(&request.member_id).ok_or(ErrorCode::UnknownMemberId)?;
         let is_classic = member.classic().is_some();
-        if !is_classic && api_version < EPOCHS_FROM {
+        if !is_classic && api_version < MEMBER_EPOCHS_FROM {
             return Err(ErrorCode::UnsupportedVersion);
         }
         let current = member.current();
@@ -46,7 +46,7 @@ impl ConsumerGroup {
         if named < current.epoch && partitions.into_iter().all(is_own) {
             return Ok(());
         }
-        Err(stale(is_classic))
+        Err(stale_epoch_error(is_classic))
     }
 
     /// Checks whether the sender may fetch offsets. A request without member id and epoch is always allowed.
@@ -58,10 +58,14 @@ impl ConsumerGroup {
             None if epoch < 0 => return Ok(()),
             named => self.member(named.unwrap_or_default()).ok_or(ErrorCode::UnknownMemberId)?,
         };
-        if epoch == member.epoch() { Ok(()) } else { Err(stale(member.classic().is_some())) }
+        if epoch == member.epoch() {
+            Ok(())
+        } else {
+            Err(stale_epoch_error(member.classic().is_some()))
+        }
     }
 }
 
-fn stale(is_classic: bool) -> ErrorCode {
+fn stale_epoch_error(is_classic: bool) -> ErrorCode {
     if is_classic { ErrorCode::IllegalGeneration } else { ErrorCode::StaleMemberEpoch }
 }

@@ -45,7 +45,7 @@ impl MemberState {
 
 /// Partitions, each with the epoch in which the member got it. Offset commits with an older epoch are rejected for that
 /// partition (KIP-1251).
-pub(crate) type Owned = BTreeMap<TopicPartition, i32>;
+pub(crate) type PartitionEpochs = BTreeMap<TopicPartition, i32>;
 
 /// A member's current assignment: the record `ConsumerGroupCurrentMemberAssignment`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -57,13 +57,13 @@ pub(crate) struct CurrentAssignment {
     /// The reconciliation state.
     pub(crate) state: MemberState,
     /// The partitions assigned to the member.
-    pub(crate) assigned: Owned,
+    pub(crate) assigned: PartitionEpochs,
     /// The partitions that the member must revoke, and may still own.
-    pub(crate) revoking: Owned,
+    pub(crate) revoking: PartitionEpochs,
 }
 
 /// The target and other inputs of a member's reconciliation.
-pub(crate) struct Goal<'a> {
+pub(crate) struct Target<'a> {
     /// The epoch of the target.
     pub(crate) epoch: i32,
     /// The member's target assignment.
@@ -78,80 +78,82 @@ pub(crate) struct Goal<'a> {
 
 impl CurrentAssignment {
     /// The assignment of a member that has no record of one.
-    pub(crate) const NOTHING: Self = Self {
+    pub(crate) const EMPTY: Self = Self {
         epoch: 0,
         previous_epoch: 0,
         state: MemberState::Stable,
-        assigned: Owned::new(),
-        revoking: Owned::new(),
+        assigned: PartitionEpochs::new(),
+        revoking: PartitionEpochs::new(),
     };
 
-    /// The assignment after the next step toward `goal`; unchanged if no step is possible now. `is_free` says whether a
+    /// The assignment after the next step toward `target`; unchanged if no step is possible now. `is_free` says whether a
     /// partition has no owner.
-    pub(crate) fn towards(
+    pub(crate) fn reconcile(
         &self,
-        goal: &Goal<'_>,
+        target: &Target<'_>,
         is_free: impl Fn(&TopicPartition) -> bool,
     ) -> CurrentAssignment {
         match self.state {
-            MemberState::Stable if self.epoch != goal.epoch => self.step(goal, is_free),
-            MemberState::UnrevokedPartitions if !goal.still_has(&self.revoking) => {
-                self.step(goal, is_free)
+            MemberState::Stable if self.epoch != target.epoch => self.step(target, is_free),
+            MemberState::UnrevokedPartitions if !target.may_own_any(&self.revoking) => {
+                self.step(target, is_free)
             }
-            MemberState::Stable | MemberState::UnrevokedPartitions if goal.subscription_changed => {
-                self.without_unsubscribed(goal)
+            MemberState::Stable | MemberState::UnrevokedPartitions
+                if target.subscription_changed =>
+            {
+                self.without_unsubscribed(target)
             }
             MemberState::Stable | MemberState::UnrevokedPartitions => self.clone(),
-            MemberState::UnreleasedPartitions | MemberState::Unknown => self.step(goal, is_free),
+            MemberState::UnreleasedPartitions | MemberState::Unknown => self.step(target, is_free),
         }
     }
 
     fn step(
         &self,
-        goal: &Goal<'_>,
+        target: &Target<'_>,
         is_free: impl Fn(&TopicPartition) -> bool,
     ) -> CurrentAssignment {
         let wanted = |partition: &TopicPartition| {
-            goal.partitions.contains(partition) && goal.subscribed.contains(&partition.topic)
+            target.partitions.contains(partition) && target.subscribed.contains(&partition.topic)
         };
-        let (mut assigned, revoking): (Owned, Owned) =
+        let (mut assigned, revoking): (PartitionEpochs, PartitionEpochs) =
             self.assigned.iter().partition(|(partition, _)| wanted(partition));
-        if goal.still_has(&revoking) {
+        if target.may_own_any(&revoking) {
             let state = MemberState::UnrevokedPartitions;
             return CurrentAssignment { state, assigned, revoking, ..self.clone() };
         }
         let mut state = MemberState::Stable;
-        for partition in goal.partitions.iter().filter(|partition| wanted(partition)) {
+        for partition in target.partitions.iter().filter(|partition| wanted(partition)) {
             if assigned.contains_key(partition) {
                 continue;
             }
             // At this point the member has released its `revoking` partitions, so they are free too.
             if is_free(partition) || self.revoking.contains_key(partition) {
-                assigned.insert(*partition, goal.epoch);
+                assigned.insert(*partition, target.epoch);
             } else {
                 state = MemberState::UnreleasedPartitions;
             }
         }
-        let entered = self.epoch != goal.epoch;
+        let entered = self.epoch != target.epoch;
         CurrentAssignment {
-            epoch: goal.epoch,
+            epoch: target.epoch,
             previous_epoch: if entered { self.epoch } else { self.previous_epoch },
             state,
             assigned,
-            revoking: Owned::new(),
+            revoking: PartitionEpochs::new(),
         }
     }
 
     /// Revokes the partitions of unsubscribed topics, without waiting for a new target assignment.
-    fn without_unsubscribed(&self, goal: &Goal<'_>) -> CurrentAssignment {
-        let (assigned, dropped): (Owned, Owned) =
-            self.assigned.iter().partition(|(owned, _)| goal.subscribed.contains(&owned.topic));
+    fn without_unsubscribed(&self, target: &Target<'_>) -> CurrentAssignment {
+        let (assigned, dropped): (PartitionEpochs, PartitionEpochs) =
+            self.assigned.iter().partition(|(owned, _)| target.subscribed.contains(&owned.topic));
         if dropped.is_empty() {
             return self.clone();
         }
         let mut revoking = self.revoking.clone();
         revoking.extend(dropped);
-        if goal.still_has(&revoking) {
+        if target.may_own_any(&revoking) {
             let state = MemberState::UnrevokedPartitions;
             CurrentAssignment { state, assigned, revoking, ..self.clone() }
         } else {
@@ -160,9 +162,9 @@ impl CurrentAssignment {
     }
 }
 
-impl Goal<'_> {
+impl Target<'_> {
     /// Whether the member may still own one of these partitions. Assumed so if it did not report its partitions.
-    fn still_has(&self, revoking: &Owned) -> bool {
+    fn may_own_any(&self, revoking: &PartitionEpochs) -> bool {
         match self.owned {
             None => !revoking.is_empty(),
             Some(owned) => revoking.keys().any(|partition| owned.contains(partition)),
@@ -182,7 +184,7 @@ mod tests {
         partitions.iter().map(partition).collect()
     }
 
-    fn owned(partitions: &[(i32, i32)]) -> Owned {
+    fn owned(partitions: &[(i32, i32)]) -> PartitionEpochs {
         let indexes: Vec<i32> = partitions.iter().map(|&(index, _)| index).collect();
         set(&indexes).into_iter().zip(partitions.iter().map(|&(_, epoch)| epoch)).collect()
     }
@@ -200,14 +202,14 @@ mod tests {
         taken: &[i32],
     ) -> CurrentAssignment {
         let says_it_has = says_it_has.map(set);
-        let goal = Goal {
+        let target = Target {
             epoch,
             partitions: &set(partitions),
             subscribed: &BTreeSet::from([TOPIC]),
             subscription_changed: false,
             owned: says_it_has.as_ref(),
         };
-        current.towards(&goal, |partition| !set(taken).contains(partition))
+        current.reconcile(&target, |partition| !set(taken).contains(partition))
     }
 
     #[test]
@@ -255,19 +257,19 @@ mod tests {
     #[test]
     fn an_unsubscribed_topic_is_revoked_before_the_next_target_assignment() {
         let before = stable(1, &[(0, 1)]);
-        let mut goal = Goal {
+        let mut target = Target {
             epoch: 1,
             partitions: &set(&[0]),
             subscribed: &BTreeSet::new(),
             subscription_changed: true,
             owned: None,
         };
-        let next = before.towards(&goal, |_| false);
+        let next = before.reconcile(&target, |_| false);
         assert_eq!(next.state, MemberState::UnrevokedPartitions);
         assert_eq!((&next.assigned, &next.revoking), (&owned(&[]), &owned(&[(0, 1)])));
         let none = set(&[]);
-        goal.owned = Some(&none);
-        assert_eq!(before.towards(&goal, |_| false), stable(1, &[]));
+        target.owned = Some(&none);
+        assert_eq!(before.reconcile(&target, |_| false), stable(1, &[]));
     }
 
     #[test]

@@ -4,9 +4,9 @@
 //! can be rolled back, and loading uses the same code as request handling. The functions accept records in any order,
 //! because compaction leaves tombstones whose originals are gone.
 
-use super::reconcile::{CurrentAssignment, MemberState, Owned};
+use super::reconcile::{CurrentAssignment, MemberState, PartitionEpochs};
+use crate::copy::{copy_bytes, copy_str};
 use crate::deadlines::Deadlines;
-use crate::keep::{kept, kept_bytes};
 use headwater_protocol::messages::consumer_group_records::{
     ClassicMemberMetadata, ConsumerGroupCurrentMemberAssignmentValue,
     ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataValue,
@@ -39,14 +39,14 @@ pub(crate) struct ConsumerGroup {
     instances: BTreeMap<Str, Str>,
     /// The member that owns, or may still own, each partition. It remains the owner until its heartbeat confirms the
     /// revocation, or its session or rebalance timeout expires.
-    holders: BTreeMap<TopicPartition, Str>,
+    owners: BTreeMap<TopicPartition, Str>,
     /// State that is only in memory.
-    pub(crate) soft: Soft,
+    pub(crate) transient: TransientState,
 }
 
 /// In-memory state that a new coordinator can rebuild.
 #[derive(Clone, Debug)]
-pub(crate) struct Soft {
+pub(crate) struct TransientState {
     /// Whether topics may have changed since the group last checked them.
     pub(crate) topics_changed: bool,
     /// Whether topics may have changed since the regular expressions were last resolved.
@@ -57,7 +57,7 @@ pub(crate) struct Soft {
     pending_ids: VecDeque<Str>,
 }
 
-impl Default for Soft {
+impl Default for TransientState {
     fn default() -> Self {
         Self {
             topics_changed: true,
@@ -68,7 +68,7 @@ impl Default for Soft {
     }
 }
 
-impl Soft {
+impl TransientState {
     /// Remembers a member id that the group has given out.
     pub(crate) fn add_pending(&mut self, member_id: Str) {
         self.pending_ids.push_front(member_id);
@@ -77,12 +77,12 @@ impl Soft {
 
     /// Removes a pending member id, and returns whether it was pending.
     pub(crate) fn take_pending(&mut self, member_id: &Str) -> bool {
-        let place = self.pending_ids.iter().position(|pending| pending == member_id);
-        place.and_then(|place| self.pending_ids.remove(place)).is_some()
+        let index = self.pending_ids.iter().position(|pending| pending == member_id);
+        index.and_then(|index| self.pending_ids.remove(index)).is_some()
     }
 
     /// Makes the group recheck its topics at its next heartbeat.
-    pub(crate) fn look_again(&mut self) {
+    pub(crate) fn request_metadata_refresh(&mut self) {
         self.topics_changed = true;
         self.expressions_stale = true;
     }
@@ -130,8 +130,8 @@ impl ConsumerGroup {
         value: Option<ConsumerGroupRegularExpressionValue>,
     ) -> Option<ConsumerGroupRegularExpressionValue> {
         let Some(mut value) = value else { return self.resolved.remove(expression) };
-        value.topics.iter_mut().for_each(keep);
-        self.resolved.insert(kept(expression), value)
+        value.topics.iter_mut().for_each(replace_with_copy);
+        self.resolved.insert(copy_str(expression), value)
     }
 
     pub(crate) fn put_member(
@@ -139,7 +139,7 @@ impl ConsumerGroup {
         id: &Str,
         value: Option<ConsumerGroupMemberMetadataValue>,
     ) -> Option<ConsumerGroupMemberMetadataValue> {
-        let value = value.map(kept_metadata);
+        let value = value.map(copy_metadata);
         let instance_id = value.as_ref().and_then(|value| value.instance_id.clone());
         let before = self.change_member(id, |member| mem::replace(&mut member.metadata, value));
         if let Some(before) = before.as_ref().and_then(|before| before.instance_id.as_ref())
@@ -148,7 +148,7 @@ impl ConsumerGroup {
             self.instances.remove(before);
         }
         if let Some(instance_id) = instance_id {
-            self.instances.insert(instance_id, kept(id));
+            self.instances.insert(instance_id, copy_str(id));
         }
         before
     }
@@ -176,20 +176,20 @@ impl ConsumerGroup {
         let now = held(&value);
         let before = self.change_member(id, |member| mem::replace(&mut member.current, value));
         for partition in held(&before) {
-            if self.holders.get(&partition) == Some(id) {
-                self.holders.remove(&partition);
+            if self.owners.get(&partition) == Some(id) {
+                self.owners.remove(&partition);
             }
         }
         // Share the stored copy of the member id among all entries.
         if let Some((id, _)) = self.members.get_key_value(id) {
-            self.holders.extend(now.into_iter().map(|partition| (partition, id.clone())));
+            self.owners.extend(now.into_iter().map(|partition| (partition, id.clone())));
         }
         before.map(|before| current_value(&before))
     }
 
     fn change_member<T>(&mut self, id: &Str, change: impl FnOnce(&mut Member) -> T) -> T {
         if !self.members.contains_key(id) {
-            self.members.insert(kept(id), Member::default());
+            self.members.insert(copy_str(id), Member::default());
         }
         let member = self.members.entry(id.clone()).or_default();
         let before = change(member);
@@ -200,7 +200,7 @@ impl ConsumerGroup {
     }
 
     /// Whether no record is left.
-    pub(crate) fn is_forgotten(&self) -> bool {
+    pub(crate) fn has_no_records(&self) -> bool {
         self.metadata.is_none()
             && self.target.is_none()
             && self.partition_metadata.is_none()
@@ -244,7 +244,7 @@ impl ConsumerGroup {
     }
 
     /// All member ids that have any record.
-    pub(crate) fn members_ids(&self) -> impl Iterator<Item = &Str> {
+    pub(crate) fn member_ids(&self) -> impl Iterator<Item = &Str> {
         self.members.keys()
     }
 
@@ -273,7 +273,7 @@ impl ConsumerGroup {
 
     /// Whether the partition has no owner.
     pub(crate) fn is_free(&self, partition: &TopicPartition) -> bool {
-        !self.holders.contains_key(partition)
+        !self.owners.contains_key(partition)
     }
 
     /// The names of the topics that match an expression, if it has been resolved.
@@ -319,7 +319,7 @@ impl ConsumerGroup {
     }
 
     /// Whether any member subscribes to a topic. Then its offsets do not expire.
-    pub(crate) fn reads(&self, topic: &str) -> bool {
+    pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
         self.members().any(|(_, _, it)| self.topics_of(it).any(|name| name == topic))
     }
 
@@ -370,34 +370,34 @@ impl Member {
 
     /// The member's current assignment.
     pub(crate) fn current(&self) -> &CurrentAssignment {
-        const NOTHING: &CurrentAssignment = &CurrentAssignment::NOTHING;
+        const NOTHING: &CurrentAssignment = &CurrentAssignment::EMPTY;
         self.current.as_ref().unwrap_or(NOTHING)
     }
 }
 
-/// Copies all fields that are slices of a request or log batch; see [`keep`](crate::keep).
-fn kept_metadata(mut value: ConsumerGroupMemberMetadataValue) -> ConsumerGroupMemberMetadataValue {
-    keep(&mut value.client_id);
-    keep(&mut value.client_host);
-    value.subscribed_topic_names.iter_mut().for_each(keep);
+/// Copies all fields that are slices of a request or log batch; see [`replace_with_copy`](crate::replace_with_copy).
+fn copy_metadata(mut value: ConsumerGroupMemberMetadataValue) -> ConsumerGroupMemberMetadataValue {
+    replace_with_copy(&mut value.client_id);
+    replace_with_copy(&mut value.client_host);
+    value.subscribed_topic_names.iter_mut().for_each(replace_with_copy);
     let optional = [
         &mut value.instance_id,
         &mut value.rack_id,
         &mut value.subscribed_topic_regex,
         &mut value.server_assignor,
     ];
-    optional.into_iter().flatten().for_each(keep);
+    optional.into_iter().flatten().for_each(replace_with_copy);
     for protocol in
         value.classic_member_metadata.iter_mut().flat_map(|it| &mut it.supported_protocols)
     {
-        keep(&mut protocol.name);
-        protocol.metadata = kept_bytes(&protocol.metadata);
+        replace_with_copy(&mut protocol.name);
+        protocol.metadata = copy_bytes(&protocol.metadata);
     }
     value
 }
 
-fn keep(text: &mut Str) {
-    *text = kept(text);
+fn replace_with_copy(text: &mut Str) {
+    *text = copy_str(text);
 }
 
 /// Groups partitions by topic, as messages and records do.
@@ -441,7 +441,7 @@ fn partitions_of(value: &ConsumerGroupTargetAssignmentMemberValue) -> BTreeSet<T
 pub(super) fn current_value(
     current: &CurrentAssignment,
 ) -> ConsumerGroupCurrentMemberAssignmentValue {
-    let topics = |owned: &Owned| {
+    let topics = |owned: &PartitionEpochs| {
         let mut epochs = owned.values().copied();
         let mut topic = |(topic_id, partitions): (TopicId, Vec<i32>)| CurrentTopicPartitions {
             topic_id,
@@ -463,8 +463,8 @@ pub(super) fn current_value(
 
 fn current_of(value: &ConsumerGroupCurrentMemberAssignmentValue) -> CurrentAssignment {
     // Kafka before 4.3 stored no assignment epochs. Use the member epoch then, which is the latest possible one.
-    let owned = |topics: &[CurrentTopicPartitions]| -> Owned {
-        let mut owned = Owned::new();
+    let owned = |topics: &[CurrentTopicPartitions]| -> PartitionEpochs {
+        let mut owned = PartitionEpochs::new();
         for topic in topics {
             let mut epochs = topic.assignment_epochs.iter().flatten();
             for &index in &topic.partitions {

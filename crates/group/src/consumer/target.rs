@@ -1,14 +1,14 @@
 //! Target assignments: the group epoch increases when members or topics change, each epoch gets a new target, and each
 //! member reconciles toward it.
 
-use super::assignor::{Assignor, Candidate, PartitionCounts};
+use super::assignor::{Assignor, MemberSpec, PartitionCounts};
 use super::pattern::TopicPattern;
-use super::reconcile::{Goal, MemberState};
+use super::reconcile::{MemberState, Target};
 use super::state::{current_value, target_value};
 use super::{ConsumerGroup, group_key, member_key};
 use crate::metadata_hash::hash_of_topics;
 use crate::record::Record;
-use crate::{GroupCoordinator, Settings, Turn, World};
+use crate::{ClusterView, GroupCoordinator, Settings, Turn};
 use headwater_protocol::messages::consumer_group_records::{
     ConsumerGroupMetadataValue, ConsumerGroupRegularExpressionValue,
     ConsumerGroupTargetAssignmentMemberValue, ConsumerGroupTargetAssignmentMetadataValue,
@@ -24,9 +24,14 @@ const RESOLVE_INTERVAL_MS: u64 = 10_000;
 
 impl GroupCoordinator {
     /// Bumps the group epoch if the subscribed topics have changed, or if `changed` says that the members have.
-    pub(super) fn look_at_topics(&mut self, turn: &mut Turn<'_>, group_id: &Str, changed: bool) {
+    pub(super) fn maybe_bump_consumer_epoch(
+        &mut self,
+        turn: &mut Turn<'_>,
+        group_id: &Str,
+        changed: bool,
+    ) {
         let Some(group) = self.consumer_mut(group_id) else { return };
-        let topics_changed = std::mem::take(&mut group.soft.topics_changed);
+        let topics_changed = std::mem::take(&mut group.transient.topics_changed);
         if !changed && !topics_changed && !group.resolve_is_due(turn.now, turn.world.settings()) {
             return;
         }
@@ -34,7 +39,7 @@ impl GroupCoordinator {
         let Some(group) = self.consumer(group_id) else { return };
         let hash = hash_of(group, turn.world);
         if changed || resolved || hash != group.metadata_hash() {
-            self.begin_epoch(turn, group_id, hash);
+            self.bump_consumer_epoch(turn, group_id, hash);
         }
     }
 
@@ -42,10 +47,10 @@ impl GroupCoordinator {
     pub(super) fn members_changed(&mut self, turn: &mut Turn<'_>, group_id: &Str) {
         let Some(group) = self.consumer(group_id) else { return };
         let hash = hash_of(group, turn.world);
-        self.begin_epoch(turn, group_id, hash);
+        self.bump_consumer_epoch(turn, group_id, hash);
     }
 
-    fn begin_epoch(&mut self, turn: &mut Turn<'_>, group_id: &Str, metadata_hash: i64) {
+    fn bump_consumer_epoch(&mut self, turn: &mut Turn<'_>, group_id: &Str, metadata_hash: i64) {
         let Some(group) = self.consumer(group_id) else { return };
         let epoch = group.epoch().saturating_add(1);
         let outdated = group.has_partition_metadata();
@@ -61,9 +66,9 @@ impl GroupCoordinator {
     fn resolve_expressions(&mut self, turn: &mut Turn<'_>, group_id: &Str) -> bool {
         let Some(group) = self.consumer_mut(group_id) else { return false };
         let all = group.resolve_is_due(turn.now, turn.world.settings());
-        if all || group.soft.resolved_ms.is_none() {
-            group.soft.expressions_stale = false;
-            group.soft.resolved_ms = Some(turn.now.monotonic_ms);
+        if all || group.transient.resolved_ms.is_none() {
+            group.transient.expressions_stale = false;
+            group.transient.resolved_ms = Some(turn.now.monotonic_ms);
         }
         let group = &*group;
         let expressions = group.expressions().into_iter();
@@ -81,11 +86,11 @@ impl GroupCoordinator {
             Some((it, topics.cloned().collect::<Vec<Str>>()))
         });
         let unused = group.unused_expressions().map(|it| (it.clone(), None));
-        let news = found.filter(|(it, topics)| group.resolved(it) != Some(topics));
-        let news: Vec<(Str, Option<Vec<Str>>)> =
-            news.map(|(it, topics)| (it.clone(), Some(topics))).chain(unused).collect();
-        let changed = news.iter().any(|(_, topics)| topics.is_some());
-        for (regular_expression, topics) in news {
+        let notification = found.filter(|(it, topics)| group.resolved(it) != Some(topics));
+        let notification: Vec<(Str, Option<Vec<Str>>)> =
+            notification.map(|(it, topics)| (it.clone(), Some(topics))).chain(unused).collect();
+        let changed = notification.iter().any(|(_, topics)| topics.is_some());
+        for (regular_expression, topics) in notification {
             let group_id = group_id.clone();
             let key = ConsumerGroupRegularExpressionKey { group_id, regular_expression };
             let timestamp = turn.now.wall_ms;
@@ -101,14 +106,14 @@ impl GroupCoordinator {
 
     /// Computes the target assignment for a new epoch. This is delayed while the last target is too recent, so that a
     /// burst of changes, such as many members starting, moves partitions only once (KIP-1263).
-    pub(super) fn assign(&mut self, turn: &mut Turn<'_>, group_id: &Str) {
+    pub(super) fn update_target_assignment(&mut self, turn: &mut Turn<'_>, group_id: &Str) {
         let Some(group) = self.consumer(group_id) else { return };
         if group.epoch() <= group.assignment_epoch() || group.is_empty() {
             return;
         }
         let due_in_ms = assignment_due_in_ms(group, group_id, turn);
         if due_in_ms > 0 {
-            return self.remind_of_members(group_id, turn.now.deadline_after(due_in_ms));
+            return self.schedule_consumer_timer(group_id, turn.now.deadline_after(due_in_ms));
         }
         let assignment_epoch = group.epoch();
         for (member_id, value) in new_target(group, turn.world) {
@@ -144,8 +149,9 @@ impl GroupCoordinator {
         let topics = member.metadata().into_iter().flat_map(|it| group.topics_of(it));
         let subscribed = topics.filter_map(|name| Some(turn.world.topic(name)?.id)).collect();
         let partitions = member.target();
-        let goal = Goal { epoch, partitions, subscribed: &subscribed, subscription_changed, owned };
-        let next = current.towards(&goal, |partition| group.is_free(partition));
+        let target =
+            Target { epoch, partitions, subscribed: &subscribed, subscription_changed, owned };
+        let next = current.reconcile(&target, |partition| group.is_free(partition));
         if next == *current {
             return false;
         }
@@ -169,8 +175,10 @@ impl ConsumerGroup {
     fn resolve_is_due(&self, now: Now, settings: &Settings) -> bool {
         let refresh_ms = settings.group_consumer_regex_refresh_interval_ms;
         let refresh_ms = u64::try_from(refresh_ms).unwrap_or(0).max(RESOLVE_INTERVAL_MS);
-        let after_ms = if self.soft.expressions_stale { RESOLVE_INTERVAL_MS } else { refresh_ms };
-        let due_ms = self.soft.resolved_ms.map_or(0, |last_ms| last_ms.saturating_add(after_ms));
+        let after_ms =
+            if self.transient.expressions_stale { RESOLVE_INTERVAL_MS } else { refresh_ms };
+        let due_ms =
+            self.transient.resolved_ms.map_or(0, |last_ms| last_ms.saturating_add(after_ms));
         now.monotonic_ms >= due_ms && self.resolved_expressions().next().is_some()
     }
 }
@@ -189,20 +197,20 @@ pub(super) fn assignment_due_in_ms(group: &ConsumerGroup, group_id: &str, turn: 
 }
 
 /// The hash of all topics that anybody subscribes to and that exist.
-fn hash_of(group: &ConsumerGroup, world: &(impl World + ?Sized)) -> i64 {
-    hash_of_topics(group.topics(), world)
+fn hash_of(group: &ConsumerGroup, cluster: &(impl ClusterView + ?Sized)) -> i64 {
+    hash_of_topics(group.topics(), cluster)
 }
 
 /// The new target assignment of each member whose target changes.
 fn new_target(
     group: &ConsumerGroup,
-    world: &(impl World + ?Sized),
+    cluster: &(impl ClusterView + ?Sized),
 ) -> Vec<(Str, ConsumerGroupTargetAssignmentMemberValue)> {
     let mut partitions = PartitionCounts::new();
     let mut known: BTreeMap<&Str, Option<TopicId>> = BTreeMap::new();
     let mut topics_of = |name| {
         *known.entry(name).or_insert_with(|| {
-            let topic = world.topic(name)?;
+            let topic = cluster.topic(name)?;
             partitions.insert(topic.id, topic.partitions);
             Some(topic.id)
         })
@@ -215,17 +223,17 @@ fn new_target(
             topics.into_iter().collect()
         })
         .collect();
-    let candidates: Vec<Candidate<'_>> = group
+    let specs: Vec<MemberSpec<'_>> = group
         .members()
         .zip(&subscriptions)
-        .map(|((id, member, metadata), topics)| Candidate {
+        .map(|((id, member, metadata), topics)| MemberSpec {
             id,
             instance_id: metadata.instance_id.as_deref(),
             topics,
             previous: member.target(),
         })
         .collect();
-    let target = assignor_of(group, world.settings()).assign(&candidates, &partitions);
+    let target = assignor_of(group, cluster.settings()).assign(&specs, &partitions);
     let changes = group
         .members()
         .zip(target)

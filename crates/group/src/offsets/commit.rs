@@ -32,7 +32,7 @@ impl GroupCoordinator {
             -1 => -1,
             given => turn.now.wall_ms.saturating_add(given.max(0)),
         };
-        let mut answer = OffsetCommitResponse::default();
+        let mut response = OffsetCommitResponse::default();
         for topic in &request.topics {
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for partition in &topic.partitions {
@@ -61,14 +61,14 @@ impl GroupCoordinator {
                 };
                 turn.emit(self, Record::OffsetCommit(key, Some(value)));
             }
-            answer.topics.push(OffsetCommitResponseTopic {
+            response.topics.push(OffsetCommitResponseTopic {
                 name: topic.name.clone(),
                 topic_id: topic.topic_id,
                 partitions,
                 ..Default::default()
             });
         }
-        turn.reply(ticket, Response::OffsetCommit(answer));
+        turn.reply(ticket, Response::OffsetCommit(response));
     }
 
     fn check_commit(

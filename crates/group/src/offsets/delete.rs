@@ -1,6 +1,6 @@
 //! OffsetDelete.
 
-use super::Pending;
+use super::PendingOffsets;
 use crate::api::{Api, Response};
 use crate::groups::GroupRef;
 use crate::{GroupCoordinator, Turn};
@@ -22,7 +22,9 @@ impl GroupCoordinator {
         let refusal = match self.find(&request.group_id) {
             Some(GroupRef::Share(_)) | None => Some(ErrorCode::GroupIdNotFound),
             // The subscriptions of members that are not consumers are unknown.
-            Some(GroupRef::Classic(group)) if !group.is_empty() && !group.is_of_consumers() => {
+            Some(GroupRef::Classic(group))
+                if !group.is_empty() && !group.uses_consumer_protocol() =>
+            {
                 Some(ErrorCode::NonEmptyGroup)
             }
             Some(GroupRef::Classic(_) | GroupRef::Consumer(_) | GroupRef::Streams(_)) => None,
@@ -30,14 +32,14 @@ impl GroupCoordinator {
         if let Some(error) = refusal {
             return turn.reply(ticket, Api::OffsetDelete(request).refuse(error));
         }
-        let pending = Pending::of(turn, |group| group == &*request.group_id);
+        let pending = PendingOffsets::of(turn, |group| group == &*request.group_id);
         let topics = request
             .topics
             .iter()
             .map(|topic| self.delete_offsets_of(turn, &request.group_id, topic, &pending))
             .collect();
-        let answer = OffsetDeleteResponse { topics, ..Default::default() };
-        turn.reply(ticket, Response::OffsetDelete(answer));
+        let response = OffsetDeleteResponse { topics, ..Default::default() };
+        turn.reply(ticket, Response::OffsetDelete(response));
     }
 
     fn delete_offsets_of(
@@ -45,14 +47,14 @@ impl GroupCoordinator {
         turn: &mut Turn<'_>,
         group_id: &Str,
         topic: &OffsetDeleteRequestTopic,
-        pending: &Pending<'_>,
+        pending: &PendingOffsets<'_>,
     ) -> OffsetDeleteResponseTopic {
         let group = self.groups.get(group_id);
-        let outcome = match group.is_some_and(|group| group.members.reads(&topic.name)) {
+        let outcome = match group.is_some_and(|group| group.members.is_subscribed_to(&topic.name)) {
             true => ErrorCode::GroupSubscribedToTopic,
             false => ErrorCode::None,
         };
-        let mut answer =
+        let mut response =
             OffsetDeleteResponseTopic { name: topic.name.clone(), ..Default::default() };
         for partition in topic.partitions.iter().map(|partition| partition.partition_index) {
             let group = self.groups.get(group_id);
@@ -62,11 +64,11 @@ impl GroupCoordinator {
             if exists && outcome == ErrorCode::None {
                 turn.emit(self, Self::offset_tombstone(group_id, &topic.name, partition));
             }
-            answer.partitions.push(OffsetDeleteResponsePartition {
+            response.partitions.push(OffsetDeleteResponsePartition {
                 partition_index: partition,
                 error_code: outcome.code(),
             });
         }
-        answer
+        response
     }
 }

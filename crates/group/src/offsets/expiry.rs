@@ -1,61 +1,61 @@
 //! Expires unused offsets, and deletes an empty group with its last offset (KIP-211).
 
-use super::{CommittedOffset, Pending};
+use super::{CommittedOffset, PendingOffsets};
 use crate::groups::Group;
 use crate::record::Record;
-use crate::sweep::Sweep;
 use crate::timer::Timer;
+use crate::tombstones::TombstoneBatch;
 use crate::{GroupCoordinator, Turn};
 use headwater_protocol::wire::Str;
 use headwater_types::{Now, TopicId, Uuid};
 use std::ops::Bound;
 
-/// The pause before a scan resumes after a full [`Sweep`], in ms.
+/// The pause before a scan resumes after a full [`TombstoneBatch`], in ms.
 const PAUSE_MS: i64 = 10;
 
 /// The pause between two scans for offsets of deleted topics, in ms. The scans are wasted while the log rejects
 /// appends.
-const FORGET_PAUSE_MS: i64 = 100;
+const DELETED_TOPICS_PAUSE_MS: i64 = 100;
 
 impl GroupCoordinator {
     /// Sets the timer for the next expiry scan.
     pub(crate) fn schedule_expiry(&mut self, now: Now, delay_ms: i64) {
-        self.timers.remind(Timer::Expiry, now.deadline_after(delay_ms));
+        self.timers.schedule(Timer::Expiry, now.deadline_after(delay_ms));
     }
 
     /// Removes expired offsets, one batch at a time.
     pub(crate) fn expire_offsets(&mut self, turn: &mut Turn<'_>) {
         let settings = turn.world.settings();
-        let (mut sweep, pending) = (Sweep::default(), Pending::of(turn, |_| true));
-        let from = self.expiry_goes_on.take().unwrap_or(Bound::Unbounded);
+        let (mut batch, pending) = (TombstoneBatch::default(), PendingOffsets::of(turn, |_| true));
+        let from = self.expiry_cursor.take().unwrap_or(Bound::Unbounded);
         for (group_id, group) in self.groups.range::<Str, _>((from.as_ref(), Bound::Unbounded)) {
             group.find_expired(
                 group_id,
                 turn.now,
                 settings.offsets_retention_ms,
                 &pending,
-                &mut sweep,
+                &mut batch,
             );
-            if sweep.is_full() {
-                self.expiry_goes_on = Some(Bound::Included(group_id.clone()));
+            if batch.is_full() {
+                self.expiry_cursor = Some(Bound::Included(group_id.clone()));
                 break;
             }
         }
-        let delay_ms = match self.expiry_goes_on {
+        let delay_ms = match self.expiry_cursor {
             Some(_) => PAUSE_MS,
             None => settings.offsets_retention_check_interval_ms.max(1),
         };
         self.schedule_expiry(turn.now, delay_ms);
-        for tombstone in sweep.into_tombstones() {
+        for tombstone in batch.into_tombstones() {
             turn.emit(self, tombstone);
         }
     }
 
     /// Handles a rejected append. An expiry scan in progress resumes after the group where it stopped, because that
     /// write would be rejected again. The next scan finds the rest.
-    pub(crate) fn expiry_refused(&mut self) {
-        if let Some(Bound::Included(group_id)) = self.expiry_goes_on.take() {
-            self.expiry_goes_on = Some(Bound::Excluded(group_id));
+    pub(crate) fn skip_failed_expiry(&mut self) {
+        if let Some(Bound::Included(group_id)) = self.expiry_cursor.take() {
+            self.expiry_cursor = Some(Bound::Excluded(group_id));
         }
     }
 
@@ -64,12 +64,12 @@ impl GroupCoordinator {
         for (id, name) in deleted {
             self.deleted_topics.entry(name).or_default().insert(id);
         }
-        self.timers.remind(Timer::DeletedTopics, now.deadline_after(0));
+        self.timers.schedule(Timer::DeletedTopics, now.deadline_after(0));
     }
 
     /// Removes the offsets of deleted topics, one batch at a time, until a scan finds none. So a rejected append is
     /// retried.
-    pub(crate) fn forget_deleted_topics(&mut self, turn: &mut Turn<'_>) {
+    pub(crate) fn remove_deleted_topic_offsets(&mut self, turn: &mut Turn<'_>) {
         let deleted = &self.deleted_topics;
         let is_gone = |topic: &str, id: TopicId| {
             deleted.get(topic).is_some_and(|ids| id == Uuid::ZERO || ids.contains(&id))
@@ -91,19 +91,20 @@ impl GroupCoordinator {
             _ => None,
         });
         let mut tombstones = committed.chain(pending);
-        let mut sweep = Sweep::default();
-        while !sweep.is_full()
+        let mut batch = TombstoneBatch::default();
+        while !batch.is_full()
             && let Some(tombstone) = tombstones.next()
         {
-            sweep.push(tombstone);
+            batch.push(tombstone);
         }
         drop(tombstones);
-        let tombstones = sweep.into_tombstones();
+        let tombstones = batch.into_tombstones();
         if tombstones.is_empty() {
             self.deleted_topics.clear();
             return;
         }
-        self.timers.remind(Timer::DeletedTopics, turn.now.deadline_after(FORGET_PAUSE_MS));
+        self.timers
+            .schedule(Timer::DeletedTopics, turn.now.deadline_after(DELETED_TOPICS_PAUSE_MS));
         for tombstone in tombstones {
             turn.emit(self, tombstone);
         }
@@ -117,36 +118,36 @@ impl Group {
         group_id: &Str,
         now: Now,
         retention_ms: i64,
-        pending: &Pending<'_>,
-        sweep: &mut Sweep,
+        pending: &PendingOffsets<'_>,
+        batch: &mut TombstoneBatch,
     ) {
         let now_ms = now.wall_ms;
         let is_expired = |offset: &CommittedOffset| match offset.expires_ms {
             -1 => self
                 .members
-                .offsets_age_from(offset.committed_ms)
+                .retention_start_ms(offset.committed_ms)
                 .is_some_and(|from_ms| now_ms.saturating_sub(from_ms) >= retention_ms),
             given_ms => {
-                self.members.offsets_age_from(offset.committed_ms).is_some() && now_ms >= given_ms
+                self.members.retention_start_ms(offset.committed_ms).is_some() && now_ms >= given_ms
             }
         };
         // A tombstone would also remove the offset of an open transaction (KAFKA-19163).
         let mut left = pending.partitions(group_id).next().is_some();
         for (topic, partition, offset) in self.offsets.iter() {
-            if sweep.is_full() {
+            if batch.is_full() {
                 return;
             }
             if !is_expired(offset)
-                || self.members.reads(topic)
+                || self.members.is_subscribed_to(topic)
                 || pending.has(group_id, topic, partition)
             {
                 left = true;
             } else {
-                sweep.push(GroupCoordinator::offset_tombstone(group_id, topic, partition));
+                batch.push(GroupCoordinator::offset_tombstone(group_id, topic, partition));
             }
         }
         if !left && self.members.is_empty() {
-            sweep.extend(self.members.tombstones(group_id));
+            batch.extend(self.members.tombstones(group_id));
         }
     }
 }

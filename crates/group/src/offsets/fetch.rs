@@ -3,10 +3,10 @@
 //! A response is sent only after all earlier records are committed. So an offset is stable in the sense of
 //! `RequireStable`, unless an open transaction has a newer one.
 
-use super::{CommittedOffset, Offsets, Pending};
+use super::{CommittedOffset, Offsets, PendingOffsets};
 use crate::api::Response;
 use crate::groups::GroupRef;
-use crate::{GroupCoordinator, Turn, World};
+use crate::{ClusterView, GroupCoordinator, Turn};
 use headwater_protocol::messages::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics, OffsetFetchResponse,
     OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
@@ -22,23 +22,26 @@ impl GroupCoordinator {
         ticket: Ticket,
         request: &OffsetFetchRequest,
     ) {
-        let mut groups: Vec<_> =
-            request.groups.iter().map(|group| self.fetch_of(turn.world, group)).collect();
+        let mut groups: Vec<_> = request
+            .groups
+            .iter()
+            .map(|group| self.fetch_group_offsets(turn.world, group))
+            .collect();
         if request.require_stable {
-            let pending = Pending::of(turn, |_| true);
+            let pending = PendingOffsets::of(turn, |_| true);
             groups.iter_mut().for_each(|group| refuse_unstable(group, &pending));
         }
-        let answer = OffsetFetchResponse { groups, ..Default::default() };
-        turn.reply(ticket, Response::OffsetFetch(answer));
+        let response = OffsetFetchResponse { groups, ..Default::default() };
+        turn.reply(ticket, Response::OffsetFetch(response));
     }
 
     /// A missing group has no offsets, and is not an error.
-    fn fetch_of(
+    fn fetch_group_offsets(
         &self,
-        world: &dyn World,
+        cluster: &dyn ClusterView,
         request: &OffsetFetchRequestGroup,
     ) -> OffsetFetchResponseGroup {
-        let mut answer =
+        let mut response =
             OffsetFetchResponseGroup { group_id: request.group_id.clone(), ..Default::default() };
         let (member_id, epoch) = (request.member_id.as_deref(), request.member_epoch);
         let checked = match self.find(&request.group_id) {
@@ -48,42 +51,48 @@ impl GroupCoordinator {
             Some(GroupRef::Classic(_)) | None => Ok(()),
         };
         if let Err(error) = checked {
-            answer.error_code = error.code();
-            return answer;
+            response.error_code = error.code();
+            return response;
         }
         let none = Offsets::default();
         let offsets = self.groups.get(&request.group_id).map_or(&none, |group| &group.offsets);
-        answer.topics = match &request.topics {
-            Some(topics) => topics.iter().map(|topic| offsets.answer_for(topic)).collect(),
-            None => offsets.answer_for_all(world),
+        response.topics = match &request.topics {
+            Some(topics) => topics.iter().map(|topic| offsets.fetch_topic(topic)).collect(),
+            None => offsets.fetch_all(cluster),
         };
-        answer
+        response
     }
 }
 
 impl Offsets {
-    fn answer_for(&self, asked: &OffsetFetchRequestTopics) -> OffsetFetchResponseTopics {
-        let partitions = asked.partition_indexes.iter().map(|&partition| {
-            let known = self.get(&asked.name, partition);
-            answer(partition, known.filter(|offset| !offset.is_of_another(asked.topic_id)))
+    fn fetch_topic(&self, requested: &OffsetFetchRequestTopics) -> OffsetFetchResponseTopics {
+        let partitions = requested.partition_indexes.iter().map(|&partition| {
+            let known = self.get(&requested.name, partition);
+            partition_response(
+                partition,
+                known.filter(|offset| !offset.has_other_topic_id(requested.topic_id)),
+            )
         });
         OffsetFetchResponseTopics {
-            name: asked.name.clone(),
-            topic_id: asked.topic_id,
+            name: requested.name.clone(),
+            topic_id: requested.topic_id,
             partitions: partitions.collect(),
             ..Default::default()
         }
     }
 
     /// All offsets, except those of an earlier topic with the same name.
-    fn answer_for_all(&self, world: &dyn World) -> Vec<OffsetFetchResponseTopics> {
+    fn fetch_all(&self, cluster: &dyn ClusterView) -> Vec<OffsetFetchResponseTopics> {
         let topics = self.topics.iter().map(|(name, partitions)| {
-            let topic_id = world.topic(name).map_or(Uuid::ZERO, |topic| topic.id);
-            let known = partitions.iter().filter(|(_, offset)| !offset.is_of_another(topic_id));
+            let topic_id = cluster.topic(name).map_or(Uuid::ZERO, |topic| topic.id);
+            let known =
+                partitions.iter().filter(|(_, offset)| !offset.has_other_topic_id(topic_id));
             OffsetFetchResponseTopics {
                 name: name.clone(),
                 topic_id,
-                partitions: known.map(|(at, offset)| answer(*at, Some(offset))).collect(),
+                partitions: known
+                    .map(|(at, offset)| partition_response(*at, Some(offset)))
+                    .collect(),
                 ..Default::default()
             }
         });
@@ -91,19 +100,23 @@ impl Offsets {
     }
 }
 
-fn refuse_unstable(group: &mut OffsetFetchResponseGroup, pending: &Pending<'_>) {
+fn refuse_unstable(group: &mut OffsetFetchResponseGroup, pending: &PendingOffsets<'_>) {
     for topic in &mut group.topics {
         for partition in &mut topic.partitions {
             let index = partition.partition_index;
             if pending.has(&group.group_id, &topic.name, index) {
                 let error_code = ErrorCode::UnstableOffsetCommit.code();
-                *partition = OffsetFetchResponsePartitions { error_code, ..answer(index, None) };
+                *partition =
+                    OffsetFetchResponsePartitions { error_code, ..partition_response(index, None) };
             }
         }
     }
 }
 
-fn answer(partition: i32, offset: Option<&CommittedOffset>) -> OffsetFetchResponsePartitions {
+fn partition_response(
+    partition: i32,
+    offset: Option<&CommittedOffset>,
+) -> OffsetFetchResponsePartitions {
     OffsetFetchResponsePartitions {
         partition_index: partition,
         committed_offset: offset.map_or(-1, |one| one.offset),

@@ -6,10 +6,10 @@ mod expiry;
 mod fetch;
 mod pending;
 
-pub(crate) use pending::Pending;
+pub(crate) use pending::PendingOffsets;
 
+use crate::copy::copy_str;
 use crate::groups::GroupCoordinator;
-use crate::keep::kept;
 use crate::record::Record;
 use headwater_protocol::messages::classic_group_records::OffsetCommitValue;
 use headwater_protocol::messages::group_record_keys::OffsetCommitKey;
@@ -65,7 +65,7 @@ impl Offsets {
         offset: CommittedOffset,
     ) -> Option<CommittedOffset> {
         if !self.topics.contains_key(topic) {
-            self.topics.insert(kept(topic), BTreeMap::new());
+            self.topics.insert(copy_str(topic), BTreeMap::new());
         }
         self.topics.entry(topic.clone()).or_default().insert(partition, offset)
     }
@@ -105,7 +105,7 @@ impl CommittedOffset {
     }
 
     /// Whether the offset belongs to a different topic with the same name.
-    fn is_of_another(&self, topic_id: TopicId) -> bool {
+    fn has_other_topic_id(&self, topic_id: TopicId) -> bool {
         self.topic_id != Uuid::ZERO && topic_id != Uuid::ZERO && self.topic_id != topic_id
     }
 }

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The partitions with such offsets, by group.
 #[derive(Default)]
-pub(crate) struct Pending<'a>(BTreeMap<&'a str, BTreeSet<(&'a Str, i32)>>);
+pub(crate) struct PendingOffsets<'a>(BTreeMap<&'a str, BTreeSet<(&'a Str, i32)>>);
 
-impl<'a> Pending<'a> {
+impl<'a> PendingOffsets<'a> {
     /// Collects the pending offsets of the groups that `is_wanted` accepts.
     pub fn of(turn: &Turn<'a>, is_wanted: impl Fn(&str) -> bool) -> Self {
         let mut pending = Self::default();

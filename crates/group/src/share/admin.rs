@@ -6,8 +6,8 @@ use super::refusal::Refusal;
 use super::state::{Member, ShareGroup, group_tombstones, partitions_of};
 use crate::api::Response;
 use crate::consumer::by_topic;
-use crate::keep::kept;
-use crate::{GroupCoordinator, Turn, World};
+use crate::copy::copy_str;
+use crate::{ClusterView, GroupCoordinator, Turn};
 use headwater_protocol::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse,
     AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
@@ -26,7 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 impl GroupCoordinator {
     pub(crate) fn listed_share_groups(&self) -> impl Iterator<Item = ListedGroup> {
-        self.share_figures().map(|(group_id, state, _)| ListedGroup {
+        self.share_stats().map(|(group_id, state, _)| ListedGroup {
             group_id: group_id.clone(),
             protocol_type: Str::from_static("share"),
             group_state: Str::from_static(state),
@@ -41,7 +41,7 @@ impl GroupCoordinator {
         turn.reply(ticket, Response::ShareGroupDescribe(groups));
     }
 
-    fn describe_share_group(&self, world: &dyn World, group_id: &Str) -> DescribedGroup {
+    fn describe_share_group(&self, cluster: &dyn ClusterView, group_id: &Str) -> DescribedGroup {
         match check_id(group_id).and_then(|()| self.share_group(group_id)) {
             Ok(group) => DescribedGroup {
                 group_id: group_id.clone(),
@@ -49,7 +49,7 @@ impl GroupCoordinator {
                 group_epoch: group.epoch(),
                 assignment_epoch: group.assignment_epoch(),
                 assignor_name: Str::from_static(assignor::NAME),
-                members: group.members.iter().map(|(id, it)| describe(world, id, it)).collect(),
+                members: group.members.iter().map(|(id, it)| describe(cluster, id, it)).collect(),
                 ..Default::default()
             },
             Err(refusal) => DescribedGroup {
@@ -69,8 +69,16 @@ impl GroupCoordinator {
         ids: Vec<Str>,
     ) {
         let groups = ids.into_iter().map(|group_id| {
-            let known = self.share_group(&group_id).map(ShareGroup::known).unwrap_or_default();
-            (group_id, Ok(known.initialized.union(&known.initializing).copied().collect()))
+            let state_partitions =
+                self.share_group(&group_id).map(ShareGroup::state_partitions).unwrap_or_default();
+            (
+                group_id,
+                Ok(state_partitions
+                    .initialized
+                    .union(&state_partitions.initializing)
+                    .copied()
+                    .collect()),
+            )
         });
         turn.reply(ticket, Response::ShareGroupPartitions(groups.collect()));
     }
@@ -93,31 +101,31 @@ impl GroupCoordinator {
         ticket: Ticket,
         request: &AlterShareGroupOffsetsRequest,
     ) -> Result<(), Refusal> {
-        let (group_id, world) = (&request.group_id, turn.world);
+        let (group_id, cluster) = (&request.group_id, turn.world);
         check_id(group_id)?;
         let group = self.share_group_or_free(turn, group_id)?;
         group.map_or(Ok(()), check_idle)?;
-        let deleting = group.map(|it| it.known().deleting).unwrap_or_default();
-        let (starts, answer) = check_starts(world, request);
+        let deleting = group.map(|it| it.state_partitions().deleting).unwrap_or_default();
+        let (starts, response) = check_start_offsets(cluster, request);
         let mut steps = Steps::new();
         if !starts.is_empty() {
             // A new epoch replaces the state, and fences its writers.
             let state_epoch = self.bump_share_epoch(turn, group_id);
             let topics: BTreeSet<TopicId> = starts.keys().map(|it| it.topic).collect();
-            steps = deletions(world, topics.intersection(&deleting));
+            steps = deletions(cluster, topics.intersection(&deleting));
             steps.extend(starts.iter().map(|(&partition, &start)| match start {
                 -1 => (partition, Step::Delete),
                 _ => (partition, Step::Initialize { state_epoch, start }),
             }));
-            self.update_known(turn, group_id, |known| {
-                known.initialized.retain(|partition| !starts.contains_key(partition));
-                known.initializing.extend(starts.keys());
-                known.resetting.extend(starts.keys());
-                known.resetting.retain(|partition| starts.get(partition) != Some(&-1));
+            self.update_state_partitions(turn, group_id, |state_partitions| {
+                state_partitions.initialized.retain(|partition| !starts.contains_key(partition));
+                state_partitions.initializing.extend(starts.keys());
+                state_partitions.resetting.extend(starts.keys());
+                state_partitions.resetting.retain(|partition| starts.get(partition) != Some(&-1));
             });
         }
-        let answer = Response::AlterShareGroupOffsets(answer);
-        self.begin_change(turn, [(kept(group_id), steps)].into(), Some((ticket, answer)));
+        let response = Response::AlterShareGroupOffsets(response);
+        self.begin_change(turn, [(copy_str(group_id), steps)].into(), Some((ticket, response)));
         Ok(())
     }
 
@@ -143,8 +151,8 @@ impl GroupCoordinator {
         check_id(group_id)?;
         let group = self.share_group(group_id)?;
         check_idle(group)?;
-        let (known, mut topics) = (group.known().topics(), BTreeSet::new());
-        let mut answer = DeleteShareGroupOffsetsResponse::default();
+        let (state_partitions, mut topics) = (group.state_partitions().topics(), BTreeSet::new());
+        let mut response = DeleteShareGroupOffsetsResponse::default();
         let names: BTreeSet<&Str> = request.topics.iter().map(|it| &it.topic_name).collect();
         for name in names {
             let mut result = DeleteShareGroupOffsetsResponseTopic {
@@ -152,7 +160,7 @@ impl GroupCoordinator {
                 ..Default::default()
             };
             match turn.world.topic(name) {
-                Some(topic) if known.contains(&topic.id) => {
+                Some(topic) if state_partitions.contains(&topic.id) => {
                     topics.insert(topic.id);
                     result.topic_id = topic.id;
                 }
@@ -164,11 +172,11 @@ impl GroupCoordinator {
                     }));
                 }
             }
-            answer.responses.push(result);
+            response.responses.push(result);
         }
         let steps = self.mark_deleting(turn, group_id, &topics);
-        let answer = Response::DeleteShareGroupOffsets(answer);
-        self.begin_change(turn, [(kept(group_id), steps)].into(), Some((ticket, answer)));
+        let response = Response::DeleteShareGroupOffsets(response);
+        self.begin_change(turn, [(copy_str(group_id), steps)].into(), Some((ticket, response)));
         Ok(())
     }
 
@@ -181,7 +189,7 @@ impl GroupCoordinator {
     ) -> Result<Steps, ErrorCode> {
         let group = self.share_group(group_id).map_err(|refusal| refusal.code())?;
         check_idle(group).map_err(|refusal| refusal.code())?;
-        let topics = group.known().topics();
+        let topics = group.state_partitions().topics();
         Ok(self.mark_deleting(turn, group_id, &topics))
     }
 
@@ -191,7 +199,9 @@ impl GroupCoordinator {
         group_id: &Str,
         topics: &BTreeSet<TopicId>,
     ) -> Steps {
-        self.update_known(turn, group_id, |known| known.mark_deleting(topics));
+        self.update_state_partitions(turn, group_id, |state_partitions| {
+            state_partitions.mark_deleting(topics)
+        });
         deletions(turn.world, topics.iter())
     }
 
@@ -200,13 +210,14 @@ impl GroupCoordinator {
     pub(super) fn complete_share_request(
         &mut self,
         turn: &mut Turn<'_>,
-        answer: &mut Response,
+        response: &mut Response,
         groups: &BTreeSet<Str>,
         failures: &Failures,
     ) {
-        match answer {
-            Response::DeleteGroups(answer) => {
-                for result in answer.results.iter_mut().filter(|it| groups.contains(&it.group_id)) {
+        match response {
+            Response::DeleteGroups(response) => {
+                for result in response.results.iter_mut().filter(|it| groups.contains(&it.group_id))
+                {
                     match failures.get(&result.group_id).and_then(|it| it.values().next()) {
                         Some(error) => result.error_code = error.code(),
                         None => {
@@ -217,12 +228,12 @@ impl GroupCoordinator {
                     }
                 }
             }
-            _ => failures.values().for_each(|it| add_errors(answer, it)),
+            _ => failures.values().for_each(|it| add_errors(response, it)),
         }
     }
 }
 
-fn add_errors(answer: &mut Response, failed: &BTreeMap<TopicId, ErrorCode>) {
+fn add_errors(response: &mut Response, failed: &BTreeMap<TopicId, ErrorCode>) {
     let add = |topic: TopicId, code: &mut i16, message: &mut Option<Str>| {
         if let Some(error) = failed.get(&topic)
             && *code == ErrorCode::None.code()
@@ -234,16 +245,16 @@ fn add_errors(answer: &mut Response, failed: &BTreeMap<TopicId, ErrorCode>) {
             );
         }
     };
-    match answer {
-        Response::AlterShareGroupOffsets(answer) => {
-            for topic in &mut answer.responses {
+    match response {
+        Response::AlterShareGroupOffsets(response) => {
+            for topic in &mut response.responses {
                 for it in &mut topic.partitions {
                     add(topic.topic_id, &mut it.error_code, &mut it.error_message);
                 }
             }
         }
-        Response::DeleteShareGroupOffsets(answer) => {
-            for it in &mut answer.responses {
+        Response::DeleteShareGroupOffsets(response) => {
+            for it in &mut response.responses {
                 add(it.topic_id, &mut it.error_code, &mut it.error_message);
             }
         }
@@ -265,18 +276,19 @@ fn check_idle(group: &ShareGroup) -> Result<(), Refusal> {
 
 /// The valid start offsets of a reset, and the response to send on success. If a partition repeats, its last offset
 /// wins.
-fn check_starts(
-    world: &dyn World,
+fn check_start_offsets(
+    cluster: &dyn ClusterView,
     request: &AlterShareGroupOffsetsRequest,
 ) -> (BTreeMap<TopicPartition, i64>, AlterShareGroupOffsetsResponse) {
-    let mut asked: BTreeMap<&Str, BTreeMap<i32, i64>> = BTreeMap::new();
+    let mut requested: BTreeMap<&Str, BTreeMap<i32, i64>> = BTreeMap::new();
     for topic in &request.topics {
         let offsets = topic.partitions.iter().map(|it| (it.partition_index, it.start_offset));
-        asked.entry(&topic.topic_name).or_default().extend(offsets);
+        requested.entry(&topic.topic_name).or_default().extend(offsets);
     }
-    let (mut starts, mut answer) = (BTreeMap::new(), AlterShareGroupOffsetsResponse::default());
-    for (name, offsets) in asked {
-        let (topic, count) = world.topic(name).map(|it| (it.id, it.partitions)).unwrap_or_default();
+    let (mut starts, mut response) = (BTreeMap::new(), AlterShareGroupOffsetsResponse::default());
+    for (name, offsets) in requested {
+        let (topic, count) =
+            cluster.topic(name).map(|it| (it.id, it.partitions)).unwrap_or_default();
         let mut partitions = Vec::new();
         for (index, start) in offsets {
             let (error, message) = if !(0..count).contains(&index) {
@@ -294,25 +306,25 @@ fn check_starts(
                 ..Default::default()
             });
         }
-        answer.responses.push(AlterShareGroupOffsetsResponseTopic {
+        response.responses.push(AlterShareGroupOffsetsResponseTopic {
             topic_name: name.clone(),
             topic_id: topic,
             partitions,
             ..Default::default()
         });
     }
-    (starts, answer)
+    (starts, response)
 }
 
-fn deletions<'a>(world: &dyn World, topics: impl Iterator<Item = &'a TopicId>) -> Steps {
-    let partitions = topics.flat_map(|topic| partitions_of(world, *topic));
+fn deletions<'a>(cluster: &dyn ClusterView, topics: impl Iterator<Item = &'a TopicId>) -> Steps {
+    let partitions = topics.flat_map(|topic| partitions_of(cluster, *topic));
     partitions.map(|partition| (partition, Step::Delete)).collect()
 }
 
 /// The assignment leaves out topics that no longer exist.
-fn describe(world: &dyn World, member_id: &Str, member: &Member) -> DescribedMember {
+fn describe(cluster: &dyn ClusterView, member_id: &Str, member: &Member) -> DescribedMember {
     let topics = by_topic(&member.assigned()).into_iter().filter_map(|(topic_id, partitions)| {
-        let topic_name = world.topic_name(topic_id)?;
+        let topic_name = cluster.topic_name(topic_id)?;
         Some(TopicPartitions { topic_id, topic_name, partitions, ..Default::default() })
     });
     let metadata = member.metadata.clone().unwrap_or_default();

@@ -11,24 +11,24 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 pub(super) const NAME: &str = "simple";
 
 #[derive(Clone, Debug)]
-pub(super) struct Candidate {
+pub(super) struct MemberSpec {
     pub topics: BTreeSet<TopicId>,
     pub previous: Partitions,
 }
 
 /// One member's share of a pool.
-struct Share {
+struct MemberAssignment {
     member: usize,
     /// Its earlier partitions that were not considered yet.
     previous: std::vec::IntoIter<TopicPartition>,
-    given: Vec<TopicPartition>,
+    assigned: Vec<TopicPartition>,
 }
 
 /// The number of members that each partition still needs.
-type Needs = BTreeMap<TopicPartition, usize>;
+type MembersNeeded = BTreeMap<TopicPartition, usize>;
 
 /// The partitions of each member, in the order of `members`.
-pub(super) fn assign(members: &[Candidate], partitions: &Partitions) -> Vec<Partitions> {
+pub(super) fn assign(members: &[MemberSpec], partitions: &Partitions) -> Vec<Partitions> {
     let mut subscribers: BTreeMap<TopicId, Vec<usize>> = BTreeMap::new();
     for (index, member) in members.iter().enumerate() {
         for topic in &member.topics {
@@ -45,29 +45,29 @@ pub(super) fn assign(members: &[Candidate], partitions: &Partitions) -> Vec<Part
         indexes.sort_by_key(|index| targets.get(*index).map(Partitions::len));
         let share = |member: usize| {
             let previous = of_topics(&members.get(member)?.previous, &topics).into_iter();
-            Some(Share { member, previous, given: Vec::new() })
+            Some(MemberAssignment { member, previous, assigned: Vec::new() })
         };
-        let mut shares: Vec<Share> = indexes.into_iter().filter_map(share).collect();
+        let mut shares: Vec<MemberAssignment> = indexes.into_iter().filter_map(share).collect();
         divide(&mut shares, &of_topics(partitions, &topics));
         for share in shares {
             if let Some(target) = targets.get_mut(share.member) {
-                target.extend(share.given);
+                target.extend(share.assigned);
             }
         }
     }
     targets
 }
 
-fn divide(shares: &mut [Share], pool: &[TopicPartition]) {
+fn divide(shares: &mut [MemberAssignment], pool: &[TopicPartition]) {
     if shares.is_empty() || pool.is_empty() {
         return;
     }
     let sharing = shares.len().div_ceil(pool.len());
     let total = sharing * pool.len();
     let (least, mut additional) = (total / shares.len(), total % shares.len());
-    let mut needs: Needs = pool.iter().map(|partition| (*partition, sharing)).collect();
+    let mut needs: MembersNeeded = pool.iter().map(|partition| (*partition, sharing)).collect();
     for share in shares.iter_mut() {
-        while share.given.len() < least && share.keep_one(&mut needs) {}
+        while share.assigned.len() < least && share.keep_one(&mut needs) {}
     }
     for share in shares.iter_mut() {
         if additional > 0 && share.keep_one(&mut needs) {
@@ -78,29 +78,29 @@ fn divide(shares: &mut [Share], pool: &[TopicPartition]) {
     let mut open =
         needs.into_iter().flat_map(|(partition, need)| std::iter::repeat_n(partition, need));
     for share in shares.iter_mut() {
-        let missing = least.saturating_sub(share.given.len());
-        share.given.extend(open.by_ref().take(missing));
+        let missing = least.saturating_sub(share.assigned.len());
+        share.assigned.extend(open.by_ref().take(missing));
     }
     // Each search succeeds, because the members with room outnumber those that share any one partition.
-    let mut with_room: VecDeque<&mut Share> =
-        shares.iter_mut().filter(|it| it.given.len() == least).collect();
+    let mut with_room: VecDeque<&mut MemberAssignment> =
+        shares.iter_mut().filter(|it| it.assigned.len() == least).collect();
     for partition in open {
-        let found = with_room.iter().position(|it| !it.given.contains(&partition));
+        let found = with_room.iter().position(|it| !it.assigned.contains(&partition));
         if let Some(share) = found.and_then(|at| with_room.remove(at)) {
-            share.given.push(partition);
+            share.assigned.push(partition);
         }
     }
 }
 
-impl Share {
+impl MemberAssignment {
     /// Keeps the next earlier partition that needs a member. False if there is none.
-    fn keep_one(&mut self, needs: &mut Needs) -> bool {
+    fn keep_one(&mut self, needs: &mut MembersNeeded) -> bool {
         for partition in self.previous.by_ref() {
             if let Some(need) = needs.get_mut(&partition)
                 && *need > 0
             {
                 *need -= 1;
-                self.given.push(partition);
+                self.assigned.push(partition);
                 return true;
             }
         }
@@ -131,8 +131,8 @@ mod tests {
         topics.flat_map(|(topic, count)| (0..*count).map(move |it| partition(topic, it))).collect()
     }
 
-    fn candidate(topics: &BTreeSet<u8>, previous: Partitions) -> Candidate {
-        Candidate { topics: topics.iter().map(|it| Uuid([*it; 16])).collect(), previous }
+    fn candidate(topics: &BTreeSet<u8>, previous: Partitions) -> MemberSpec {
+        MemberSpec { topics: topics.iter().map(|it| Uuid([*it; 16])).collect(), previous }
     }
 
     fn earlier() -> impl Strategy<Value = Partitions> {

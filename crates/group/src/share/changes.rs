@@ -7,12 +7,12 @@
 //! A group has one change at a time. The broker gives each a fence, so that the share coordinator can reject the steps of
 //! a change that arrive after those of a later one.
 
-use super::state::{Known, ShareGroup, partitions_of};
+use super::state::{ShareGroup, StatePartitions, partitions_of};
 use super::{ShareGroups, Timer};
 use crate::api::Response;
 use crate::consumer::group_key;
+use crate::copy::copy_str;
 use crate::event::CoordinatorEvent;
-use crate::keep::kept;
 use crate::record::Record;
 use crate::{GroupCoordinator, Turn};
 use headwater_coordinator::Replies;
@@ -74,7 +74,7 @@ impl GroupCoordinator {
     /// Begins to initialise the subscribed partitions that need it.
     pub(super) fn initialize_share_partitions(&mut self, turn: &mut Turn<'_>, group_id: &Str) {
         let Some(group) = self.shares.groups.get_mut(group_id) else { return };
-        let (now_ms, world) = (turn.now.monotonic_ms, turn.world);
+        let (now_ms, cluster) = (turn.now.monotonic_ms, turn.world);
         let verifies = now_ms >= group.verify_ms;
         if group.change.is_some() || now_ms < group.retry_ms || (group.is_initialized && !verifies)
         {
@@ -82,20 +82,20 @@ impl GroupCoordinator {
         }
         let state_epoch = group.epoch();
         let initialize = Step::Initialize { state_epoch, start: -1 };
-        let (known, mut steps) = (group.known(), Steps::new());
+        let (state_partitions, mut steps) = (group.state_partitions(), Steps::new());
         let step_for = |partition: &TopicPartition| {
-            if known.deleting.contains(&partition.topic) {
+            if state_partitions.deleting.contains(&partition.topic) {
                 // The next heartbeat initialises a topic whose deletion is finished here.
                 Step::Delete
-            } else if known.resetting.contains(partition) {
+            } else if state_partitions.resetting.contains(partition) {
                 initialize
             } else {
                 Step::Create { state_epoch }
             }
         };
-        for topic in group.topics().into_iter().filter_map(|name| world.topic(name)) {
-            let missing =
-                partitions_of(world, topic.id).filter(|it| !known.initialized.contains(it));
+        for topic in group.topics().into_iter().filter_map(|name| cluster.topic(name)) {
+            let missing = partitions_of(cluster, topic.id)
+                .filter(|it| !state_partitions.initialized.contains(it));
             steps.extend(missing.map(|partition| (partition, step_for(&partition))));
         }
         group.is_initialized = steps.is_empty();
@@ -103,27 +103,30 @@ impl GroupCoordinator {
         let missing: Vec<TopicPartition> = missing.map(|(partition, _)| *partition).collect();
         if verifies {
             group.verify_ms = now_ms.saturating_add(VERIFY_INTERVAL_MS);
-            let existing = known.topics().into_iter().flat_map(|id| partitions_of(world, id));
-            let initialized = existing.filter(|it| known.initialized.contains(it));
+            let existing =
+                state_partitions.topics().into_iter().flat_map(|id| partitions_of(cluster, id));
+            let initialized = existing.filter(|it| state_partitions.initialized.contains(it));
             steps.extend(initialized.map(|partition| (partition, initialize)));
         }
         if !steps.is_empty() {
-            self.update_known(turn, group_id, |known| known.initializing.extend(missing));
-            self.begin_change(turn, [(kept(group_id), steps)].into(), None);
+            self.update_state_partitions(turn, group_id, |state_partitions| {
+                state_partitions.initializing.extend(missing)
+            });
+            self.begin_change(turn, [(copy_str(group_id), steps)].into(), None);
         }
     }
 
     /// Writes the group's partitions, if `update` or a deleted topic has changed them.
-    pub(super) fn update_known(
+    pub(super) fn update_state_partitions(
         &mut self,
         turn: &mut Turn<'_>,
         group_id: &Str,
-        update: impl FnOnce(&mut Known),
+        update: impl FnOnce(&mut StatePartitions),
     ) {
         let Some(group) = self.shares.groups.get(group_id) else { return };
-        let mut known = group.known();
-        update(&mut known);
-        let value = known.value(turn.world);
+        let mut state_partitions = group.state_partitions();
+        update(&mut state_partitions);
+        let value = state_partitions.value(turn.world);
         if value != group.partitions.clone().unwrap_or_default() {
             turn.emit(
                 self,
@@ -155,7 +158,7 @@ impl GroupCoordinator {
         let timeout_ms = settings.initialize_retry_interval_ms.max(TIMEOUT_MIN_MS);
         shares
             .timers
-            .remind(Timer::Change(number), turn.now.monotonic_ms.saturating_add(timeout_ms));
+            .schedule(Timer::Change(number), turn.now.monotonic_ms.saturating_add(timeout_ms));
         turn.effect(CoordinatorEvent::ChangeStates(StateChange { number, steps: steps.clone() }));
         shares.changes.insert(number, Change { steps, request });
     }
@@ -168,8 +171,8 @@ impl GroupCoordinator {
     }
 
     pub(super) fn time_out_change(&mut self, turn: &mut Turn<'_>, number: u64) {
-        if let Some((ticket, answer)) = self.shares.cancel_change(turn.now, number) {
-            turn.reply(ticket, answer);
+        if let Some((ticket, response)) = self.shares.cancel_change(turn.now, number) {
+            turn.reply(ticket, response);
         }
     }
 
@@ -180,12 +183,12 @@ impl GroupCoordinator {
                 self.shares.retry_later(turn.now, &group_id);
             }
             let mut has_more = false;
-            self.update_known(turn, &group_id, |known| {
+            self.update_state_partitions(turn, &group_id, |state_partitions| {
                 for (partition, step) in steps {
-                    known.deleting.remove(&partition.topic);
-                    known.resetting.remove(&partition);
-                    if step != Step::Delete && known.initializing.remove(&partition) {
-                        has_more |= known.initialized.insert(partition);
+                    state_partitions.deleting.remove(&partition.topic);
+                    state_partitions.resetting.remove(&partition);
+                    if step != Step::Delete && state_partitions.initializing.remove(&partition) {
+                        has_more |= state_partitions.initialized.insert(partition);
                     }
                 }
             });
@@ -194,17 +197,17 @@ impl GroupCoordinator {
                 self.bump_share_epoch(turn, &group_id);
             }
         }
-        if let Some((ticket, mut answer)) = change.request {
+        if let Some((ticket, mut response)) = change.request {
             let groups: BTreeSet<Str> = change.steps.into_keys().collect();
-            self.complete_share_request(turn, &mut answer, &groups, failures);
-            turn.reply(ticket, answer);
+            self.complete_share_request(turn, &mut response, &groups, failures);
+            turn.reply(ticket, response);
         }
     }
 }
 
 impl ShareGroups {
     /// Whether a reset or a deletion is in flight.
-    pub(super) fn is_changed_by_request(&self, group: &ShareGroup) -> bool {
+    pub(super) fn has_admin_change_in_flight(&self, group: &ShareGroup) -> bool {
         let change = group.change.and_then(|number| self.changes.get(&number));
         change.is_some_and(|change| change.request.is_some())
     }
@@ -215,17 +218,17 @@ impl ShareGroups {
         numbers.filter_map(|number| self.cancel_change(now, number)).collect()
     }
 
-    pub fn abandon(self) -> impl Iterator<Item = (Ticket, Response)> {
+    pub fn fail_waiting(self) -> impl Iterator<Item = (Ticket, Response)> {
         let requests = self.changes.into_values().filter_map(|change| change.request);
-        requests.map(|(ticket, answer)| (ticket, answer.failed(ErrorCode::NotCoordinator)))
+        requests.map(|(ticket, response)| (ticket, response.failed(ErrorCode::NotCoordinator)))
     }
 
     /// Cancels a change, and returns the error response for its waiting request.
     fn cancel_change(&mut self, now: Now, number: u64) -> Option<(Ticket, Response)> {
         let change = self.take_change(number)?;
         change.steps.keys().for_each(|group_id| self.retry_later(now, group_id));
-        let (ticket, answer) = change.request?;
-        Some((ticket, answer.failed(ErrorCode::CoordinatorNotAvailable)))
+        let (ticket, response) = change.request?;
+        Some((ticket, response.failed(ErrorCode::CoordinatorNotAvailable)))
     }
 
     fn take_change(&mut self, number: u64) -> Option<Change> {

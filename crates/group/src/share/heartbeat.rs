@@ -3,14 +3,14 @@
 //! All checks come before the first record, so a rejected request changes nothing.
 
 use super::Timer;
-use super::assignor::{self, Candidate};
+use super::assignor::{self, MemberSpec};
 use super::refusal::Refusal;
 use super::state::{Member, ShareGroup, member_tombstones};
 use crate::api::Response;
 use crate::classic::java_address;
 use crate::consumer::{by_topic, group_key, member_key, target_value};
+use crate::copy::copy_str;
 use crate::event::CoordinatorEvent;
-use crate::keep::kept;
 use crate::metadata_hash::hash_of_topics;
 use crate::record::Record;
 use crate::{Caller, Event, GroupCoordinator, Removal, Turn};
@@ -27,10 +27,10 @@ use headwater_types::Ticket;
 use std::collections::BTreeSet;
 
 /// `MemberEpoch` of a member that joins.
-const JOINS: i32 = 0;
+const JOIN_EPOCH: i32 = 0;
 
 /// `MemberEpoch` of a member that leaves.
-const LEAVES: i32 = -1;
+const LEAVE_EPOCH: i32 = -1;
 
 /// The maximum length of a member id in characters, as in Kafka.
 const MEMBER_ID_MAX: usize = 36;
@@ -66,9 +66,9 @@ impl GroupCoordinator {
     ) -> Result<ShareGroupHeartbeatResponse, Refusal> {
         check(request)?;
         let (group_id, member_id) = (&request.group_id, &request.member_id);
-        if request.member_epoch != LEAVES {
+        if request.member_epoch != LEAVE_EPOCH {
             self.admit_to_share_group(turn, request)?;
-            return Ok(self.stay_in_share_group(turn, caller, request));
+            return Ok(self.update_share_member(turn, caller, request));
         }
         if !self.share_group(group_id)?.members.contains_key(member_id) {
             return Err(Refusal::UnknownMember(member_id.clone()));
@@ -76,7 +76,7 @@ impl GroupCoordinator {
         self.remove_share_members(turn, group_id, std::slice::from_ref(member_id));
         Ok(ShareGroupHeartbeatResponse {
             member_id: Some(member_id.clone()),
-            member_epoch: LEAVES,
+            member_epoch: LEAVE_EPOCH,
             ..Default::default()
         })
     }
@@ -86,31 +86,34 @@ impl GroupCoordinator {
         turn: &Turn<'_>,
         request: &ShareGroupHeartbeatRequest,
     ) -> Result<(), Refusal> {
-        let (group_id, named) = (&request.group_id, request.member_epoch);
-        let group = match named {
-            JOINS => self.share_group_or_free(turn, group_id)?,
+        let (group_id, received) = (&request.group_id, request.member_epoch);
+        let group = match received {
+            JOIN_EPOCH => self.share_group_or_free(turn, group_id)?,
             _ => Some(self.share_group(group_id)?),
         };
         let Some(group) = group else { return Ok(()) };
         let max_size = turn.world.share_settings(group_id).max_size;
         match group.members.get(&request.member_id) {
             None if group.members.len() >= max_size => Err(Refusal::Full(max_size)),
-            None if named != JOINS => Err(Refusal::UnknownMember(request.member_id.clone())),
+            None if received != JOIN_EPOCH => {
+                Err(Refusal::UnknownMember(request.member_id.clone()))
+            }
             // The group stays empty until a reset or a deletion has ended.
-            None if self.shares.is_changed_by_request(group) => Err(Refusal::Busy),
+            None if self.shares.has_admin_change_in_flight(group) => Err(Refusal::Busy),
             None => Ok(()),
             Some(member) => {
                 // The response with the newest epoch may have been lost.
-                let previous = member.current.as_ref().map_or(JOINS, |it| it.previous_member_epoch);
-                match [JOINS, previous, member.epoch()].contains(&named) {
+                let previous =
+                    member.current.as_ref().map_or(JOIN_EPOCH, |it| it.previous_member_epoch);
+                match [JOIN_EPOCH, previous, member.epoch()].contains(&received) {
                     true => Ok(()),
-                    false => Err(Refusal::FencedEpoch { named, known: member.epoch() }),
+                    false => Err(Refusal::FencedEpoch { received, expected: member.epoch() }),
                 }
             }
         }
     }
 
-    fn stay_in_share_group(
+    fn update_share_member(
         &mut self,
         turn: &mut Turn<'_>,
         caller: &Caller,
@@ -118,7 +121,7 @@ impl GroupCoordinator {
     ) -> ShareGroupHeartbeatResponse {
         let (group_id, member_id) = (&request.group_id, &request.member_id);
         let member = self.share_member(group_id, member_id);
-        let has_missed_answer = member.is_some_and(|it| it.epoch() != request.member_epoch);
+        let has_missed_response = member.is_some_and(|it| it.epoch() != request.member_epoch);
         let before = member.and_then(|it| it.metadata.as_ref());
         let metadata = metadata_after(before, caller, request);
         let resubscribes =
@@ -135,30 +138,31 @@ impl GroupCoordinator {
         let has_changed = self.reconcile_share_member(turn, group_id, member_id, resubscribes);
 
         let settings = turn.world.share_settings(group_id);
-        let mut answer = ShareGroupHeartbeatResponse {
+        let mut response = ShareGroupHeartbeatResponse {
             member_id: Some(member_id.clone()),
             heartbeat_interval_ms: settings.heartbeat_interval_ms,
             ..Default::default()
         };
-        let Some(group) = self.shares.groups.get_mut(group_id) else { return answer };
+        let Some(group) = self.shares.groups.get_mut(group_id) else { return response };
         if !group.is_initialized || group.epoch() > group.assignment_epoch() {
-            answer.heartbeat_interval_ms = settings.heartbeat_interval_ms.min(WAITING_INTERVAL_MS);
+            response.heartbeat_interval_ms =
+                settings.heartbeat_interval_ms.min(WAITING_INTERVAL_MS);
         }
-        let Some(member) = group.members.get_mut(member_id) else { return answer };
+        let Some(member) = group.members.get_mut(member_id) else { return response };
         let end_ms = turn.now.deadline_after(settings.session_timeout_ms.into());
         member.session_end_ms = Some(end_ms);
-        self.shares.timers.remind(Timer::Sessions(kept(group_id)), end_ms);
-        answer.member_epoch = member.epoch();
-        if has_changed || has_missed_answer || request.subscribed_topic_names.is_some() {
+        self.shares.timers.schedule(Timer::Sessions(copy_str(group_id)), end_ms);
+        response.member_epoch = member.epoch();
+        if has_changed || has_missed_response || request.subscribed_topic_names.is_some() {
             let topic = |(topic_id, partitions)| TopicPartitions {
                 topic_id,
                 partitions,
                 ..Default::default()
             };
             let topic_partitions = by_topic(&member.assigned()).into_iter().map(topic).collect();
-            answer.assignment = Some(Assignment { topic_partitions, ..Default::default() });
+            response.assignment = Some(Assignment { topic_partitions, ..Default::default() });
         }
-        answer
+        response
     }
 
     fn share_member(&self, group_id: &str, member_id: &str) -> Option<&Member> {
@@ -192,22 +196,24 @@ impl GroupCoordinator {
     /// Computes the target assignment for a new epoch, unless the last one is too recent (KIP-1263).
     fn assign_share_group(&mut self, turn: &mut Turn<'_>, group_id: &Str) {
         let Some(group) = self.shares.groups.get(group_id) else { return };
-        let (assignment_epoch, world) = (group.epoch(), turn.world);
+        let (assignment_epoch, cluster) = (group.epoch(), turn.world);
         if assignment_epoch <= group.assignment_epoch() {
             return;
         }
         let assigned_ms = group.target.as_ref().map_or(0, |it| it.assignment_timestamp);
-        let interval_ms = i64::from(world.share_settings(group_id).assignment_interval_ms);
+        let interval_ms = i64::from(cluster.share_settings(group_id).assignment_interval_ms);
         let is_young = (0..interval_ms).contains(&turn.now.wall_ms.saturating_sub(assigned_ms));
         let mut targets = group.members.values().filter_map(|it| it.target.as_ref());
         // The delay only avoids partition moves, so a group without assigned partitions skips it.
         if is_young && targets.any(|it| !it.topic_partitions.is_empty()) {
             return;
         }
-        let candidate =
-            |it: &Member| Candidate { topics: it.topic_ids(world), previous: it.targeted() };
-        let candidates: Vec<Candidate> = group.members.values().map(candidate).collect();
-        let targets = assignor::assign(&candidates, &group.known().initialized);
+        let spec = |it: &Member| MemberSpec {
+            topics: it.topic_ids(cluster),
+            previous: it.target_partitions(),
+        };
+        let specs: Vec<MemberSpec> = group.members.values().map(spec).collect();
+        let targets = assignor::assign(&specs, &group.state_partitions().initialized);
         let mut records = Vec::new();
         for ((member_id, member), target) in group.members.iter().zip(targets) {
             let value = Some(target_value(&target));
@@ -241,7 +247,7 @@ impl GroupCoordinator {
         if member.epoch() == member_epoch && !resubscribes {
             return false;
         }
-        let (topics, mut partitions) = (member.topic_ids(turn.world), member.targeted());
+        let (topics, mut partitions) = (member.topic_ids(turn.world), member.target_partitions());
         partitions.retain(|it| topics.contains(&it.topic));
         let has_changed = partitions != member.assigned();
         let previous_member_epoch = match &member.current {
@@ -277,7 +283,7 @@ impl GroupCoordinator {
         let silent: Vec<Str> = silent.map(|(id, _)| id.clone()).take(fitting.max(1)).collect();
         for member in &silent {
             let (group, member) = (group_id.clone(), member.clone());
-            turn.tell(CoordinatorEvent::Group(Event::MemberRemoved {
+            turn.report(CoordinatorEvent::Group(Event::MemberRemoved {
                 group,
                 member,
                 removal: Removal::Silent,
@@ -308,9 +314,9 @@ fn check(request: &ShareGroupHeartbeatRequest) -> Result<(), Refusal> {
             "GroupId can't be empty."
         } else if request.rack_id.as_deref().is_some_and(is_blank) {
             "RackId can't be empty."
-        } else if request.member_epoch == JOINS && topics.is_empty() {
+        } else if request.member_epoch == JOIN_EPOCH && topics.is_empty() {
             "SubscribedTopicNames must be set in first request."
-        } else if request.member_epoch < LEAVES {
+        } else if request.member_epoch < LEAVE_EPOCH {
             "MemberEpoch is invalid."
         } else if topics.iter().map(|name| name.len() + 1).sum::<usize>() > SUBSCRIPTION_BYTES_MAX {
             "SubscribedTopicNames must not exceed 512 KiB."
@@ -329,13 +335,13 @@ fn metadata_after(
     let subscribed_topic_names = match &request.subscribed_topic_names {
         Some(names) => {
             let names: BTreeSet<&Str> = names.iter().collect();
-            names.into_iter().map(|name| kept(name)).collect()
+            names.into_iter().map(|name| copy_str(name)).collect()
         }
         None => before.map(|it| it.subscribed_topic_names.clone()).unwrap_or_default(),
     };
     ShareGroupMemberMetadataValue {
-        rack_id: request.rack_id.as_deref().map(kept).or_else(|| before?.rack_id.clone()),
-        client_id: kept(&caller.client_id),
+        rack_id: request.rack_id.as_deref().map(copy_str).or_else(|| before?.rack_id.clone()),
+        client_id: copy_str(&caller.client_id),
         client_host: java_address(caller.host),
         subscribed_topic_names,
         ..Default::default()

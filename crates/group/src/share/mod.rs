@@ -14,10 +14,10 @@ pub use changes::{Failures, StateChange, Step};
 pub(crate) use state::ShareGroup;
 
 use crate::api::Response;
+use crate::copy::copy_str;
 use crate::groups::GroupRef;
-use crate::keep::kept;
 use crate::record::Record;
-use crate::{GroupCoordinator, Turn, World};
+use crate::{ClusterView, GroupCoordinator, Turn};
 use changes::Change;
 use headwater_coordinator::{Replies, Timers};
 use headwater_protocol::wire::Str;
@@ -54,18 +54,18 @@ impl ShareGroups {
 
     /// Applies a record, and returns the record that undoes it.
     pub fn apply(&mut self, record: Record) -> Record {
-        let Some(group_id) = record.share_group().map(|id| kept(id)) else { return record };
+        let Some(group_id) = record.share_group().map(|id| copy_str(id)) else { return record };
         let group = self.groups.entry(group_id.clone()).or_default();
         let undo = group.apply(record);
-        if group.is_forgotten() {
+        if group.has_no_records() {
             self.groups.remove(&group_id);
         }
         undo
     }
 
-    pub fn loaded(&mut self, now: Now, world: &dyn World) {
+    pub fn loaded(&mut self, now: Now, cluster: &dyn ClusterView) {
         let ids: Vec<Str> = self.groups.keys().cloned().collect();
-        ids.iter().for_each(|group_id| self.begin_sessions(now, world, group_id));
+        ids.iter().for_each(|group_id| self.begin_sessions(now, cluster, group_id));
     }
 
     /// Remembers where this turn's changes start, so that a rollback can cancel them.
@@ -84,9 +84,9 @@ impl ShareGroups {
     pub fn topics_deleted(&mut self, now: Now, topics: &[(TopicId, Str)]) {
         self.topics_changed();
         for (group_id, group) in &self.groups {
-            let known = group.known().topics();
-            if topics.iter().any(|(topic, _)| known.contains(topic)) {
-                self.timers.remind(Timer::DeletedTopics(group_id.clone()), now.monotonic_ms);
+            let state_partitions = group.state_partitions().topics();
+            if topics.iter().any(|(topic, _)| state_partitions.contains(topic)) {
+                self.timers.schedule(Timer::DeletedTopics(group_id.clone()), now.monotonic_ms);
             }
         }
     }
@@ -99,7 +99,7 @@ impl ShareGroups {
     pub fn reverted(
         &mut self,
         now: Now,
-        world: &dyn World,
+        cluster: &dyn ClusterView,
         reverted: &[Record],
     ) -> Replies<Response> {
         let ids: BTreeSet<&Str> = reverted.iter().filter_map(Record::share_group).collect();
@@ -107,18 +107,18 @@ impl ShareGroups {
             if let Some(group) = self.groups.get_mut(group_id) {
                 group.has_checked_topics = false;
             }
-            self.begin_sessions(now, world, group_id);
+            self.begin_sessions(now, cluster, group_id);
         }
         self.cancel_changes_of_turn(now)
     }
 
     /// Gives a session to each member that has none, and sets the group's timer.
-    fn begin_sessions(&mut self, now: Now, world: &dyn World, group_id: &str) {
+    fn begin_sessions(&mut self, now: Now, cluster: &dyn ClusterView, group_id: &str) {
         let Some(group) = self.groups.get_mut(group_id) else { return };
-        let end_ms = now.deadline_after(world.share_settings(group_id).session_timeout_ms.into());
+        let end_ms = now.deadline_after(cluster.share_settings(group_id).session_timeout_ms.into());
         let ends = group.members.values_mut().map(|it| *it.session_end_ms.get_or_insert(end_ms));
         if let Some(first_ms) = ends.min() {
-            self.timers.remind(Timer::Sessions(kept(group_id)), first_ms);
+            self.timers.schedule(Timer::Sessions(copy_str(group_id)), first_ms);
         }
     }
 }
@@ -131,14 +131,16 @@ impl GroupCoordinator {
         {
             match timer {
                 Timer::Sessions(group_id) => self.expire_share_sessions(turn, &group_id),
-                Timer::DeletedTopics(group_id) => self.update_known(turn, &group_id, |_| {}),
+                Timer::DeletedTopics(group_id) => {
+                    self.update_state_partitions(turn, &group_id, |_| {})
+                }
                 Timer::Change(number) => self.time_out_change(turn, number),
             }
         }
     }
 
     /// The id, Kafka's name of the state, and the number of members of each share group.
-    pub fn share_figures(&self) -> impl Iterator<Item = (&Str, &'static str, usize)> {
+    pub fn share_stats(&self) -> impl Iterator<Item = (&Str, &'static str, usize)> {
         let groups = self.shares.groups.iter().filter(|(id, _)| self.is_share_group(id));
         groups.map(|(id, group)| (id, group.state(), group.members.len()))
     }

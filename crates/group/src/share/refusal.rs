@@ -24,8 +24,8 @@ pub(super) enum Refusal {
     Full(usize),
     #[error("{0} is not a member of the group.")]
     UnknownMember(Str),
-    #[error("The member names epoch {named} and is in {known}. It must join again.")]
-    FencedEpoch { named: i32, known: i32 },
+    #[error("The member names epoch {received} and is in {expected}. It must join again.")]
+    FencedEpoch { received: i32, expected: i32 },
 }
 
 impl Refusal {

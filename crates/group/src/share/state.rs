@@ -1,8 +1,8 @@
 //! One share group: the values of its records, and its in-memory state.
 
-use crate::World;
+use crate::ClusterView;
 use crate::consumer::{by_topic, group_key, member_key};
-use crate::keep::kept;
+use crate::copy::copy_str;
 use crate::record::Record;
 use headwater_protocol::messages::consumer_group_records::{
     ConsumerGroupTargetAssignmentMemberValue, ConsumerGroupTargetAssignmentMetadataValue,
@@ -49,7 +49,7 @@ pub(crate) struct Member {
 
 /// The partitions that may have a state at the share coordinator.
 #[derive(Debug, Default)]
-pub(crate) struct Known {
+pub(crate) struct StatePartitions {
     pub initializing: Partitions,
     pub initialized: Partitions,
     /// Those of `initializing` whose reset to an offset may have taken effect. The record lists them as initialised too.
@@ -90,7 +90,7 @@ impl ShareGroup {
 
     /// Changes a member, which exists while it has at least one record.
     fn change_member<T>(&mut self, member_id: &str, change: impl FnOnce(&mut Member) -> T) -> T {
-        let member = self.members.entry(kept(member_id)).or_default();
+        let member = self.members.entry(copy_str(member_id)).or_default();
         let before = change(member);
         if member.metadata.is_none() && member.target.is_none() && member.current.is_none() {
             self.members.remove(member_id);
@@ -99,7 +99,7 @@ impl ShareGroup {
     }
 
     /// Whether no record of it is left.
-    pub fn is_forgotten(&self) -> bool {
+    pub fn has_no_records(&self) -> bool {
         self.metadata.is_none()
             && self.target.is_none()
             && self.partitions.is_none()
@@ -124,15 +124,15 @@ impl ShareGroup {
         self.members.values().flat_map(Member::topics).collect()
     }
 
-    pub fn known(&self) -> Known {
-        let Some(value) = &self.partitions else { return Known::default() };
+    pub fn state_partitions(&self) -> StatePartitions {
+        let Some(value) = &self.partitions else { return StatePartitions::default() };
         let read = |topics: &[TopicPartitionsInfo]| -> Partitions {
             topics.iter().flat_map(|it| partitions(it.topic_id, &it.partitions)).collect()
         };
         let initializing = read(&value.initializing_topics);
         let (resetting, initialized): (Partitions, Partitions) =
             read(&value.initialized_topics).into_iter().partition(|it| initializing.contains(it));
-        Known {
+        StatePartitions {
             initializing,
             initialized,
             resetting,
@@ -147,15 +147,15 @@ impl Member {
     }
 
     /// The subscribed topics that exist.
-    pub fn topic_ids(&self, world: &dyn World) -> BTreeSet<TopicId> {
-        self.topics().iter().filter_map(|name| Some(world.topic(name)?.id)).collect()
+    pub fn topic_ids(&self, cluster: &dyn ClusterView) -> BTreeSet<TopicId> {
+        self.topics().iter().filter_map(|name| Some(cluster.topic(name)?.id)).collect()
     }
 
     pub fn epoch(&self) -> i32 {
         self.current.as_ref().map_or(0, |it| it.member_epoch)
     }
 
-    pub fn targeted(&self) -> Partitions {
+    pub fn target_partitions(&self) -> Partitions {
         let topics = self.target.iter().flat_map(|it| &it.topic_partitions);
         topics.flat_map(|it| partitions(it.topic_id, &it.partitions)).collect()
     }
@@ -166,7 +166,7 @@ impl Member {
     }
 }
 
-impl Known {
+impl StatePartitions {
     pub fn topics(&self) -> BTreeSet<TopicId> {
         let partitions = self.initializing.iter().chain(&self.initialized);
         partitions.map(|it| it.topic).chain(self.deleting.iter().copied()).collect()
@@ -180,16 +180,16 @@ impl Known {
     }
 
     /// The value of the record. It leaves out topics that no longer exist.
-    pub fn value(&self, world: &dyn World) -> ShareGroupStatePartitionMetadataValue {
+    pub fn value(&self, cluster: &dyn ClusterView) -> ShareGroupStatePartitionMetadataValue {
         let write = |all: &Partitions| -> Vec<TopicPartitionsInfo> {
             let named = by_topic(all).into_iter().filter_map(|(topic_id, partitions)| {
-                let topic_name = world.topic_name(topic_id)?;
+                let topic_name = cluster.topic_name(topic_id)?;
                 Some(TopicPartitionsInfo { topic_id, topic_name, partitions, ..Default::default() })
             });
             named.collect()
         };
         let deleting = self.deleting.iter().filter_map(|&topic_id| {
-            let topic_name = world.topic_name(topic_id)?;
+            let topic_name = cluster.topic_name(topic_id)?;
             Some(TopicInfo { topic_id, topic_name, ..Default::default() })
         });
         ShareGroupStatePartitionMetadataValue {
@@ -207,11 +207,13 @@ fn partitions(topic: TopicId, indexes: &[i32]) -> impl Iterator<Item = TopicPart
 
 /// All partitions of a topic; none if it does not exist.
 pub(super) fn partitions_of(
-    world: &dyn World,
+    cluster: &dyn ClusterView,
     topic: TopicId,
 ) -> impl Iterator<Item = TopicPartition> + use<> {
-    let count =
-        world.topic_name(topic).and_then(|name| world.topic(&name)).map_or(0, |it| it.partitions);
+    let count = cluster
+        .topic_name(topic)
+        .and_then(|name| cluster.topic(&name))
+        .map_or(0, |it| it.partitions);
     (0..count).map(move |index| TopicPartition { topic, partition: PartitionIndex(index) })
 }
 

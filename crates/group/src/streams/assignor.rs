@@ -5,7 +5,7 @@ use headwater_protocol::wire::Str;
 use std::collections::BTreeMap;
 
 /// A member as the assignor sees it.
-pub(super) struct Candidate<'a> {
+pub(super) struct MemberSpec<'a> {
     pub process_id: &'a Str,
     /// Its target so far.
     pub previous: Option<&'a Tasks>,
@@ -22,7 +22,7 @@ pub(super) struct TaskCount {
 
 /// The target of each member, in their order. No process gets a task twice, so a group of few processes lacks standbys.
 pub(super) fn assign(
-    members: &[Candidate<'_>],
+    members: &[MemberSpec<'_>],
     counts: &[TaskCount],
     standbys: usize,
 ) -> Vec<Tasks> {
@@ -40,18 +40,18 @@ pub(super) fn assign(
         &counts.iter().filter(|one| one.has_state).flat_map(tasks_of).collect::<Vec<_>>(),
         standbys,
     );
-    plan.seats.into_iter().map(|seat| seat.tasks).collect()
+    plan.assignments.into_iter().map(|assignment| assignment.tasks).collect()
 }
 
 struct Plan {
     /// One for each member.
-    seats: Vec<Seat>,
+    assignments: Vec<MemberAssignment>,
     processes: Vec<Process>,
     /// The indexes of the members that previously had each task.
     previous: BTreeMap<Task, Vec<usize>>,
 }
 
-struct Seat {
+struct MemberAssignment {
     process: usize,
     tasks: Tasks,
 }
@@ -64,38 +64,40 @@ struct Process {
 }
 
 impl Plan {
-    fn new(members: &[Candidate<'_>]) -> Self {
+    fn new(members: &[MemberSpec<'_>]) -> Self {
         let (mut numbers, mut plan) = (
             BTreeMap::new(),
-            Self { seats: Vec::new(), processes: Vec::new(), previous: BTreeMap::new() },
+            Self { assignments: Vec::new(), processes: Vec::new(), previous: BTreeMap::new() },
         );
-        for (seat, member) in members.iter().enumerate() {
+        for (assignment, member) in members.iter().enumerate() {
             let process = *numbers.entry(member.process_id).or_insert(plan.processes.len());
             plan.processes.resize(numbers.len(), Process::default());
             plan.processes.get_mut(process).into_iter().for_each(|process| process.members += 1);
-            plan.seats.push(Seat { process, tasks: Tasks::new() });
+            plan.assignments.push(MemberAssignment { process, tasks: Tasks::new() });
             for task in member.previous.into_iter().flatten() {
-                plan.previous.entry(task.clone()).or_default().push(seat);
+                plan.previous.entry(task.clone()).or_default().push(assignment);
             }
         }
         plan
     }
 
     fn assign_active(&mut self, mut tasks: Vec<Task>) {
-        let Some(share) = tasks.len().checked_div(self.seats.len()) else { return };
+        let Some(share) = tasks.len().checked_div(self.assignments.len()) else { return };
         // This many members get one task more than `share`.
-        let mut extra = tasks.len() % self.seats.len();
+        let mut extra = tasks.len() % self.assignments.len();
         // Sort by partition, so that a member that gives up tasks keeps the same partition numbers across
         // subtopologies.
         tasks.sort_by_key(|task| task.partition);
-        for had_as in [Some(Role::Active), Some(Role::Standby), None] {
-            if had_as.is_none() {
+        for previous_role in [Some(Role::Active), Some(Role::Standby), None] {
+            if previous_role.is_none() {
                 // In this order each subtopology is spread over all processes.
                 tasks.sort();
             }
             tasks.retain(|task| {
-                let most = share + usize::from(extra > 0);
-                let Some(count) = self.give(task, had_as, most) else { return true };
+                let tasks_max = share + usize::from(extra > 0);
+                let Some(count) = self.assign_task(task, previous_role, tasks_max) else {
+                    return true;
+                };
                 extra -= usize::from(count > share);
                 false
             });
@@ -104,40 +106,50 @@ impl Plan {
 
     fn assign_standbys(&mut self, tasks: &[Task], standbys: usize) {
         let standbys = standbys.min(self.processes.len().saturating_sub(1));
-        let active: usize = self.seats.iter().map(|seat| seat.tasks.len()).sum();
-        let share = (active + tasks.len() * standbys).div_ceil(self.seats.len().max(1));
+        let active: usize = self.assignments.iter().map(|assignment| assignment.tasks.len()).sum();
+        let share = (active + tasks.len() * standbys).div_ceil(self.assignments.len().max(1));
         let copies = tasks
             .iter()
             .flat_map(|task| std::iter::repeat_n(task.as_role(Role::Standby), standbys));
         let mut copies: Vec<_> = copies.collect();
-        for (had_as, most) in
+        for (previous_role, tasks_max) in
             [(Some(Role::Standby), share), (Some(Role::Active), share), (None, usize::MAX)]
         {
-            copies.retain(|task| self.give(task, had_as, most).is_none());
+            copies.retain(|task| self.assign_task(task, previous_role, tasks_max).is_none());
         }
     }
 
-    /// Gives a task to the least loaded member with fewer than `most` tasks. With `had_as`, only members that
+    /// Gives a task to the least loaded member with fewer than `tasks_max` tasks. With `previous_role`, only members that
     /// previously had the task in that role qualify. Returns the member's new task count.
-    fn give(&mut self, task: &Task, had_as: Option<Role>, most: usize) -> Option<usize> {
+    fn assign_task(
+        &mut self,
+        task: &Task,
+        previous_role: Option<Role>,
+        tasks_max: usize,
+    ) -> Option<usize> {
         let key = task.as_role(Role::Active);
         let load = |number: usize| {
-            let seat = self.seats.get(number).filter(|seat| seat.tasks.len() < most)?;
-            let process =
-                self.processes.get(seat.process).filter(|process| !process.tasks.contains(&key))?;
+            let assignment = self
+                .assignments
+                .get(number)
+                .filter(|assignment| assignment.tasks.len() < tasks_max)?;
+            let process = self
+                .processes
+                .get(assignment.process)
+                .filter(|process| !process.tasks.contains(&key))?;
             // The process's tasks per member, in fixed point with 20 fractional bits.
-            Some(((process.tasks.len() << 20) / process.members, seat.tasks.len(), number))
+            Some(((process.tasks.len() << 20) / process.members, assignment.tasks.len(), number))
         };
-        let (_, _, chosen) = match had_as {
+        let (_, _, chosen) = match previous_role {
             Some(role) => {
                 self.previous.get(&task.as_role(role))?.iter().copied().filter_map(load).min()
             }
-            None => (0..self.seats.len()).filter_map(load).min(),
+            None => (0..self.assignments.len()).filter_map(load).min(),
         }?;
-        let seat = self.seats.get_mut(chosen)?;
-        self.processes.get_mut(seat.process)?.tasks.insert(key);
-        seat.tasks.insert(task.clone());
-        Some(seat.tasks.len())
+        let assignment = self.assignments.get_mut(chosen)?;
+        self.processes.get_mut(assignment.process)?.tasks.insert(key);
+        assignment.tasks.insert(task.clone());
+        Some(assignment.tasks.len())
     }
 }
 
@@ -152,8 +164,10 @@ mod tests {
         counts: &[TaskCount],
         standbys: usize,
     ) -> Vec<Tasks> {
-        let member =
-            |(seat, process_id)| Candidate { process_id, previous: previous.get::<usize>(seat) };
+        let member = |(assignment, process_id)| MemberSpec {
+            process_id,
+            previous: previous.get::<usize>(assignment),
+        };
         assign(&processes.iter().enumerate().map(member).collect::<Vec<_>>(), counts, standbys)
     }
 

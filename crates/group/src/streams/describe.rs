@@ -4,7 +4,7 @@ use super::refusal::Refusal;
 use super::state::StreamsGroup;
 use super::tasks::{Role, Task, by_subtopology};
 use crate::api::Response;
-use crate::{GroupCoordinator, Turn, World};
+use crate::{ClusterView, GroupCoordinator, Turn};
 use headwater_protocol::messages::streams_group_describe::{
     Assignment, DescribedGroup, Endpoint, KeyValue, Member, StreamsGroupDescribeRequest,
     StreamsGroupDescribeResponse, Subtopology, TaskIds, TopicInfo, Topology,
@@ -39,14 +39,14 @@ impl GroupCoordinator {
             };
             DescribedGroup { group_id, ..described }
         });
-        let answer =
+        let response =
             StreamsGroupDescribeResponse { groups: groups.collect(), ..Default::default() };
-        turn.reply(ticket, Response::StreamsGroupDescribe(answer));
+        turn.reply(ticket, Response::StreamsGroupDescribe(response));
     }
 }
 
 impl StreamsGroup {
-    fn describe(&self, world: &dyn World) -> DescribedGroup {
+    fn describe(&self, cluster: &dyn ClusterView) -> DescribedGroup {
         let members = self.members().map(|(id, member, metadata)| Member {
             member_id: id.clone(),
             member_epoch: member.current().epoch,
@@ -68,7 +68,7 @@ impl StreamsGroup {
         });
         let topology = self.topology.as_ref().map(|topology| {
             let mut all: Vec<_> =
-                topology.subtopologies.iter().map(|one| subtopology(one, world)).collect();
+                topology.subtopologies.iter().map(|one| subtopology(one, cluster)).collect();
             all.sort_by(|one, other| one.subtopology_id.cmp(&other.subtopology_id));
             Topology { epoch: topology.epoch, subtopologies: Some(all), ..Default::default() }
         });
@@ -94,7 +94,7 @@ fn assignment<'a>(tasks: impl Iterator<Item = &'a Task> + Clone) -> Assignment {
     }
 }
 
-fn subtopology(one: &records::Subtopology, world: &dyn World) -> Subtopology {
+fn subtopology(one: &records::Subtopology, cluster: &dyn ClusterView) -> Subtopology {
     let sorted = |names: &[Str]| {
         let mut names = names.to_vec();
         names.sort();
@@ -103,7 +103,9 @@ fn subtopology(one: &records::Subtopology, world: &dyn World) -> Subtopology {
     let topics = |topics: &[records::TopicInfo]| {
         let described = topics.iter().map(|topic| TopicInfo {
             name: topic.name.clone(),
-            partitions: world.topic(&topic.name).map_or(topic.partitions, |found| found.partitions),
+            partitions: cluster
+                .topic(&topic.name)
+                .map_or(topic.partitions, |found| found.partitions),
             replication_factor: topic.replication_factor,
             topic_configs: pairs(&topic.topic_configs),
             ..Default::default()

@@ -3,7 +3,7 @@
 use super::state::StreamsGroup;
 use super::tasks::{Role, Task, by_subtopology};
 use super::topology::source_topics;
-use crate::World;
+use crate::ClusterView;
 use headwater_protocol::messages::streams_group_heartbeat::{
     Endpoint, EndpointToPartitions, TopicPartition,
 };
@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 impl StreamsGroup {
     /// One entry for each endpoint, because the threads of an instance share it and Java's client keeps only the last entry.
-    pub(super) fn endpoints(&self, world: &dyn World) -> Vec<EndpointToPartitions> {
+    pub(super) fn endpoints(&self, cluster: &dyn ClusterView) -> Vec<EndpointToPartitions> {
         let mut all: BTreeMap<_, BTreeSet<&Task>> = BTreeMap::new();
         for (_, member, metadata) in self.members() {
             if let Some(endpoint) = &metadata.user_endpoint {
@@ -23,8 +23,8 @@ impl StreamsGroup {
         }
         let each = all.into_iter().map(|((host, port), tasks)| EndpointToPartitions {
             user_endpoint: Endpoint { host, port, ..Default::default() },
-            active_partitions: self.partitions_of(Role::Active, &tasks, world),
-            standby_partitions: self.partitions_of(Role::Standby, &tasks, world),
+            active_partitions: self.partitions_of(Role::Active, &tasks, cluster),
+            standby_partitions: self.partitions_of(Role::Standby, &tasks, cluster),
             ..Default::default()
         });
         each.collect()
@@ -34,7 +34,7 @@ impl StreamsGroup {
         &self,
         role: Role,
         tasks: &BTreeSet<&Task>,
-        world: &dyn World,
+        cluster: &dyn ClusterView,
     ) -> Vec<TopicPartition> {
         let mut all: BTreeMap<&Str, BTreeSet<i32>> = BTreeMap::new();
         for (id, numbers) in by_subtopology(role, tasks.iter().copied()) {
@@ -44,7 +44,7 @@ impl StreamsGroup {
                 .flat_map(source_topics)
                 .collect();
             for topic in topics {
-                let count = world.topic(topic).map_or(0, |found| found.partitions);
+                let count = cluster.topic(topic).map_or(0, |found| found.partitions);
                 all.entry(topic)
                     .or_default()
                     .extend(numbers.iter().take_while(|number| **number < count));

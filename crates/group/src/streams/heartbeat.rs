@@ -2,18 +2,18 @@
 //!
 //! The whole request is validated before the first record, so a rejected request has no effect.
 
-use super::reconcile::Current;
-use super::refusal::{JOINS, LEAVES, Refusal, check};
+use super::reconcile::CurrentAssignment;
+use super::refusal::{JOIN_EPOCH, LEAVE_EPOCH, Refusal, check};
 use super::state::StreamsGroup;
 use super::tasks::{Role, Task, Tasks, by_subtopology, tasks_of};
-use super::topology::{self, Configured, parse_pairs, status};
+use super::topology::{self, ConfiguredTopology, parse_pairs, status};
 use crate::api::{Caller, Response};
 use crate::classic::java_address;
 use crate::consumer::{group_key, member_key};
+use crate::copy::copy_str;
 use crate::groups::{GroupRef, Members};
-use crate::keep::kept;
 use crate::record::Record;
-use crate::{GroupCoordinator, StreamsSettings, Turn, World};
+use crate::{ClusterView, GroupCoordinator, StreamsSettings, Turn};
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::streams_group_heartbeat::{
     Endpoint, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TaskIds,
@@ -40,10 +40,10 @@ impl From<StreamsGroupHeartbeatResponse> for StreamsHeartbeatAnswer {
 }
 
 /// A heartbeat that has passed all checks.
-struct Admitted {
+struct ValidHeartbeat {
     /// The member's topology, if the group has none yet.
     new_topology: Option<StreamsGroupTopologyValue>,
-    configured: Arc<Configured>,
+    configured: Arc<ConfiguredTopology>,
     /// The member's tasks, if the request lists them.
     owned: Option<Tasks>,
 }
@@ -63,10 +63,10 @@ impl GroupCoordinator {
         let settings = turn.world.streams_settings(&request.group_id);
         let checked = if settings.is_enabled { check(request) } else { Err(Refusal::Disabled) };
         let answer = checked.and_then(|()| match request.member_epoch {
-            LEAVES => self.leave_streams_group(turn, request),
+            LEAVE_EPOCH => self.leave_streams_group(turn, request),
             _ => {
                 let admitted = self.admit_to_streams_group(turn.world, request, settings)?;
-                self.stay_in_streams_group(turn, caller, request, admitted, settings)
+                self.update_streams_member(turn, caller, request, admitted, settings)
             }
         });
         let answer = answer.unwrap_or_else(|refusal| {
@@ -86,19 +86,19 @@ impl GroupCoordinator {
         match self.find(group_id) {
             Some(GroupRef::Streams(group)) => Ok(Some(group)),
             Some(GroupRef::Classic(group)) if joins && group.is_empty() => Ok(None),
-            Some(_) => Err(Refusal::OtherKind(kept(group_id))),
+            Some(_) => Err(Refusal::OtherKind(copy_str(group_id))),
             None if joins => Ok(None),
-            None => Err(Refusal::UnknownGroup(kept(group_id))),
+            None => Err(Refusal::UnknownGroup(copy_str(group_id))),
         }
     }
 
     fn admit_to_streams_group(
         &self,
-        world: &dyn World,
+        cluster: &dyn ClusterView,
         request: &StreamsGroupHeartbeatRequest,
         settings: StreamsSettings,
-    ) -> Result<Admitted, Refusal> {
-        let joins = request.member_epoch == JOINS;
+    ) -> Result<ValidHeartbeat, Refusal> {
+        let joins = request.member_epoch == JOIN_EPOCH;
         let told = request.topology.as_ref().map(topology::parse).transpose()?;
         let group = self.find_streams_group(&request.group_id, joins)?;
         let owned = owned_tasks(request);
@@ -121,15 +121,15 @@ impl GroupCoordinator {
         let in_force = known
             .or(told.as_ref())
             .ok_or_else(|| Refusal::UnknownMember(request.member_id.clone()))?;
-        let configured = match group.and_then(|group| group.soft.configured.clone()) {
+        let configured = match group.and_then(|group| group.transient.configured.clone()) {
             Some(configured) => configured,
-            None => Arc::new(topology::configure(in_force, world)?),
+            None => Arc::new(topology::configure(in_force, cluster)?),
         };
         if configured.problem.is_none() {
             let member = group.and_then(|group| group.member(&request.member_id));
             // A task that the member was given stays valid until it is revoked, also if its topic has been replaced.
             let mut strange = owned.iter().flatten().filter(|task| {
-                member.is_none_or(|(member, _)| member.current().holds_since(task).is_none())
+                member.is_none_or(|(member, _)| member.current().assignment_epoch(task).is_none())
             });
             let exists = |task: &Task| {
                 configured.tasks.iter().any(|one| {
@@ -143,15 +143,15 @@ impl GroupCoordinator {
                 });
             }
         }
-        Ok(Admitted { new_topology: told.filter(|_| known.is_none()), configured, owned })
+        Ok(ValidHeartbeat { new_topology: told.filter(|_| known.is_none()), configured, owned })
     }
 
-    fn stay_in_streams_group(
+    fn update_streams_member(
         &mut self,
         turn: &mut Turn<'_>,
         caller: &Caller,
         request: &StreamsGroupHeartbeatRequest,
-        Admitted { new_topology, configured, owned }: Admitted,
+        ValidHeartbeat { new_topology, configured, owned }: ValidHeartbeat,
         settings: StreamsSettings,
     ) -> Result<StreamsHeartbeatAnswer, Refusal> {
         let (group_id, member_id) = (&request.group_id, &request.member_id);
@@ -177,7 +177,7 @@ impl GroupCoordinator {
             turn.emit(self, Record::StreamsGroupTopology(group_key(group_id), new_topology));
         }
         let gone = || Refusal::UnknownGroup(group_id.clone());
-        let soft = &mut self.streams_mut(group_id).ok_or_else(gone)?.soft;
+        let soft = &mut self.streams_mut(group_id).ok_or_else(gone)?.transient;
         soft.configured = Some(Arc::clone(&configured));
         soft.endpoints_epoch
             .get_or_insert(i32::try_from(turn.now.wall_ms & 0x3fff_ffff).unwrap_or(0));
@@ -187,15 +187,16 @@ impl GroupCoordinator {
             soft.shutdown_by = None;
         }
         if request.shutdown_application {
-            soft.shutdown_by.get_or_insert_with(|| kept(member_id));
+            soft.shutdown_by.get_or_insert_with(|| copy_str(member_id));
         }
-        self.review_streams_epoch(turn, group_id, &configured, settings, has_changed);
+        self.maybe_bump_streams_epoch(turn, group_id, &configured, settings, has_changed);
         let delay_ms = self.assign_tasks(turn, group_id, &configured, settings);
         let has_other_tasks = self.reconcile_tasks(turn, request, owned.as_ref(), settings);
 
         let group = self.streams(group_id).ok_or_else(gone)?;
-        let mut response =
-            group.answer(request, owned.as_ref(), has_other_tasks, turn.world).ok_or_else(gone)?;
+        let mut response = group
+            .heartbeat_response(request, owned.as_ref(), has_other_tasks, turn.world)
+            .ok_or_else(gone)?;
         response.heartbeat_interval_ms = settings.heartbeat_interval_ms;
         let statuses = response.status.get_or_insert_default();
         if delay_ms > 0 {
@@ -228,22 +229,26 @@ impl GroupCoordinator {
             return Err(Refusal::UnknownMember(member_id));
         }
         if let Some(group) = self.streams_mut(group_id).filter(|_| request.shutdown_application) {
-            group.soft.shutdown_by.get_or_insert_with(|| kept(&member_id));
+            group.transient.shutdown_by.get_or_insert_with(|| copy_str(&member_id));
         }
         self.remove_streams_members(turn, group_id, std::slice::from_ref(&member_id));
-        Ok(StreamsGroupHeartbeatResponse { member_id, member_epoch: LEAVES, ..Default::default() }
-            .into())
+        Ok(StreamsGroupHeartbeatResponse {
+            member_id,
+            member_epoch: LEAVE_EPOCH,
+            ..Default::default()
+        }
+        .into())
     }
 }
 
 impl StreamsGroup {
     /// The parts of the response that come from the group's state.
-    fn answer(
+    fn heartbeat_response(
         &self,
         request: &StreamsGroupHeartbeatRequest,
         owned: Option<&Tasks>,
         has_other_tasks: bool,
-        world: &dyn World,
+        cluster: &dyn ClusterView,
     ) -> Option<StreamsGroupHeartbeatResponse> {
         let (member, metadata) = self.member(&request.member_id)?;
         let current = member.current();
@@ -268,7 +273,7 @@ impl StreamsGroup {
             );
             status::new(status::STALE_TOPOLOGY, text)
         });
-        let shutdown = self.soft.shutdown_by.as_ref().map(|by| {
+        let shutdown = self.transient.shutdown_by.as_ref().map(|by| {
             status::new(
                 status::SHUTDOWN_APPLICATION,
                 format!(
@@ -276,7 +281,7 @@ impl StreamsGroup {
                 ),
             )
         });
-        let endpoints_epoch = self.soft.endpoints_epoch.unwrap_or_default();
+        let endpoints_epoch = self.transient.endpoints_epoch.unwrap_or_default();
         Some(StreamsGroupHeartbeatResponse {
             member_id: request.member_id.clone(),
             member_epoch: current.epoch,
@@ -286,7 +291,7 @@ impl StreamsGroup {
             warmup_tasks: tasks(None),
             endpoint_information_epoch: endpoints_epoch,
             partitions_by_user_endpoint: (endpoints_epoch != request.endpoint_information_epoch)
-                .then(|| self.endpoints(world)),
+                .then(|| self.endpoints(cluster)),
             ..Default::default()
         })
     }
@@ -305,12 +310,17 @@ fn owned_tasks(request: &StreamsGroupHeartbeatRequest) -> Option<Tasks> {
 
 /// The previous epoch is accepted too if the member owns only tasks that are assigned to it, because a response may
 /// have been lost.
-fn check_epoch(current: &Current, named: i32, owned: Option<&Tasks>) -> Result<(), Refusal> {
+fn check_epoch(
+    current: &CurrentAssignment,
+    received: i32,
+    owned: Option<&Tasks>,
+) -> Result<(), Refusal> {
     let is_within =
         || owned.is_some_and(|owned| owned.iter().all(|task| current.assigned.contains_key(task)));
-    let is_known =
-        named == JOINS || named == current.epoch || named == current.previous_epoch && is_within();
-    is_known.then_some(()).ok_or(Refusal::FencedEpoch { named, known: current.epoch })
+    let is_known = received == JOIN_EPOCH
+        || received == current.epoch
+        || received == current.previous_epoch && is_within();
+    is_known.then_some(()).ok_or(Refusal::FencedEpoch { received, expected: current.epoch })
 }
 
 /// The member's record after this request. A field that the request leaves out stays.
@@ -321,13 +331,13 @@ fn metadata_after(
 ) -> StreamsGroupMemberMetadataValue {
     let before = before.cloned().unwrap_or_default();
     let endpoint = |it: &Endpoint| records::Endpoint {
-        host: kept(&it.host),
+        host: copy_str(&it.host),
         port: it.port,
         ..Default::default()
     };
     StreamsGroupMemberMetadataValue {
-        rack_id: request.rack_id.as_deref().map(kept).or(before.rack_id),
-        client_id: kept(&caller.client_id),
+        rack_id: request.rack_id.as_deref().map(copy_str).or(before.rack_id),
+        client_id: copy_str(&caller.client_id),
         client_host: java_address(caller.host),
         rebalance_timeout_ms: Some(request.rebalance_timeout_ms)
             .filter(|ms| *ms != -1)
@@ -336,7 +346,7 @@ fn metadata_after(
             .topology
             .as_ref()
             .map_or(before.topology_epoch, |topology| topology.epoch),
-        process_id: request.process_id.as_deref().map_or(before.process_id, kept),
+        process_id: request.process_id.as_deref().map_or(before.process_id, copy_str),
         user_endpoint: request.user_endpoint.as_ref().map(endpoint).or(before.user_endpoint),
         client_tags: request.client_tags.as_deref().map_or(before.client_tags, parse_pairs),
         ..before

@@ -1,18 +1,18 @@
 //! Emits the records for a heartbeat or a timeout: epoch bumps, target assignments, reconciliation steps and member
 //! removals.
 
-use super::assignor::{Candidate, assign};
+use super::assignor::{MemberSpec, assign};
 use super::state::{member_tombstones, target_value};
 use super::tasks::Tasks;
-use super::topology::Configured;
+use super::topology::ConfiguredTopology;
 use crate::consumer::{group_key, member_key};
+use crate::copy::copy_str;
 use crate::deadlines::Deadlines;
 use crate::event::CoordinatorEvent;
-use crate::keep::kept;
 use crate::record::Record;
-use crate::sweep::Sweep;
 use crate::timer::Timer;
-use crate::{Event, GroupCoordinator, StreamsSettings, Turn, World};
+use crate::tombstones::TombstoneBatch;
+use crate::{ClusterView, Event, GroupCoordinator, StreamsSettings, Turn};
 use headwater_protocol::messages::streams_group_heartbeat::StreamsGroupHeartbeatRequest;
 use headwater_protocol::messages::streams_group_records::{
     KeyValue, StreamsGroupMetadataValue, StreamsGroupTargetAssignmentMetadataValue,
@@ -22,11 +22,11 @@ use headwater_types::Now;
 
 impl GroupCoordinator {
     /// Begins a new epoch if the members, the topics or the number of standbys have changed.
-    pub(super) fn review_streams_epoch(
+    pub(super) fn maybe_bump_streams_epoch(
         &mut self,
         turn: &mut Turn<'_>,
         group_id: &Str,
-        configured: &Configured,
+        configured: &ConfiguredTopology,
         settings: StreamsSettings,
         members_changed: bool,
     ) {
@@ -56,7 +56,7 @@ impl GroupCoordinator {
         &mut self,
         turn: &mut Turn<'_>,
         group_id: &Str,
-        configured: &Configured,
+        configured: &ConfiguredTopology,
         settings: StreamsSettings,
     ) -> u64 {
         let Some(group) =
@@ -69,17 +69,20 @@ impl GroupCoordinator {
         let passed_ms = u64::try_from(turn.now.wall_ms.saturating_sub(last_ms)).unwrap_or(u64::MAX);
         let interval_left_ms =
             u64::from(settings.assignment_interval_ms.unsigned_abs()).saturating_sub(passed_ms);
-        let delay_ms =
-            group.soft.delayed_until_ms.saturating_sub(turn.now.monotonic_ms).max(interval_left_ms);
+        let delay_ms = group
+            .transient
+            .delayed_until_ms
+            .saturating_sub(turn.now.monotonic_ms)
+            .max(interval_left_ms);
         if delay_ms > 0 {
             return delay_ms;
         }
-        let candidates = group.members().map(|(_, member, metadata)| Candidate {
+        let specs = group.members().map(|(_, member, metadata)| MemberSpec {
             process_id: &metadata.process_id,
             previous: member.target(),
         });
         let targets = assign(
-            &candidates.collect::<Vec<_>>(),
+            &specs.collect::<Vec<_>>(),
             &configured.tasks,
             usize::try_from(settings.standby_replicas).unwrap_or(0),
         );
@@ -156,16 +159,16 @@ impl GroupCoordinator {
     }
 
     /// Handles the group's timer: removes members that missed their session or revocation deadline.
-    pub(crate) fn streams_timer(&mut self, turn: &mut Turn<'_>, group_id: &Str) {
+    pub(crate) fn handle_streams_timer(&mut self, turn: &mut Turn<'_>, group_id: &Str) {
         let Some(group) = self.streams(group_id) else { return };
-        let (mut sweep, mut gone) = (Sweep::default(), Vec::new());
+        let (mut batch, mut gone) = (TombstoneBatch::default(), Vec::new());
         for (id, member, _) in group.members() {
             if let Some(removal) =
-                member.deadlines.missed(turn.now.monotonic_ms).filter(|_| !sweep.is_full())
+                member.deadlines.missed(turn.now.monotonic_ms).filter(|_| !batch.is_full())
             {
-                sweep.extend(member_tombstones(group_id, id));
+                batch.extend(member_tombstones(group_id, id));
                 gone.push(id.clone());
-                turn.tell(CoordinatorEvent::Group(Event::MemberRemoved {
+                turn.report(CoordinatorEvent::Group(Event::MemberRemoved {
                     group: group_id.clone(),
                     member: id.clone(),
                     removal,
@@ -177,15 +180,20 @@ impl GroupCoordinator {
         if let Some(next_ms) =
             members.filter_map(|(_, member, _)| member.deadlines.first_ms()).min()
         {
-            self.timers.remind(Timer::Streams { group: group_id.clone() }, next_ms);
+            self.timers.schedule(Timer::Streams { group: group_id.clone() }, next_ms);
         }
     }
 
     /// Rebuilds the members' deadlines from their records, after loading or a failed write.
-    pub(crate) fn arm_streams_group(&mut self, now: Now, world: &dyn World, group_id: &Str) {
+    pub(crate) fn restore_streams_deadlines(
+        &mut self,
+        now: Now,
+        cluster: &dyn ClusterView,
+        group_id: &Str,
+    ) {
         let Some(group) = self.streams(group_id) else { return };
         let session_ms =
-            now.deadline_after(world.streams_settings(group_id).session_timeout_ms.into());
+            now.deadline_after(cluster.streams_settings(group_id).session_timeout_ms.into());
         let all = group.members().map(|(id, member, metadata)| {
             let revoke_ms = member
                 .deadlines
@@ -214,7 +222,7 @@ impl GroupCoordinator {
         };
         *place = deadlines;
         if let Some(first_ms) = deadlines.first_ms() {
-            self.timers.remind(Timer::Streams { group: kept(group_id) }, first_ms);
+            self.timers.schedule(Timer::Streams { group: copy_str(group_id) }, first_ms);
         }
     }
 }

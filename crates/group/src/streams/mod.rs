@@ -22,7 +22,7 @@ pub(crate) use state::StreamsGroup;
 
 use crate::groups::{Group, Members};
 use crate::record::Record;
-use crate::{GroupCoordinator, World};
+use crate::{ClusterView, GroupCoordinator};
 use headwater_protocol::wire::Str;
 use headwater_types::Now;
 use std::collections::BTreeSet;
@@ -50,16 +50,16 @@ impl GroupCoordinator {
         let known = self.streams_mut(&group_id).map(mem::take);
         let was_known = known.is_some();
         let mut group = known.unwrap_or_default();
-        group.exchange(&mut record);
+        group.swap_record(&mut record);
         match self.streams_mut(&group_id) {
-            _ if group.is_forgotten() && was_known => {
+            _ if group.has_no_records() && was_known => {
                 self.replace_members(&group_id, Members::default())
             }
-            _ if group.is_forgotten() => {}
+            _ if group.has_no_records() => {}
             Some(place) => *place = group,
             None => self.replace_members(&group_id, Members::Streams(Box::new(group))),
         }
-        self.forget_if_vacant(&group_id);
+        self.remove_if_unused(&group_id);
         record
     }
 
@@ -68,11 +68,11 @@ impl GroupCoordinator {
     pub(crate) fn streams_groups_reverted(
         &mut self,
         now: Now,
-        world: &dyn World,
+        cluster: &dyn ClusterView,
         reverted: &[Record],
     ) {
         for group_id in reverted.iter().filter_map(Record::streams_group).collect::<BTreeSet<_>>() {
-            self.arm_streams_group(now, world, group_id);
+            self.restore_streams_deadlines(now, cluster, group_id);
         }
     }
 
@@ -80,7 +80,7 @@ impl GroupCoordinator {
     pub(crate) fn streams_groups_topics_changed(&mut self) {
         for group in self.groups.values_mut() {
             if let Members::Streams(group) = &mut group.members {
-                group.soft.configured = None;
+                group.transient.configured = None;
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use super::StreamsGroup;
 use super::tasks::{Role, Task};
-use crate::consumer::EPOCHS_FROM;
+use crate::consumer::MEMBER_EPOCHS_FROM;
 use headwater_protocol::messages::offset_commit::OffsetCommitRequest;
 use headwater_types::ErrorCode;
 
@@ -14,14 +14,14 @@ impl StreamsGroup {
         request: &OffsetCommitRequest,
         api_version: i16,
     ) -> Result<(), ErrorCode> {
-        let named = request.generation_id_or_member_epoch;
+        let received = request.generation_id_or_member_epoch;
         // An admin client may commit while the group is empty.
-        if named < 0 && self.is_empty() {
+        if received < 0 && self.is_empty() {
             return Ok(());
         }
         let current =
             self.member(&request.member_id).ok_or(ErrorCode::UnknownMemberId)?.0.current();
-        if api_version < EPOCHS_FROM {
+        if api_version < MEMBER_EPOCHS_FROM {
             return Err(ErrorCode::UnsupportedVersion);
         }
         let is_own = |topic: &str, partition: i32| {
@@ -30,14 +30,14 @@ impl StreamsGroup {
                 subtopology: id.clone(),
                 partition,
             });
-            tasks.any(|task| current.holds_since(&task).is_some_and(|epoch| named >= epoch))
+            tasks.any(|task| current.assignment_epoch(&task).is_some_and(|epoch| received >= epoch))
         };
         let are_own = || {
             request.topics.iter().all(|topic| {
                 topic.partitions.iter().all(|it| is_own(&topic.name, it.partition_index))
             })
         };
-        (named == current.epoch || named < current.epoch && are_own())
+        (received == current.epoch || received < current.epoch && are_own())
             .then_some(())
             .ok_or(ErrorCode::StaleMemberEpoch)
     }

@@ -1,7 +1,7 @@
 //! Reconciliation: a member revokes first, and gets a task only when no other member blocks it.
 
 use super::state::StreamsGroup;
-use super::tasks::{Held, Role, Task, Tasks, active_to_record, from_record, to_record};
+use super::tasks::{Role, Task, TaskEpochs, Tasks, active_to_record, from_record, to_record};
 use headwater_protocol::messages::streams_group_records::StreamsGroupCurrentMemberAssignmentValue;
 
 /// Kafka's codes for a member's reconciliation state.
@@ -11,23 +11,23 @@ const UNRELEASED_TASKS: i8 = 3;
 
 /// The tasks that a member has.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Current {
+pub(super) struct CurrentAssignment {
     pub epoch: i32,
     pub previous_epoch: i32,
     state: i8,
-    pub assigned: Held,
+    pub assigned: TaskEpochs,
     /// The tasks that the member must revoke. It owns them until a heartbeat confirms the revocation.
-    pub revoking: Held,
+    pub revoking: TaskEpochs,
 }
 
-impl Current {
+impl CurrentAssignment {
     /// A member that has just joined.
-    pub const NOTHING: Self = Self {
+    pub const EMPTY: Self = Self {
         epoch: 0,
         previous_epoch: -1,
         state: STABLE,
-        assigned: Held::new(),
-        revoking: Held::new(),
+        assigned: TaskEpochs::new(),
+        revoking: TaskEpochs::new(),
     };
 
     pub fn has_reached(&self, epoch: i32) -> bool {
@@ -35,7 +35,7 @@ impl Current {
     }
 
     /// The epoch since which the member has or may still have a task.
-    pub fn holds_since(&self, task: &Task) -> Option<i32> {
+    pub fn assignment_epoch(&self, task: &Task) -> Option<i32> {
         self.assigned.get(task).or_else(|| self.revoking.get(task)).copied()
     }
 
@@ -71,19 +71,29 @@ impl Current {
 impl StreamsGroup {
     /// The member's assignment after its next step, or `None` if no step is possible now. `owned` has the tasks that it
     /// reports, if any.
-    pub(super) fn next_step(&self, member_id: &str, owned: Option<&Tasks>) -> Option<Current> {
+    pub(super) fn next_step(
+        &self,
+        member_id: &str,
+        owned: Option<&Tasks>,
+    ) -> Option<CurrentAssignment> {
         let ((member, metadata), target_epoch) = (self.member(member_id)?, self.assignment_epoch());
         let current = member.current();
-        let may_have =
-            |tasks: &Held| tasks.keys().any(|task| owned.is_none_or(|owned| owned.contains(task)));
+        let may_have = |tasks: &TaskEpochs| {
+            tasks.keys().any(|task| owned.is_none_or(|owned| owned.contains(task)))
+        };
         if current.has_reached(target_epoch) || may_have(&current.revoking) {
             return None;
         }
         let is_wanted = |task: &Task| member.target().is_some_and(|target| target.contains(task));
-        let (mut assigned, revoking): (Held, Held) =
+        let (mut assigned, revoking): (TaskEpochs, TaskEpochs) =
             current.assigned.clone().into_iter().partition(|(task, _)| is_wanted(task));
         if may_have(&revoking) {
-            return Some(Current { state: UNREVOKED_TASKS, assigned, revoking, ..*current });
+            return Some(CurrentAssignment {
+                state: UNREVOKED_TASKS,
+                assigned,
+                revoking,
+                ..*current
+            });
         }
         let mut state = STABLE;
         for task in member
@@ -92,29 +102,29 @@ impl StreamsGroup {
             .flatten()
             .filter(|task| !current.assigned.contains_key(task))
         {
-            match self.is_in_the_way(member_id, &metadata.process_id, task) {
+            match self.is_unreleased(member_id, &metadata.process_id, task) {
                 true => state = UNRELEASED_TASKS,
                 false => drop(assigned.insert(task.clone(), target_epoch)),
             }
         }
         let previous_epoch =
             if current.epoch == target_epoch { current.previous_epoch } else { current.epoch };
-        Some(Current {
+        Some(CurrentAssignment {
             epoch: target_epoch,
             previous_epoch,
             state,
             assigned,
-            revoking: Held::new(),
+            revoking: TaskEpochs::new(),
         })
         .filter(|next| next != current)
     }
 
     /// Whether another member blocks this member from getting a task. A task has only one active owner, and the threads
     /// of a process share the task's state directory.
-    fn is_in_the_way(&self, member_id: &str, process_id: &str, task: &Task) -> bool {
+    fn is_unreleased(&self, member_id: &str, process_id: &str, task: &Task) -> bool {
         let (active, standby) = (task.as_role(Role::Active), task.as_role(Role::Standby));
         self.members().filter(|(id, ..)| *id != member_id).any(|(_, other, metadata)| {
-            let has = |task| other.current().holds_since(task).is_some();
+            let has = |task| other.current().assignment_epoch(task).is_some();
             match metadata.process_id == process_id {
                 true => has(&active) || has(&standby),
                 false => task.role == Role::Active && has(&active),

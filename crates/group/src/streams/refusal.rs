@@ -9,10 +9,10 @@ use headwater_types::ErrorCode;
 use thiserror::Error;
 
 /// `MemberEpoch` of a member that joins.
-pub(super) const JOINS: i32 = 0;
+pub(super) const JOIN_EPOCH: i32 = 0;
 
 /// `MemberEpoch` of a member that leaves.
-pub(super) const LEAVES: i32 = -1;
+pub(super) const LEAVE_EPOCH: i32 = -1;
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(super) enum Refusal {
@@ -33,9 +33,9 @@ pub(super) enum Refusal {
     #[error("{0} is not a member of the group.")]
     UnknownMember(Str),
     #[error(
-        "The member names epoch {named} and is in {known}. It must give up all tasks and join again."
+        "The member names epoch {received} and is in {expected}. It must give up all tasks and join again."
     )]
-    FencedEpoch { named: i32, known: i32 },
+    FencedEpoch { received: i32, expected: i32 },
 }
 
 impl Refusal {
@@ -55,7 +55,7 @@ impl Refusal {
 /// Validates the parts of a request that do not depend on the group's state.
 pub(super) fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusal> {
     let blank = |text: &str| text.trim().is_empty();
-    let joins = request.member_epoch == JOINS;
+    let joins = request.member_epoch == JOIN_EPOCH;
     let lists = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
     let is_empty = |list: &&Option<Vec<TaskIds>>| list.as_ref().is_some_and(Vec::is_empty);
     let owned = || lists.iter().copied().flatten().flatten();
@@ -71,7 +71,7 @@ pub(super) fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusa
         ),
         (request.rack_id.as_deref().is_some_and(blank), "RackId must not be empty."),
         (request.instance_id.is_some(), "Static membership is not yet supported."),
-        (request.member_epoch < LEAVES, "There is no such MemberEpoch."),
+        (request.member_epoch < LEAVE_EPOCH, "There is no such MemberEpoch."),
         (
             joins && request.rebalance_timeout_ms == -1,
             "A joining member must send its RebalanceTimeoutMs.",

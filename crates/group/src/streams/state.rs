@@ -1,11 +1,11 @@
 //! A streams group's state, built from its records. They may come in any order, because compaction leaves gaps.
 
-use super::reconcile::Current;
+use super::reconcile::CurrentAssignment;
 use super::tasks::{Role, Tasks, from_record, to_record};
-use super::topology::{Configured, source_topics};
+use super::topology::{ConfiguredTopology, source_topics};
 use crate::consumer::{group_key, member_key};
+use crate::copy::copy_str;
 use crate::deadlines::Deadlines;
-use crate::keep::kept;
 use crate::record::Record;
 use headwater_protocol::messages::streams_group_records::{
     StreamsGroupMemberMetadataValue, StreamsGroupMetadataValue,
@@ -27,14 +27,14 @@ pub(crate) struct StreamsGroup {
     pub(super) target: Option<StreamsGroupTargetAssignmentMetadataValue>,
     pub(super) topology: Option<StreamsGroupTopologyValue>,
     members: BTreeMap<Str, Member>,
-    pub(super) soft: Soft,
+    pub(super) transient: TransientState,
 }
 
 /// State that is only in memory.
 #[derive(Debug, Default)]
-pub(super) struct Soft {
+pub(super) struct TransientState {
     /// The topology resolved against the current topics. `None` if the topics may have changed.
-    pub configured: Option<Arc<Configured>>,
+    pub configured: Option<Arc<ConfiguredTopology>>,
     /// Before this time of the monotonic clock the group waits for more members.
     pub delayed_until_ms: u64,
     /// The member that has asked all to shut down. The request stands until the group is empty.
@@ -50,13 +50,13 @@ pub(crate) struct Member {
     /// An entry without this record is not a member.
     metadata: Option<StreamsGroupMemberMetadataValue>,
     target: Option<Tasks>,
-    current: Option<Current>,
+    current: Option<CurrentAssignment>,
     pub(super) deadlines: Deadlines,
 }
 
 impl StreamsGroup {
     /// Applies a record, and leaves the previous value in `record`.
-    pub(super) fn exchange(&mut self, record: &mut Record) {
+    pub(super) fn swap_record(&mut self, record: &mut Record) {
         match record {
             Record::StreamsGroupMetadata(_, value) => mem::swap(&mut self.metadata, value),
             Record::StreamsGroupTargetAssignmentMetadata(_, value) => {
@@ -64,7 +64,7 @@ impl StreamsGroup {
             }
             Record::StreamsGroupTopology(_, value) => {
                 mem::swap(&mut self.topology, value);
-                self.soft.configured = None;
+                self.transient.configured = None;
             }
             Record::StreamsGroupMemberMetadata(key, value) => {
                 self.change_member(&key.member_id, |member| mem::swap(&mut member.metadata, value));
@@ -79,25 +79,25 @@ impl StreamsGroup {
                 *value = before.as_ref().map(target_value);
             }
             Record::StreamsGroupCurrentMemberAssignment(key, value) => {
-                let current = value.as_ref().map(Current::from_record);
+                let current = value.as_ref().map(CurrentAssignment::from_record);
                 let before = self.change_member(&key.member_id, |member| {
                     mem::replace(&mut member.current, current)
                 });
-                *value = before.as_ref().map(Current::to_record);
+                *value = before.as_ref().map(CurrentAssignment::to_record);
             }
             _ => {}
         }
     }
 
     fn change_member<T>(&mut self, id: &str, change: impl FnOnce(&mut Member) -> T) -> T {
-        let member = self.members.entry(kept(id)).or_default();
+        let member = self.members.entry(copy_str(id)).or_default();
         let has_endpoint =
             |member: &Member| member.metadata.as_ref().is_some_and(|it| it.user_endpoint.is_some());
         let had_endpoint = has_endpoint(member);
         let before = change(member);
         if had_endpoint || has_endpoint(member) {
-            self.soft.endpoints_epoch =
-                self.soft.endpoints_epoch.map(|epoch| epoch.wrapping_add(1));
+            self.transient.endpoints_epoch =
+                self.transient.endpoints_epoch.map(|epoch| epoch.wrapping_add(1));
         }
         if member.metadata.is_none() && member.target.is_none() && member.current.is_none() {
             self.members.remove(id);
@@ -106,7 +106,7 @@ impl StreamsGroup {
     }
 
     /// Whether no record is left.
-    pub(super) fn is_forgotten(&self) -> bool {
+    pub(super) fn has_no_records(&self) -> bool {
         self.metadata.is_none()
             && self.target.is_none()
             && self.topology.is_none()
@@ -143,7 +143,7 @@ impl StreamsGroup {
     }
 
     /// Whether members read a topic. Then its offsets do not expire.
-    pub(crate) fn reads(&self, topic: &str) -> bool {
+    pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
         !self.is_empty() && self.subtopologies_reading(topic).next().is_some()
     }
 
@@ -194,8 +194,8 @@ impl Member {
         self.target.as_ref()
     }
 
-    pub(super) fn current(&self) -> &Current {
-        const NOTHING: &Current = &Current::NOTHING;
+    pub(super) fn current(&self) -> &CurrentAssignment {
+        const NOTHING: &CurrentAssignment = &CurrentAssignment::EMPTY;
         self.current.as_ref().unwrap_or(NOTHING)
     }
 }

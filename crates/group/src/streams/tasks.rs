@@ -1,6 +1,6 @@
 //! Sets of tasks, and their forms in messages and records.
 
-use crate::keep::kept;
+use crate::copy::copy_str;
 use headwater_protocol::messages::streams_group_records::TaskIds;
 use headwater_protocol::wire::Str;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,7 +31,7 @@ impl Task {
 pub(super) type Tasks = BTreeSet<Task>;
 
 /// Tasks, each with the epoch in which the member got it.
-pub(super) type Held = BTreeMap<Task, i32>;
+pub(super) type TaskEpochs = BTreeMap<Task, i32>;
 
 /// The tasks of one subtopology in a message. They share no memory with it.
 pub(super) fn tasks_of<'a>(
@@ -39,7 +39,7 @@ pub(super) fn tasks_of<'a>(
     subtopology: &str,
     partitions: &'a [i32],
 ) -> impl Iterator<Item = Task> + use<'a> {
-    let subtopology = kept(subtopology);
+    let subtopology = copy_str(subtopology);
     partitions.iter().map(move |&partition| Task {
         role,
         subtopology: subtopology.clone(),
@@ -60,8 +60,8 @@ pub(super) fn by_subtopology<'a>(
 }
 
 /// The tasks in a record. A task without a stored epoch gets `epoch`, the latest possible one.
-pub(super) fn from_record(active: &[TaskIds], standby: &[TaskIds], epoch: i32) -> Held {
-    let mut held = Held::new();
+pub(super) fn from_record(active: &[TaskIds], standby: &[TaskIds], epoch: i32) -> TaskEpochs {
+    let mut held = TaskEpochs::new();
     for (role, all) in [(Role::Active, active), (Role::Standby, standby)] {
         for ids in all {
             let epochs =
@@ -80,7 +80,7 @@ pub(super) fn to_record<'a>(role: Role, tasks: impl IntoIterator<Item = &'a Task
 }
 
 /// Converts the active tasks to the record format, with their epochs.
-pub(super) fn active_to_record(held: &Held) -> Vec<TaskIds> {
+pub(super) fn active_to_record(held: &TaskEpochs) -> Vec<TaskIds> {
     let mut all = to_record(Role::Active, held.keys());
     // Active tasks come first.
     let mut epochs = held.values().copied();

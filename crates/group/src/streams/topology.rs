@@ -2,8 +2,8 @@
 
 use super::assignor::TaskCount;
 use super::refusal::Refusal;
-use crate::World;
-use crate::keep::kept;
+use crate::ClusterView;
+use crate::copy::copy_str;
 use crate::metadata_hash::hash_of_topics;
 use headwater_protocol::messages::streams_group_heartbeat as wire;
 use headwater_protocol::messages::streams_group_records::{
@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const SUBTOPOLOGIES_MAX: usize = 1_000;
 
 /// The maximum number of topic references in a topology, including repeats and those in copartition groups.
-const MENTIONS_MAX: usize = 10_000;
+const TOPIC_REFERENCES_MAX: usize = 10_000;
 
 /// The maximum number of tasks per group.
 pub(super) const TASKS_MAX: usize = 50_000;
@@ -27,7 +27,7 @@ pub(super) const TASKS_MAX: usize = 50_000;
 pub(super) const ID_BYTES_MAX: usize = 255;
 
 /// The maximum number of topics that a status message lists.
-const NAMED_MAX: usize = 3;
+const STATUS_TOPICS_MAX: usize = 3;
 
 /// Kafka's status codes in a heartbeat response.
 pub(super) mod status {
@@ -46,7 +46,7 @@ pub(super) mod status {
 
 /// A topology resolved against the current topics.
 #[derive(Debug, Default)]
-pub(super) struct Configured {
+pub(super) struct ConfiguredTopology {
     pub metadata_hash: i64,
     /// The reason why the group is not ready.
     pub problem: Option<wire::Status>,
@@ -57,18 +57,18 @@ pub(super) struct Configured {
 }
 
 /// Why a topology has no tasks.
-enum Problem {
+enum TopologyError {
     /// A change to the cluster's topics can fix it.
     NotReady(wire::Status),
     Refused(Refusal),
 }
 
-fn invalid(text: impl Into<String>) -> Problem {
-    Problem::Refused(Refusal::InvalidTopology(text.into()))
+fn invalid(text: impl Into<String>) -> TopologyError {
+    TopologyError::Refused(Refusal::InvalidTopology(text.into()))
 }
 
-fn mispartitioned(text: String) -> Problem {
-    Problem::NotReady(status::new(status::INCORRECTLY_PARTITIONED_TOPICS, text))
+fn mispartitioned(text: String) -> TopologyError {
+    TopologyError::NotReady(status::new(status::INCORRECTLY_PARTITIONED_TOPICS, text))
 }
 
 /// The topics that a subtopology reads.
@@ -95,9 +95,11 @@ pub(super) fn parse(topology: &wire::Topology) -> Result<StreamsGroupTopologyVal
             + grouped.sum::<usize>()
     };
     let all = &topology.subtopologies;
-    if all.len() > SUBTOPOLOGIES_MAX || all.iter().map(mentions).sum::<usize>() > MENTIONS_MAX {
+    if all.len() > SUBTOPOLOGIES_MAX
+        || all.iter().map(mentions).sum::<usize>() > TOPIC_REFERENCES_MAX
+    {
         return refuse(format!(
-            "A topology may have {SUBTOPOLOGIES_MAX} subtopologies and name {MENTIONS_MAX} topics."
+            "A topology may have {SUBTOPOLOGIES_MAX} subtopologies and name {TOPIC_REFERENCES_MAX} topics."
         ));
     }
     let mut ids = BTreeSet::new();
@@ -131,9 +133,9 @@ pub(super) fn parse(topology: &wire::Topology) -> Result<StreamsGroupTopologyVal
 }
 
 fn parse_subtopology(one: &wire::Subtopology) -> Subtopology {
-    let names = |names: &[Str]| names.iter().map(|name| kept(name)).collect();
+    let names = |names: &[Str]| names.iter().map(|name| copy_str(name)).collect();
     let topic = |it: &wire::TopicInfo| TopicInfo {
-        name: kept(&it.name),
+        name: copy_str(&it.name),
         partitions: it.partitions,
         replication_factor: it.replication_factor,
         topic_configs: parse_pairs(&it.topic_configs),
@@ -145,7 +147,7 @@ fn parse_subtopology(one: &wire::Subtopology) -> Subtopology {
         ..Default::default()
     };
     Subtopology {
-        subtopology_id: kept(&one.subtopology_id),
+        subtopology_id: copy_str(&one.subtopology_id),
         source_topics: names(&one.source_topics),
         state_changelog_topics: one.state_changelog_topics.iter().map(topic).collect(),
         repartition_sink_topics: names(&one.repartition_sink_topics),
@@ -162,7 +164,11 @@ pub(super) fn parse_pairs(pairs: &[wire::KeyValue]) -> Vec<KeyValue> {
     pairs
         .iter()
         .filter(|it| seen.insert(&it.key))
-        .map(|it| KeyValue { key: kept(&it.key), value: kept(&it.value), ..Default::default() })
+        .map(|it| KeyValue {
+            key: copy_str(&it.key),
+            value: copy_str(&it.value),
+            ..Default::default()
+        })
         .collect()
 }
 
@@ -177,44 +183,47 @@ pub(super) fn is_same(one: &StreamsGroupTopologyValue, other: &StreamsGroupTopol
 /// Resolves a topology against the cluster's topics.
 pub(super) fn configure(
     topology: &StreamsGroupTopologyValue,
-    world: &dyn World,
-) -> Result<Configured, Refusal> {
+    cluster: &dyn ClusterView,
+) -> Result<ConfiguredTopology, Refusal> {
     let all = &topology.subtopologies[..];
     let names = all.iter().flat_map(|one| {
         one.source_topics.iter().chain(internal_topics(one).map(|topic| &topic.name))
     });
-    let metadata_hash = hash_of_topics(names.collect(), world);
-    match (Counts { all, world, decided: BTreeMap::new() }).configure() {
-        Ok(configured) => Ok(Configured { metadata_hash, ..configured }),
-        Err(Problem::NotReady(status)) => {
-            Ok(Configured { metadata_hash, problem: Some(status), ..Configured::default() })
-        }
-        Err(Problem::Refused(refusal)) => Err(refusal),
+    let metadata_hash = hash_of_topics(names.collect(), cluster);
+    match (PartitionCounts { subtopologies: all, cluster, decided: BTreeMap::new() }).configure() {
+        Ok(configured) => Ok(ConfiguredTopology { metadata_hash, ..configured }),
+        Err(TopologyError::NotReady(status)) => Ok(ConfiguredTopology {
+            metadata_hash,
+            problem: Some(status),
+            ..ConfiguredTopology::default()
+        }),
+        Err(TopologyError::Refused(refusal)) => Err(refusal),
     }
 }
 
 /// The numbers of partitions of a topology's topics.
-struct Counts<'a> {
-    all: &'a [Subtopology],
-    world: &'a dyn World,
+struct PartitionCounts<'a> {
+    subtopologies: &'a [Subtopology],
+    cluster: &'a dyn ClusterView,
     /// The partition counts that the internal topics need.
     decided: BTreeMap<&'a Str, i32>,
 }
 
-impl<'a> Counts<'a> {
-    fn configure(mut self) -> Result<Configured, Problem> {
-        let sources = self.all.iter().flat_map(|one| &one.source_topics);
-        let absent: BTreeSet<_> = sources.filter(|name| self.world.topic(name).is_none()).collect();
+impl<'a> PartitionCounts<'a> {
+    fn configure(mut self) -> Result<ConfiguredTopology, TopologyError> {
+        let sources = self.subtopologies.iter().flat_map(|one| &one.source_topics);
+        let absent: BTreeSet<_> =
+            sources.filter(|name| self.cluster.topic(name).is_none()).collect();
         if !absent.is_empty() {
             let text = format!("Source topics {} are missing.", summary(absent.into_iter()));
-            return Err(Problem::NotReady(status::new(status::MISSING_SOURCE_TOPICS, text)));
+            return Err(TopologyError::NotReady(status::new(status::MISSING_SOURCE_TOPICS, text)));
         }
         self.decide_repartition_topics()?;
-        for one in self.all {
+        for one in self.subtopologies {
             one.copartition_groups.iter().try_for_each(|group| self.copartition(one, group))?;
         }
         let mut tasks = Vec::new();
-        for one in self.all {
+        for one in self.subtopologies {
             let count = source_topics(one).filter_map(|name| self.count(name)).max();
             let count = count.ok_or_else(|| {
                 invalid(format!("No source topics found for subtopology {}", one.subtopology_id))
@@ -234,22 +243,22 @@ impl<'a> Counts<'a> {
         }
         let missing = self.missing()?;
         if missing.is_empty() {
-            return Ok(Configured { tasks, ..Configured::default() });
+            return Ok(ConfiguredTopology { tasks, ..ConfiguredTopology::default() });
         }
         let text = format!(
             "Internal topics are missing: {}",
             summary(missing.iter().map(|topic| &topic.name))
         );
-        Ok(Configured {
+        Ok(ConfiguredTopology {
             problem: Some(status::new(status::MISSING_INTERNAL_TOPICS, text)),
             missing,
-            ..Configured::default()
+            ..ConfiguredTopology::default()
         })
     }
 
     /// A topic's actual partition count if it exists, otherwise the computed one.
     fn count(&self, name: &Str) -> Option<i32> {
-        self.world
+        self.cluster
             .topic(name)
             .map(|topic| topic.partitions)
             .or_else(|| self.decided.get(name).copied())
@@ -257,21 +266,21 @@ impl<'a> Counts<'a> {
 
     /// A repartition topic without a fixed partition count gets the largest count among the sources of the subtopology
     /// that writes it.
-    fn decide_repartition_topics(&mut self) -> Result<(), Problem> {
-        let read = || self.all.iter().flat_map(|one| &one.repartition_source_topics);
+    fn decide_repartition_topics(&mut self) -> Result<(), TopologyError> {
+        let read = || self.subtopologies.iter().flat_map(|one| &one.repartition_source_topics);
         self.decided.extend(
             read()
                 .filter(|topic| topic.partitions != 0)
                 .map(|topic| (&topic.name, topic.partitions)),
         );
-        let mut waiting: Vec<_> = self.all.iter().collect();
+        let mut waiting: Vec<_> = self.subtopologies.iter().collect();
         while !waiting.is_empty() {
             let before = waiting.len();
             waiting.retain(|one| {
                 let external = one
                     .source_topics
                     .iter()
-                    .filter_map(|name| Some(self.world.topic(name)?.partitions));
+                    .filter_map(|name| Some(self.cluster.topic(name)?.partitions));
                 let internal = one
                     .repartition_source_topics
                     .iter()
@@ -306,16 +315,18 @@ impl<'a> Counts<'a> {
         &mut self,
         one: &'a Subtopology,
         group: &CopartitionGroup,
-    ) -> Result<(), Problem> {
+    ) -> Result<(), TopologyError> {
         let unknown = || {
             invalid(format!(
                 "A copartition group of subtopology {} names no topic of it.",
                 one.subtopology_id
             ))
         };
-        let external = chosen(&one.source_topics, &group.source_topics).ok_or_else(unknown)?;
-        let internal = chosen(&one.repartition_source_topics, &group.repartition_source_topics)
-            .ok_or_else(unknown)?;
+        let external =
+            select_by_index(&one.source_topics, &group.source_topics).ok_or_else(unknown)?;
+        let internal =
+            select_by_index(&one.repartition_source_topics, &group.repartition_source_topics)
+                .ok_or_else(unknown)?;
         let with_count = |name: &'a Str| Some((name, self.count(name)?));
         let fixed = internal.iter().filter(|topic| topic.partitions != 0).map(|topic| &topic.name);
         let fixed: BTreeMap<_, _> = fixed.filter_map(with_count).collect();
@@ -350,13 +361,17 @@ impl<'a> Counts<'a> {
         Ok(())
     }
 
-    fn missing(&self) -> Result<Vec<TopicInfo>, Problem> {
-        let internal: BTreeMap<_, _> =
-            self.all.iter().flat_map(internal_topics).map(|topic| (&topic.name, topic)).collect();
+    fn missing(&self) -> Result<Vec<TopicInfo>, TopologyError> {
+        let internal: BTreeMap<_, _> = self
+            .subtopologies
+            .iter()
+            .flat_map(internal_topics)
+            .map(|topic| (&topic.name, topic))
+            .collect();
         let mut missing = Vec::new();
         for (name, topic) in internal {
             let partitions = self.decided.get(name).copied().unwrap_or(topic.partitions);
-            match self.world.topic(name).map(|found| found.partitions) {
+            match self.cluster.topic(name).map(|found| found.partitions) {
                 None => missing.push(TopicInfo { partitions, ..topic.clone() }),
                 Some(found) if found == partitions => {}
                 Some(found) => {
@@ -372,12 +387,12 @@ impl<'a> Counts<'a> {
 }
 
 /// `None` if an index is out of range.
-fn chosen<'a, T>(all: &'a [T], indexes: &[i16]) -> Option<Vec<&'a T>> {
+fn select_by_index<'a, T>(all: &'a [T], indexes: &[i16]) -> Option<Vec<&'a T>> {
     indexes.iter().map(|index| all.get(usize::try_from(*index).ok()?)).collect()
 }
 
 fn summary<'a>(names: impl ExactSizeIterator<Item = &'a Str>) -> String {
-    let more = names.len().saturating_sub(NAMED_MAX);
-    let first = names.take(NAMED_MAX).map(|name| &**name).collect::<Vec<_>>().join(", ");
+    let more = names.len().saturating_sub(STATUS_TOPICS_MAX);
+    let first = names.take(STATUS_TOPICS_MAX).map(|name| &**name).collect::<Vec<_>>().join(", ");
     if more == 0 { first } else { format!("{first} and {more} additional topics") }
 }

@@ -15,7 +15,9 @@ pub fn list(coordinator: &mut Coordinator, states: &[&str], types: &[&str]) -> V
         types_filter: types.iter().map(|it| (*it).into()).collect(),
         ..Default::default()
     };
-    let Response::ListGroups(answer) = coordinator.ask(Api::ListGroups(request)) else { panic!() };
+    let Response::ListGroups(answer) = coordinator.request(Api::ListGroups(request)) else {
+        panic!()
+    };
     let groups = answer.groups.iter();
     groups
         .map(|it| {
@@ -26,7 +28,7 @@ pub fn list(coordinator: &mut Coordinator, states: &[&str], types: &[&str]) -> V
 
 fn describe(coordinator: &mut Coordinator, api_version: i16, group: &str) -> DescribedGroup {
     let request = DescribeGroupsRequest { groups: vec![group.into()], ..Default::default() };
-    match coordinator.ask_at(api_version, Api::DescribeGroups(request)) {
+    match coordinator.request_at(api_version, Api::DescribeGroups(request)) {
         Response::DescribeGroups(mut answer) => answer.groups.remove(0),
         other => panic!("{other:?}"),
     }
@@ -34,7 +36,7 @@ fn describe(coordinator: &mut Coordinator, api_version: i16, group: &str) -> Des
 
 fn delete(coordinator: &mut Coordinator, group: &str) -> ErrorCode {
     let request = DeleteGroupsRequest { groups_names: vec![group.into()], ..Default::default() };
-    match coordinator.ask(Api::DeleteGroups(request)) {
+    match coordinator.request(Api::DeleteGroups(request)) {
         Response::DeleteGroups(answer) => {
             ErrorCode::from_code(answer.results[0].error_code).expect("known")
         }
@@ -45,7 +47,7 @@ fn delete(coordinator: &mut Coordinator, group: &str) -> ErrorCode {
 #[test]
 fn groups_are_listed_by_state_and_type() {
     let (mut coordinator, _) = Coordinator::with_one_member();
-    coordinator.ask(committing("s", "", -1, 5));
+    coordinator.request(committing("s", "", -1, 5));
     assert_eq!(list(&mut coordinator, &[], &[]), ["g classic Stable consumer", "s classic Empty "]);
     assert_eq!(list(&mut coordinator, &["stable"], &["Classic"]), ["g classic Stable consumer"]);
     assert!(list(&mut coordinator, &["Dead"], &[]).is_empty());
@@ -75,12 +77,12 @@ fn a_group_is_described_with_its_members() {
 #[test]
 fn only_an_empty_group_can_be_deleted() {
     let (mut coordinator, member) = Coordinator::with_one_member();
-    coordinator.ask(committing("g", &member.member_id, 1, 5));
+    coordinator.request(committing("g", &member.member_id, 1, 5));
     assert_eq!(delete(&mut coordinator, "g"), ErrorCode::NonEmptyGroup);
-    coordinator.pass(10_000);
+    coordinator.advance_time(10_000);
     assert_eq!(delete(&mut coordinator, "g"), ErrorCode::None);
     assert_eq!(delete(&mut coordinator, "g"), ErrorCode::GroupIdNotFound);
-    assert_eq!(offset_of(Some(coordinator.ask(fetching("g")))), -1);
+    assert_eq!(offset_of(Some(coordinator.request(fetching("g")))), -1);
     coordinator.fail_over(0);
     assert!(list(&mut coordinator, &[], &[]).is_empty());
 }
@@ -88,10 +90,10 @@ fn only_an_empty_group_can_be_deleted() {
 #[test]
 fn a_group_remains_if_its_deletion_cannot_be_written() {
     let (mut coordinator, member) = Coordinator::with_one_member();
-    coordinator.ask(committing("g", &member.member_id, 1, 5));
-    coordinator.pass(10_000);
+    coordinator.request(committing("g", &member.member_id, 1, 5));
+    coordinator.advance_time(10_000);
     coordinator.append_error = Some(ErrorCode::KafkaStorageError);
     assert_eq!(delete(&mut coordinator, "g"), ErrorCode::NotCoordinator);
-    assert_eq!(offset_of(Some(coordinator.ask(fetching("g")))), 5);
+    assert_eq!(offset_of(Some(coordinator.request(fetching("g")))), 5);
     assert_eq!(list(&mut coordinator, &[], &[]), ["g classic Empty consumer"]);
 }

@@ -100,8 +100,8 @@ fn the_next_tick_removes_the_offsets_of_a_deleted_topic() {
     let (now, cluster) = (Now::default(), Cluster::default());
     assert_eq!(send(&mut shard, commit(5)).records.len(), 1);
     shard.appended(EndOffset(1));
-    let news = News::TopicsDeleted(vec![(Uuid([1; 16]), "orders".into())]);
-    assert!(shard.learn(now, &cluster, news).records.is_empty());
+    let notification = News::TopicsDeleted(vec![(Uuid([1; 16]), "orders".into())]);
+    assert!(shard.notify(now, &cluster, notification).records.is_empty());
     assert_eq!(shard.next_deadline_ms(), Some(0));
     assert_eq!(shard.tick(now, &cluster).records.len(), 1);
     shard.appended(EndOffset(2));

@@ -24,7 +24,7 @@ fn syncing(member_id: &str, generation_id: i32, assignment: &'static str) -> Api
     })
 }
 
-fn beating(member_id: &str, generation_id: i32) -> Api {
+fn heartbeat_request(member_id: &str, generation_id: i32) -> Api {
     Api::Heartbeat(HeartbeatRequest {
         group_id: "g".into(),
         generation_id,
@@ -50,29 +50,32 @@ fn responses_never_expose_uncommitted_state() {
     coordinator.commits_at_once = false;
     let commit = coordinator.send(committing("g", &member.member_id, 1, 7));
     let read = coordinator.send(fetching("g"));
-    let beat = coordinator.send(beating(&member.member_id, 1));
-    assert_eq!(coordinator.answer(commit), None);
-    assert_eq!(coordinator.answer(read), None, "reads wait too");
-    assert_eq!(coordinator.answer(beat), None);
+    let beat = coordinator.send(heartbeat_request(&member.member_id, 1));
+    assert_eq!(coordinator.take_response(commit), None);
+    assert_eq!(coordinator.take_response(read), None, "reads wait too");
+    assert_eq!(coordinator.take_response(beat), None);
     coordinator.commit_all();
-    assert_eq!(error_of(coordinator.answer(commit)), Some(ErrorCode::None));
-    assert_eq!(offset_of(coordinator.answer(read)), 7);
-    assert_eq!(error_of(coordinator.answer(beat)), Some(ErrorCode::None));
-    let read = coordinator.ask(fetching("g"));
+    assert_eq!(error_of(coordinator.take_response(commit)), Some(ErrorCode::None));
+    assert_eq!(offset_of(coordinator.take_response(read)), 7);
+    assert_eq!(error_of(coordinator.take_response(beat)), Some(ErrorCode::None));
+    let read = coordinator.request(fetching("g"));
     assert_eq!(offset_of(Some(read)), 7, "nothing is left to wait for");
 }
 
 #[test]
 fn an_offset_commit_that_cannot_be_written_is_rolled_back() {
     let (mut coordinator, member) = Coordinator::with_one_member();
-    coordinator.ask(committing("g", &member.member_id, 1, 7));
+    coordinator.request(committing("g", &member.member_id, 1, 7));
     coordinator.append_error = Some(ErrorCode::NotEnoughReplicas);
     let commit = coordinator.send(committing("g", &member.member_id, 1, 8));
-    assert_eq!(error_of(coordinator.answer(commit)), Some(ErrorCode::CoordinatorNotAvailable));
-    assert_eq!(offset_of(Some(coordinator.ask(fetching("g")))), 7);
+    assert_eq!(
+        error_of(coordinator.take_response(commit)),
+        Some(ErrorCode::CoordinatorNotAvailable)
+    );
+    assert_eq!(offset_of(Some(coordinator.request(fetching("g")))), 7);
     coordinator.append_error = None;
     let commit = coordinator.send(committing("g", &member.member_id, 1, 8));
-    assert_eq!(error_of(coordinator.answer(commit)), Some(ErrorCode::None));
+    assert_eq!(error_of(coordinator.take_response(commit)), Some(ErrorCode::None));
 }
 
 #[test]
@@ -82,35 +85,39 @@ fn an_assignment_that_cannot_be_written_reaches_nobody_and_the_group_recovers() 
     assert_eq!(coordinator.joined(ticket).expect("alone").generation_id, 2);
     coordinator.append_error = Some(ErrorCode::MessageTooLarge);
     let sync = coordinator.send(syncing(&member.member_id, 2, "giant"));
-    assert_eq!(error_of(coordinator.answer(sync)), Some(ErrorCode::UnknownServerError));
+    assert_eq!(error_of(coordinator.take_response(sync)), Some(ErrorCode::UnknownServerError));
     coordinator.append_error = None;
-    let beat = coordinator.send(beating(&member.member_id, 2));
-    assert_eq!(error_of(coordinator.answer(beat)), Some(ErrorCode::IllegalGeneration));
+    let beat = coordinator.send(heartbeat_request(&member.member_id, 2));
+    assert_eq!(error_of(coordinator.take_response(beat)), Some(ErrorCode::IllegalGeneration));
     let ticket = coordinator.send(Api::JoinGroup(joining(&member.member_id)));
     let again = coordinator.joined(ticket).expect("alone");
     let sync = coordinator.send(syncing(&member.member_id, again.generation_id, "small"));
-    assert_eq!(error_of(coordinator.answer(sync)), Some(ErrorCode::None));
+    assert_eq!(error_of(coordinator.take_response(sync)), Some(ErrorCode::None));
 }
 
 #[test]
 fn waiting_requests_get_not_coordinator_at_failover() {
     let (mut coordinator, member) = Coordinator::with_one_member();
-    let (_, join) = coordinator.join_anew();
+    let (_, join) = coordinator.join_as_new_member();
     coordinator.commits_at_once = false;
     let commit = coordinator.send(committing("g", &member.member_id, 1, 7));
     coordinator.fail_over(0);
-    assert_eq!(error_of(coordinator.answer(join)), Some(ErrorCode::NotCoordinator));
-    assert_eq!(error_of(coordinator.answer(commit)), Some(ErrorCode::NotCoordinator));
-    let beat = coordinator.send(beating(&member.member_id, 1));
-    assert_eq!(error_of(coordinator.answer(beat)), Some(ErrorCode::None), "the generation goes on");
-    assert_eq!(offset_of(Some(coordinator.ask(fetching("g")))), -1, "the commit was lost");
+    assert_eq!(error_of(coordinator.take_response(join)), Some(ErrorCode::NotCoordinator));
+    assert_eq!(error_of(coordinator.take_response(commit)), Some(ErrorCode::NotCoordinator));
+    let beat = coordinator.send(heartbeat_request(&member.member_id, 1));
+    assert_eq!(
+        error_of(coordinator.take_response(beat)),
+        Some(ErrorCode::None),
+        "the generation goes on"
+    );
+    assert_eq!(offset_of(Some(coordinator.request(fetching("g")))), -1, "the commit was lost");
 }
 
 #[test]
 fn the_new_coordinator_expires_a_member_that_died_during_failover() {
     let (mut coordinator, member) = Coordinator::with_one_member();
     coordinator.fail_over(0);
-    coordinator.pass(10_000);
-    let beat = coordinator.send(beating(&member.member_id, 1));
-    assert_eq!(error_of(coordinator.answer(beat)), Some(ErrorCode::UnknownMemberId));
+    coordinator.advance_time(10_000);
+    let beat = coordinator.send(heartbeat_request(&member.member_id, 1));
+    assert_eq!(error_of(coordinator.take_response(beat)), Some(ErrorCode::UnknownMemberId));
 }

@@ -24,7 +24,7 @@ use harness::{Cluster, Coordinator};
 use headwater_types::SplitMix64;
 
 /// The coordinator of a single broker. Its writes commit at once, and new groups have no initial rebalance delay.
-fn alone() -> Coordinator {
+fn single_broker() -> Coordinator {
     let mut cluster = Cluster::default();
     cluster.settings.group_initial_rebalance_delay_ms = 0;
     let mut coordinator = Coordinator::new(cluster);

@@ -1,8 +1,8 @@
 //! Scripted tests of the classic protocol.
 
 use super::admin::list;
-use crate::alone;
 use crate::harness::Coordinator;
+use crate::single_broker;
 use bytes::Bytes;
 use headwater_group::internal::{Api, Response};
 use headwater_group::{Cause, Event, Removal};
@@ -45,7 +45,7 @@ impl Coordinator {
     }
 
     /// Gets a member id and begins to join with it.
-    pub fn join_anew(&mut self) -> (Str, Ticket) {
+    pub fn join_as_new_member(&mut self) -> (Str, Ticket) {
         let asked = self.join(joining(""));
         let answer = self.joined(asked).expect("an id");
         assert_eq!(answer.error_code, ErrorCode::MemberIdRequired.code());
@@ -54,7 +54,7 @@ impl Coordinator {
     }
 
     pub fn joined(&mut self, ticket: Ticket) -> Option<JoinGroupResponse> {
-        match self.answer(ticket)? {
+        match self.take_response(ticket)? {
             Response::JoinGroup(answer) => Some(answer),
             other => panic!("{other:?}"),
         }
@@ -78,7 +78,7 @@ impl Coordinator {
     }
 
     fn synced(&mut self, ticket: Ticket) -> Option<SyncGroupResponse> {
-        match self.answer(ticket)? {
+        match self.take_response(ticket)? {
             Response::SyncGroup(answer) => Some(answer),
             other => panic!("{other:?}"),
         }
@@ -92,7 +92,7 @@ impl Coordinator {
             generation_id,
             ..Default::default()
         };
-        match self.ask(Api::Heartbeat(request)) {
+        match self.request(Api::Heartbeat(request)) {
             Response::Heartbeat(answer) => ErrorCode::from_code(answer.error_code).expect("known"),
             other => panic!("{other:?}"),
         }
@@ -110,7 +110,7 @@ impl Coordinator {
             members: members.collect(),
             ..Default::default()
         };
-        match self.ask(Api::LeaveGroup(request)) {
+        match self.request(Api::LeaveGroup(request)) {
             Response::LeaveGroup(answer) => {
                 answer.members.iter().map(|one| one.error_code).collect()
             }
@@ -120,9 +120,9 @@ impl Coordinator {
 
     /// A stable group of one member, which leads it.
     pub fn with_one_member() -> (Self, JoinGroupResponse) {
-        let mut coordinator = alone();
-        let (_, ticket) = coordinator.join_anew();
-        coordinator.pass(0);
+        let mut coordinator = single_broker();
+        let (_, ticket) = coordinator.join_as_new_member();
+        coordinator.advance_time(0);
         let leader = coordinator.joined(ticket).expect("alone");
         let ticket = coordinator.sync(&leader, &[(&leader.member_id, "all")]);
         assert_eq!(coordinator.synced(ticket).expect("stable").assignment, "all");
@@ -132,13 +132,13 @@ impl Coordinator {
 
 #[test]
 fn two_members_get_their_assignments_from_the_leader() {
-    let mut coordinator = alone();
+    let mut coordinator = single_broker();
     coordinator.cluster.settings.group_initial_rebalance_delay_ms = 3_000;
-    let (first, first_join) = coordinator.join_anew();
-    let (second, second_join) = coordinator.join_anew();
-    coordinator.pass(2_999);
+    let (first, first_join) = coordinator.join_as_new_member();
+    let (second, second_join) = coordinator.join_as_new_member();
+    coordinator.advance_time(2_999);
     assert_eq!(coordinator.joined(first_join), None, "more may come");
-    coordinator.pass(3_001);
+    coordinator.advance_time(3_001);
     let leader = coordinator.joined(first_join).expect("joined");
     let follower = coordinator.joined(second_join).expect("joined");
     assert_eq!((leader.generation_id, follower.generation_id), (1, 1));
@@ -159,24 +159,24 @@ fn two_members_get_their_assignments_from_the_leader() {
 
 #[test]
 fn a_joining_member_extends_the_initial_rebalance_delay() {
-    let mut coordinator = alone();
+    let mut coordinator = single_broker();
     coordinator.cluster.settings.group_initial_rebalance_delay_ms = 3_000;
-    let (_, first) = coordinator.join_anew();
-    coordinator.pass(2_000);
-    let (_, second) = coordinator.join_anew();
-    coordinator.pass(1_500);
+    let (_, first) = coordinator.join_as_new_member();
+    coordinator.advance_time(2_000);
+    let (_, second) = coordinator.join_as_new_member();
+    coordinator.advance_time(1_500);
     assert_eq!(coordinator.joined(first), None, "drawn out by another 3 s");
-    coordinator.pass(2_500);
+    coordinator.advance_time(2_500);
     assert_eq!(coordinator.joined(first).map(|it| it.generation_id), Some(1));
     assert_eq!(coordinator.joined(second).map(|it| it.generation_id), Some(1));
 }
 
 #[test]
 fn old_clients_join_without_member_id_required() {
-    let mut coordinator = alone();
+    let mut coordinator = single_broker();
     let request = JoinGroupRequest { rebalance_timeout_ms: -1, ..joining("") };
     let ticket = coordinator.send_at(0, Api::JoinGroup(request));
-    coordinator.pass(0);
+    coordinator.advance_time(0);
     let answer = coordinator.joined(ticket).expect("joined");
     assert_eq!((answer.error_code, answer.generation_id), (0, 1));
     assert!(answer.member_id.starts_with("test-"), "{}", answer.member_id);
@@ -185,14 +185,14 @@ fn old_clients_join_without_member_id_required() {
 
 #[test]
 fn the_group_selects_the_most_preferred_protocol_that_all_members_support() {
-    let mut coordinator = alone();
+    let mut coordinator = single_broker();
     coordinator.cluster.settings.group_initial_rebalance_delay_ms = 10;
     let liked = [["a", "b", "c"], ["b", "a", "d"], ["b", "a", "e"]];
     let tickets = liked.map(|names| {
         let protocols = names.iter().map(|name| protocol(name, "")).collect();
         coordinator.send_at(3, Api::JoinGroup(JoinGroupRequest { protocols, ..joining("") }))
     });
-    coordinator.pass(100);
+    coordinator.advance_time(100);
     for ticket in tickets {
         let answer = coordinator.joined(ticket).expect("joined");
         assert_eq!(answer.protocol_name.as_deref(), Some("b"));
@@ -210,7 +210,7 @@ fn the_group_selects_the_most_preferred_protocol_that_all_members_support() {
 #[test]
 fn a_new_member_makes_the_others_rejoin() {
     let (mut coordinator, leader) = Coordinator::with_one_member();
-    let (second, second_join) = coordinator.join_anew();
+    let (second, second_join) = coordinator.join_as_new_member();
     assert_eq!(coordinator.joined(second_join), None);
     assert_eq!(coordinator.beat(&leader.member_id, 1), ErrorCode::RebalanceInProgress);
     let rejoin = coordinator.join(joining(&leader.member_id));
@@ -229,13 +229,13 @@ fn a_new_member_makes_the_others_rejoin() {
 #[test]
 fn a_member_that_does_not_rejoin_in_time_is_removed() {
     let (mut coordinator, leader) = Coordinator::with_one_member();
-    let (_, join) = coordinator.join_anew();
+    let (_, join) = coordinator.join_as_new_member();
     for _ in 0..59 {
-        coordinator.pass(1_000);
+        coordinator.advance_time(1_000);
         assert_eq!(coordinator.beat(&leader.member_id, 1), ErrorCode::RebalanceInProgress);
     }
     assert_eq!(coordinator.joined(join), None);
-    coordinator.pass(1_000);
+    coordinator.advance_time(1_000);
     let alone = coordinator.joined(join).expect("the rebalance timeout is over");
     assert_eq!((alone.members.len(), &alone.leader), (1, &alone.member_id));
     assert_eq!(coordinator.beat(&leader.member_id, 1), ErrorCode::UnknownMemberId);
@@ -244,24 +244,24 @@ fn a_member_that_does_not_rejoin_in_time_is_removed() {
 #[test]
 fn a_silent_member_expires_exactly_at_its_session_timeout() {
     let (mut coordinator, leader) = Coordinator::with_one_member();
-    coordinator.pass(9_999);
+    coordinator.advance_time(9_999);
     assert_eq!(coordinator.beat(&leader.member_id, 1), ErrorCode::None);
-    coordinator.pass(9_999);
+    coordinator.advance_time(9_999);
     assert_eq!(coordinator.beat(&leader.member_id, 1), ErrorCode::None);
-    coordinator.pass(10_000);
+    coordinator.advance_time(10_000);
     assert_eq!(coordinator.beat(&leader.member_id, 1), ErrorCode::UnknownMemberId);
 }
 
 #[test]
 fn a_member_that_never_syncs_is_removed_after_the_rebalance_timeout() {
     let (mut coordinator, leader) = Coordinator::with_one_member();
-    let (idle, _) = coordinator.join_anew();
+    let (idle, _) = coordinator.join_as_new_member();
     let rejoin = coordinator.join(joining(&leader.member_id));
     let leader = coordinator.joined(rejoin).expect("both are there");
     let sync = coordinator.sync(&leader, &[]);
     assert!(coordinator.synced(sync).is_some());
     for _ in 0..59 {
-        coordinator.pass(1_000);
+        coordinator.advance_time(1_000);
         assert_eq!(coordinator.beat(&leader.member_id, 2), ErrorCode::None);
         assert_eq!(
             coordinator.beat(&idle, 2),
@@ -269,7 +269,7 @@ fn a_member_that_never_syncs_is_removed_after_the_rebalance_timeout() {
             "heartbeats do not replace the sync"
         );
     }
-    coordinator.pass(1_000);
+    coordinator.advance_time(1_000);
     assert_eq!(coordinator.beat(&idle, 2), ErrorCode::UnknownMemberId);
     assert_eq!(coordinator.beat(&leader.member_id, 2), ErrorCode::RebalanceInProgress);
 }
@@ -277,7 +277,7 @@ fn a_member_that_never_syncs_is_removed_after_the_rebalance_timeout() {
 #[test]
 fn a_retried_join_or_sync_gets_the_same_response() {
     let (mut coordinator, leader) = Coordinator::with_one_member();
-    let (second, _) = coordinator.join_anew();
+    let (second, _) = coordinator.join_as_new_member();
     let rejoin = coordinator.join(joining(&leader.member_id));
     let leader = coordinator.joined(rejoin).expect("both are there");
     let repeated = coordinator.join(joining(&second));
@@ -294,7 +294,7 @@ fn a_retried_join_or_sync_gets_the_same_response() {
 #[test]
 fn a_second_join_or_sync_fails_the_one_that_is_waiting() {
     let (mut coordinator, leader) = Coordinator::with_one_member();
-    let (second, first_try) = coordinator.join_anew();
+    let (second, first_try) = coordinator.join_as_new_member();
     let second_try = coordinator.join(joining(&second));
     let answer = coordinator.joined(first_try).expect("given up");
     assert_eq!(answer.error_code, ErrorCode::RebalanceInProgress.code());
@@ -313,11 +313,11 @@ fn a_rejoin_by_the_leader_or_with_new_metadata_starts_a_rebalance() {
     let ticket = coordinator.join(joining(&leader.member_id));
     assert_eq!(coordinator.joined(ticket).expect("alone").generation_id, 2);
 
-    let news = JoinGroupRequest {
+    let notification = JoinGroupRequest {
         protocols: vec![protocol("range", "more topics")],
         ..joining(&leader.member_id)
     };
-    let ticket = coordinator.join(news);
+    let ticket = coordinator.join(notification);
     assert_eq!(coordinator.joined(ticket).expect("alone").generation_id, 3);
 }
 
@@ -349,17 +349,17 @@ fn a_static_member_comes_back_without_a_rebalance() {
         group_instance_id: Some("disk-1".into()),
         ..Default::default()
     };
-    let Response::Heartbeat(answer) = coordinator.ask(Api::Heartbeat(fenced)) else { panic!() };
+    let Response::Heartbeat(answer) = coordinator.request(Api::Heartbeat(fenced)) else { panic!() };
     assert_eq!(answer.error_code, ErrorCode::FencedInstanceId.code());
 }
 
 #[test]
 fn a_failed_write_does_not_fence_a_static_member_that_has_restarted() {
-    let mut coordinator = alone();
+    let mut coordinator = single_broker();
     let join = |coordinator: &mut Coordinator, member_id: &str| {
         let request = JoinGroupRequest { member_id: member_id.into(), ..joining_as("disk-1") };
         let ticket = coordinator.join(request);
-        coordinator.pass(0);
+        coordinator.advance_time(0);
         coordinator.joined(ticket).expect("alone")
     };
     let first = join(&mut coordinator, "");
@@ -370,7 +370,7 @@ fn a_failed_write_does_not_fence_a_static_member_that_has_restarted() {
     coordinator.append_error = Some(ErrorCode::NotEnoughReplicas);
     coordinator.sync(&second, &[]);
     // The removal after its session fails too.
-    coordinator.pass(10_000);
+    coordinator.advance_time(10_000);
     assert_eq!(coordinator.refused, 2);
     coordinator.append_error = None;
     let errors = [&second.member_id, "", &second.member_id]
@@ -393,9 +393,9 @@ fn of_two_processes_with_one_instance_id_the_first_is_fenced() {
 #[test]
 fn a_returning_static_leader_skips_the_assignment() {
     for (api_version, skips, leads) in [(9, true, true), (8, false, false)] {
-        let mut coordinator = alone();
+        let mut coordinator = single_broker();
         let ticket = coordinator.join(joining_as("disk-1"));
-        coordinator.pass(0);
+        coordinator.advance_time(0);
         let first = coordinator.joined(ticket).expect("alone");
         let sync = coordinator.sync(&first, &[(&first.member_id, "all")]);
         assert!(coordinator.synced(sync).is_some());
@@ -412,15 +412,15 @@ fn a_returning_static_leader_skips_the_assignment() {
 
 #[test]
 fn static_members_stay_through_a_rebalance_without_joining_again() {
-    let mut coordinator = alone();
+    let mut coordinator = single_broker();
     let ticket = coordinator.join(joining_as("disk-1"));
-    coordinator.pass(0);
+    coordinator.advance_time(0);
     let fixed = coordinator.joined(ticket).expect("alone");
     let sync = coordinator.sync(&fixed, &[]);
     assert!(coordinator.synced(sync).is_some());
-    let (_, join) = coordinator.join_anew();
+    let (_, join) = coordinator.join_as_new_member();
     for _ in 0..60 {
-        coordinator.pass(1_000);
+        coordinator.advance_time(1_000);
         coordinator.beat(&fixed.member_id, 1);
     }
     let leader = coordinator.joined(join).expect("the rebalance timeout is over");
@@ -448,8 +448,8 @@ fn leave_group_reports_a_result_for_each_member() {
     assert_eq!(coordinator.beat(&leader.member_id, 2), ErrorCode::RebalanceInProgress);
     assert_eq!(coordinator.leave(&[(&leader.member_id, None)]), [0]);
     assert_eq!(coordinator.beat(&leader.member_id, 2), ErrorCode::UnknownMemberId);
-    let (_, join) = coordinator.join_anew();
-    coordinator.pass(0);
+    let (_, join) = coordinator.join_as_new_member();
+    coordinator.advance_time(0);
     assert_eq!(coordinator.joined(join).expect("alone").generation_id, 4, "3 was the empty one");
 }
 
@@ -462,13 +462,13 @@ fn a_removed_member_leaves_no_state_in_memory() {
     let new = coordinator.join(joining_as("disk-1"));
     let replaced = coordinator.joined(old).expect("fenced").member_id;
     for member in [&given, &leader.member_id] {
-        assert!(coordinator.remembers(member));
+        assert!(coordinator.state_contains(member));
         assert_eq!(coordinator.leave(&[(member, None)]), [0]);
     }
     let leader_now = coordinator.joined(new).expect("nobody else is left");
     coordinator.sync(&leader_now, &[]);
     for member in [&given, &leader.member_id, &replaced] {
-        assert!(!coordinator.remembers(member), "until its session would have ended");
+        assert!(!coordinator.state_contains(member), "until its session would have ended");
     }
 }
 
@@ -479,7 +479,7 @@ fn an_unused_member_id_stops_delaying_the_rebalance_when_it_expires() {
     assert!(coordinator.joined(asked).is_some());
     let rejoin = coordinator.join(joining(&leader.member_id));
     assert_eq!(coordinator.joined(rejoin), None, "somebody has asked and may come");
-    coordinator.pass(10_000);
+    coordinator.advance_time(10_000);
     assert_eq!(coordinator.joined(rejoin).expect("it did not come").generation_id, 2);
 }
 
@@ -496,7 +496,7 @@ fn a_full_group_rejects_new_members() {
 #[test]
 fn a_group_over_a_lowered_size_limit_shrinks_after_a_restart() {
     let (mut coordinator, leader) = Coordinator::with_one_member();
-    let (second, _) = coordinator.join_anew();
+    let (second, _) = coordinator.join_as_new_member();
     let rejoin = coordinator.join(joining(&leader.member_id));
     let leader = coordinator.joined(rejoin).expect("both are there");
     let sync = coordinator.sync(&leader, &[]);
@@ -514,7 +514,7 @@ fn a_group_over_a_lowered_size_limit_shrinks_after_a_restart() {
 
 #[test]
 fn invalid_requests_get_the_same_errors_as_in_kafka() {
-    let mut coordinator = alone();
+    let mut coordinator = single_broker();
     let refused = |coordinator: &mut Coordinator, request| {
         let ticket = coordinator.join(request);
         ErrorCode::from_code(coordinator.joined(ticket).expect("refused").error_code)
@@ -539,40 +539,40 @@ fn invalid_requests_get_the_same_errors_as_in_kafka() {
 
 #[test]
 fn a_static_member_that_dies_while_waiting_for_its_assignment_expires() {
-    let mut coordinator = alone();
+    let mut coordinator = single_broker();
     coordinator.cluster.settings.group_initial_rebalance_delay_ms = 10;
-    let (_, join) = coordinator.join_anew();
+    let (_, join) = coordinator.join_as_new_member();
     let fixed = coordinator.join(joining_as("disk-1"));
-    coordinator.pass(20);
+    coordinator.advance_time(20);
     let leader = coordinator.joined(join).expect("joined");
     let fixed = coordinator.joined(fixed).expect("joined");
     let sync = coordinator.sync(&fixed, &[]);
     for _ in 0..20 {
-        coordinator.pass(1_000);
+        coordinator.advance_time(1_000);
         assert_eq!(
             coordinator.beat(&leader.member_id, 1),
             ErrorCode::None,
             "it has not assigned yet"
         );
     }
-    let (_, newcomer) = coordinator.join_anew();
+    let (_, newcomer) = coordinator.join_as_new_member();
     let answer = coordinator.synced(sync).expect("there is a rebalance");
     assert_eq!(answer.error_code, ErrorCode::RebalanceInProgress.code());
     let rejoin = coordinator.join(joining(&leader.member_id));
-    coordinator.pass(9_999);
+    coordinator.advance_time(9_999);
     assert_eq!(coordinator.joined(rejoin), None, "its session has begun anew");
-    coordinator.pass(1);
+    coordinator.advance_time(1);
     assert_eq!(coordinator.joined(rejoin).expect("it is gone").members.len(), 2);
     assert!(coordinator.joined(newcomer).is_some());
 }
 
 #[test]
 fn thousands_join_at_once() {
-    let mut coordinator = alone();
+    let mut coordinator = single_broker();
     coordinator.cluster.settings.group_initial_rebalance_delay_ms = 3_000;
     let tickets: Vec<Ticket> =
         (0..3_000).map(|_| coordinator.send_at(3, Api::JoinGroup(joining("")))).collect();
-    coordinator.pass(10_000);
+    coordinator.advance_time(10_000);
     let mut leaders = 0;
     for ticket in tickets {
         let answer = coordinator.joined(ticket).expect("joined");
@@ -584,7 +584,7 @@ fn thousands_join_at_once() {
 
 #[test]
 fn the_first_join_request_creates_the_group_durably() {
-    let mut coordinator = alone();
+    let mut coordinator = single_broker();
     let asked = coordinator.join(joining(""));
     assert!(coordinator.joined(asked).is_some());
     coordinator.fail_over(0);
@@ -618,7 +618,7 @@ fn newer_clients_must_name_the_protocol_when_they_sync() {
 
 #[test]
 fn the_protocols_and_metadata_of_a_member_are_limited() {
-    let mut coordinator = alone();
+    let mut coordinator = single_broker();
     let mut refused = |protocols| {
         let ticket = coordinator.join(JoinGroupRequest { protocols, ..joining("") });
         coordinator.joined(ticket).expect("an answer").error_code
@@ -639,8 +639,8 @@ fn the_protocols_and_metadata_of_a_member_are_limited() {
 fn rebalances_and_member_removals_are_reported_as_events() {
     let (mut coordinator, leader) = Coordinator::with_one_member();
     coordinator.events.clear();
-    coordinator.join_anew();
-    coordinator.pass(10_000);
+    coordinator.join_as_new_member();
+    coordinator.advance_time(10_000);
     let group = || Str::from("g");
     let member = leader.member_id;
     assert_eq!(
@@ -651,7 +651,7 @@ fn rebalances_and_member_removals_are_reported_as_events() {
         ]
     );
     coordinator.events.clear();
-    coordinator.pass(1_000_000);
+    coordinator.advance_time(1_000_000);
     let begun = |event: &Event| matches!(event, Event::RebalanceBegun { .. });
     assert!(!coordinator.events.iter().any(begun), "nobody is left: {:?}", coordinator.events);
     assert_eq!(Cause::Joined.to_string(), "a member has joined");

@@ -18,14 +18,14 @@ use headwater_protocol::wire::{Reader, Str};
 use headwater_types::ErrorCode;
 
 /// The ids that a hostile client may have learned.
-struct Known {
+struct RequestGenerator {
     random: Random,
     members: Vec<Str>,
 }
 
-impl Known {
+impl RequestGenerator {
     /// A message of random bytes, at any of its versions.
-    fn noise<T: Message>(&mut self) -> T {
+    fn random_message<T: Message>(&mut self) -> T {
         let bytes: Vec<u8> =
             (0..self.random.below(300)).map(|_| self.random.below(256) as u8).collect();
         let versions = T::VERSIONS;
@@ -60,7 +60,7 @@ impl Known {
                 group_instance_id: self.instance(),
                 session_timeout_ms: 6_000,
                 protocol_type: "consumer".into(),
-                ..self.noise()
+                ..self.random_message()
             }),
             3 => Api::SyncGroup(SyncGroupRequest {
                 group_id: self.group(),
@@ -69,47 +69,53 @@ impl Known {
                 generation_id: self.generation(),
                 protocol_type: None,
                 protocol_name: None,
-                ..self.noise()
+                ..self.random_message()
             }),
             4 => Api::Heartbeat(HeartbeatRequest {
                 group_id: self.group(),
                 member_id: self.member(),
                 generation_id: self.generation(),
-                ..self.noise()
+                ..self.random_message()
             }),
-            5 => Api::LeaveGroup(LeaveGroupRequest { group_id: self.group(), ..self.noise() }),
+            5 => Api::LeaveGroup(LeaveGroupRequest {
+                group_id: self.group(),
+                ..self.random_message()
+            }),
             6 => Api::OffsetCommit(OffsetCommitRequest {
                 group_id: self.group(),
                 member_id: self.member(),
                 generation_id_or_member_epoch: self.generation(),
-                ..self.noise()
+                ..self.random_message()
             }),
-            7 => Api::OffsetFetch(self.noise()),
-            8 => Api::OffsetDelete(OffsetDeleteRequest { group_id: self.group(), ..self.noise() }),
-            9 => Api::ListGroups(self.noise()),
+            7 => Api::OffsetFetch(self.random_message()),
+            8 => Api::OffsetDelete(OffsetDeleteRequest {
+                group_id: self.group(),
+                ..self.random_message()
+            }),
+            9 => Api::ListGroups(self.random_message()),
             10 => Api::DescribeGroups(DescribeGroupsRequest {
                 groups: vec![self.group(), self.group()],
-                ..self.noise()
+                ..self.random_message()
             }),
             11 => Api::ConsumerGroupDescribe(ConsumerGroupDescribeRequest {
                 group_ids: vec![self.group()],
-                ..self.noise()
+                ..self.random_message()
             }),
             12 => Api::DeleteGroups(DeleteGroupsRequest {
                 groups_names: vec![self.group(), self.group()],
-                ..self.noise()
+                ..self.random_message()
             }),
             _ => Api::ConsumerGroupHeartbeat(ConsumerGroupHeartbeatRequest {
                 group_id: self.group(),
                 member_id: self.member(),
                 member_epoch: self.generation(),
                 instance_id: self.instance(),
-                ..self.noise()
+                ..self.random_message()
             }),
         }
     }
 
-    fn learn(&mut self, answer: Response) {
+    fn record_member_id(&mut self, answer: Response) {
         let named = match answer {
             Response::JoinGroup(it) => it.member_id,
             Response::ConsumerGroupHeartbeat(it) => it.member_id.unwrap_or_default(),
@@ -127,27 +133,28 @@ impl Known {
 #[test]
 fn random_requests_get_one_response_and_cause_no_panic() {
     for seed in 0..40 {
-        let mut known = Known { random: Random::from_seed(seed), members: Vec::new() };
+        let mut generator =
+            RequestGenerator { random: Random::from_seed(seed), members: Vec::new() };
         let mut coordinator = Coordinator::new(Cluster::with(&[("orders", 3)]));
         coordinator.commits_at_once = true;
         for _ in 0..500 {
-            let version = known.random.below(11) as i16;
-            let api = known.request();
+            let version = generator.random.below(11) as i16;
+            let api = generator.request();
             let ticket = coordinator.send_at(version, api);
-            if let Some(answer) = coordinator.answer(ticket) {
-                known.learn(answer);
+            if let Some(answer) = coordinator.take_response(ticket) {
+                generator.record_member_id(answer);
             }
-            if known.random.one_in(5) {
-                coordinator.pass(known.random.below(4_000) as u64);
+            if generator.random.one_in(5) {
+                coordinator.advance_time(generator.random.below(4_000) as u64);
             }
-            if known.random.one_in(50) {
+            if generator.random.one_in(50) {
                 let fails = coordinator.append_error.is_none();
                 coordinator.append_error = fails.then_some(ErrorCode::NotEnoughReplicas);
             }
         }
         coordinator.append_error = None;
         // The longest timeouts that members may have asked for.
-        coordinator.pass(1 << 32);
+        coordinator.advance_time(1 << 32);
         assert_eq!(coordinator.waiting(), 0, "seed {seed}: somebody was never answered");
     }
 }

@@ -1,9 +1,9 @@
 //! Committed offsets: validation, fetching and expiry.
 
 use super::admin::list;
-use crate::alone;
 use crate::harness::Coordinator;
-use headwater_group::internal::{Api, News, Response};
+use crate::single_broker;
+use headwater_group::internal::{Api, Notification, Response};
 use headwater_protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -102,7 +102,7 @@ fn members_of_this_generation_commit_and_others_do_not() {
     let (mut coordinator, member) = Coordinator::with_one_member();
     let id = member.member_id;
     let mut commit = |member: &str, generation| {
-        committed(coordinator.ask(committing("g", member, generation, 5)))
+        committed(coordinator.request(committing("g", member, generation, 5)))
     };
     assert_eq!(commit(&id, 1), ErrorCode::None);
     assert_eq!(commit(&id, 0), ErrorCode::IllegalGeneration);
@@ -115,75 +115,78 @@ fn members_of_this_generation_commit_and_others_do_not() {
 #[test]
 fn a_commit_during_a_rebalance_counts_until_the_next_generation_begins() {
     let (mut coordinator, member) = Coordinator::with_one_member();
-    let (_, join) = coordinator.join_anew();
+    let (_, join) = coordinator.join_as_new_member();
     let commit = committing("g", &member.member_id, 1, 5);
-    assert_eq!(committed(coordinator.ask(commit)), ErrorCode::None);
+    assert_eq!(committed(coordinator.request(commit)), ErrorCode::None);
     let rejoin = coordinator.send(Api::JoinGroup(super::members::joining(&member.member_id)));
     assert!(coordinator.joined(rejoin).is_some() && coordinator.joined(join).is_some());
     let commit = committing("g", &member.member_id, 2, 6);
-    assert_eq!(committed(coordinator.ask(commit)), ErrorCode::RebalanceInProgress);
+    assert_eq!(committed(coordinator.request(commit)), ErrorCode::RebalanceInProgress);
 }
 
 #[test]
 fn the_first_commit_creates_a_group_without_members() {
-    let mut coordinator = alone();
-    assert_eq!(committed(coordinator.ask(committing("s", "", 3, 5))), ErrorCode::GroupIdNotFound);
+    let mut coordinator = single_broker();
     assert_eq!(
-        committed(coordinator.ask_at(8, committing("s", "", 3, 5))),
+        committed(coordinator.request(committing("s", "", 3, 5))),
+        ErrorCode::GroupIdNotFound
+    );
+    assert_eq!(
+        committed(coordinator.request_at(8, committing("s", "", 3, 5))),
         ErrorCode::IllegalGeneration
     );
-    assert_eq!(committed(coordinator.ask(committing("s", "", -1, 5))), ErrorCode::None);
-    assert_eq!(offset_of(Some(coordinator.ask(fetching("s")))), 5);
-    assert_eq!(offset_of(Some(coordinator.ask(fetching("unknown")))), -1);
+    assert_eq!(committed(coordinator.request(committing("s", "", -1, 5))), ErrorCode::None);
+    assert_eq!(offset_of(Some(coordinator.request(fetching("s")))), 5);
+    assert_eq!(offset_of(Some(coordinator.request(fetching("unknown")))), -1);
     coordinator.fail_over(0);
-    assert_eq!(offset_of(Some(coordinator.ask(fetching("s")))), 5);
+    assert_eq!(offset_of(Some(coordinator.request(fetching("s")))), 5);
 }
 
 #[test]
 fn offset_metadata_has_a_size_limit_and_is_returned_by_fetch() {
-    let mut coordinator = alone();
+    let mut coordinator = single_broker();
     let mut commit = |metadata: &str| {
         let request = commit_of("s", "", -1, 5, Uuid::ZERO, Some(metadata));
-        committed(coordinator.ask(Api::OffsetCommit(request)))
+        committed(coordinator.request(Api::OffsetCommit(request)))
     };
     assert_eq!(commit(&"x".repeat(4_097)), ErrorCode::OffsetMetadataTooLarge);
     assert_eq!(commit(&"é".repeat(4_097)), ErrorCode::OffsetMetadataTooLarge);
     assert_eq!(commit(&"é".repeat(4_096)), ErrorCode::None, "characters count, not bytes");
-    let Response::OffsetFetch(answer) = coordinator.ask(fetching("s")) else { panic!() };
+    let Response::OffsetFetch(answer) = coordinator.request(fetching("s")) else { panic!() };
     let partition = &answer.groups[0].topics[0].partitions[0];
     assert_eq!(partition.metadata.as_deref(), Some(&*"é".repeat(4_096)));
 }
 
 #[test]
 fn an_offset_belongs_to_a_topic_id_and_not_to_its_name() {
-    let mut coordinator = alone();
+    let mut coordinator = single_broker();
     let (old, new) = (Uuid([1; 16]), Uuid([2; 16]));
     let request = commit_of("s", "", -1, 5, old, None);
-    assert_eq!(committed(coordinator.ask(Api::OffsetCommit(request))), ErrorCode::None);
-    assert_eq!(offset_of(Some(coordinator.ask(fetching_of("s", old)))), 5);
-    assert_eq!(offset_of(Some(coordinator.ask(fetching_of("s", new)))), -1);
-    assert_eq!(offset_of(Some(coordinator.ask(fetching("s")))), 5, "old clients do not tell");
-    coordinator.learn(News::TopicsDeleted(vec![(new, "orders".into())]));
-    assert_eq!(offset_of(Some(coordinator.ask(fetching("s")))), 5);
-    coordinator.learn(News::TopicsDeleted(vec![(old, "orders".into())]));
-    assert_eq!(offset_of(Some(coordinator.ask(fetching("s")))), -1);
+    assert_eq!(committed(coordinator.request(Api::OffsetCommit(request))), ErrorCode::None);
+    assert_eq!(offset_of(Some(coordinator.request(fetching_of("s", old)))), 5);
+    assert_eq!(offset_of(Some(coordinator.request(fetching_of("s", new)))), -1);
+    assert_eq!(offset_of(Some(coordinator.request(fetching("s")))), 5, "old clients do not tell");
+    coordinator.notify(Notification::TopicsDeleted(vec![(new, "orders".into())]));
+    assert_eq!(offset_of(Some(coordinator.request(fetching("s")))), 5);
+    coordinator.notify(Notification::TopicsDeleted(vec![(old, "orders".into())]));
+    assert_eq!(offset_of(Some(coordinator.request(fetching("s")))), -1);
 }
 
 #[test]
 fn fetching_all_offsets_matches_them_to_topics_by_id() {
-    let mut coordinator = alone();
+    let mut coordinator = single_broker();
     coordinator.cluster.put_topic("orders", 1);
     let id = coordinator.cluster.id_of("orders");
     let mut told_after = |topic_id| {
         let request = commit_of("s", "", -1, 5, topic_id, None);
-        assert_eq!(committed(coordinator.ask(Api::OffsetCommit(request))), ErrorCode::None);
+        assert_eq!(committed(coordinator.request(Api::OffsetCommit(request))), ErrorCode::None);
         let groups = vec![OffsetFetchRequestGroup {
             group_id: "s".into(),
             topics: None,
             ..Default::default()
         }];
         let request = OffsetFetchRequest { groups, ..Default::default() };
-        let Response::OffsetFetch(answer) = coordinator.ask(Api::OffsetFetch(request)) else {
+        let Response::OffsetFetch(answer) = coordinator.request(Api::OffsetFetch(request)) else {
             panic!()
         };
         answer.groups[0].topics.iter().map(|topic| topic.topic_id).collect::<Vec<_>>()
@@ -195,56 +198,56 @@ fn fetching_all_offsets_matches_them_to_topics_by_id() {
 
 #[test]
 fn offsets_of_a_deleted_topic_are_removed_in_bounded_batches() {
-    let mut coordinator = alone();
+    let mut coordinator = single_broker();
     for group in 0..30 {
         let mut request = commit_of(&format!("s{group}"), "", -1, 5, Uuid::ZERO, None);
         let one = request.topics[0].partitions[0].clone();
         request.topics[0].partitions = (0..100)
             .map(|partition_index| OffsetCommitRequestPartition { partition_index, ..one.clone() })
             .collect();
-        coordinator.ask(Api::OffsetCommit(request));
+        coordinator.request(Api::OffsetCommit(request));
     }
     let before = coordinator.writes();
-    coordinator.learn(News::TopicsDeleted(vec![(Uuid([1; 16]), "orders".into())]));
-    coordinator.pass(1_000);
+    coordinator.notify(Notification::TopicsDeleted(vec![(Uuid([1; 16]), "orders".into())]));
+    coordinator.advance_time(1_000);
     let batches: Vec<usize> = coordinator.written_after(before);
     assert_eq!(batches, [1_000, 1_000, 1_000]);
-    assert_eq!(offset_of(Some(coordinator.ask(fetching("s29")))), -1);
+    assert_eq!(offset_of(Some(coordinator.request(fetching("s29")))), -1);
 }
 
 #[test]
 fn removing_offsets_of_a_deleted_topic_is_retried_after_a_failed_append() {
-    let mut coordinator = alone();
-    coordinator.ask(committing("s", "", -1, 5));
+    let mut coordinator = single_broker();
+    coordinator.request(committing("s", "", -1, 5));
     coordinator.append_error = Some(ErrorCode::NotEnoughReplicas);
-    coordinator.learn(News::TopicsDeleted(vec![(Uuid([1; 16]), "orders".into())]));
-    assert_eq!(offset_of(Some(coordinator.ask(fetching("s")))), 5);
+    coordinator.notify(Notification::TopicsDeleted(vec![(Uuid([1; 16]), "orders".into())]));
+    assert_eq!(offset_of(Some(coordinator.request(fetching("s")))), 5);
     coordinator.append_error = None;
-    coordinator.pass(1_000);
-    assert_eq!(offset_of(Some(coordinator.ask(fetching("s")))), -1);
+    coordinator.advance_time(1_000);
+    assert_eq!(offset_of(Some(coordinator.request(fetching("s")))), -1);
 }
 
 #[test]
 fn offsets_of_a_group_without_members_expire() {
-    let mut coordinator = alone();
-    coordinator.ask(committing("s", "", -1, 5));
-    coordinator.pass(6 * DAY_MS);
-    assert_eq!(offset_of(Some(coordinator.ask(fetching("s")))), 5);
-    coordinator.pass(DAY_MS + 600_000);
-    assert_eq!(offset_of(Some(coordinator.ask(fetching("s")))), -1);
+    let mut coordinator = single_broker();
+    coordinator.request(committing("s", "", -1, 5));
+    coordinator.advance_time(6 * DAY_MS);
+    assert_eq!(offset_of(Some(coordinator.request(fetching("s")))), 5);
+    coordinator.advance_time(DAY_MS + 600_000);
+    assert_eq!(offset_of(Some(coordinator.request(fetching("s")))), -1);
     assert!(list(&mut coordinator, &[], &[]).is_empty(), "the group went with them");
 }
 
 #[test]
 fn offset_retention_starts_when_the_group_becomes_empty() {
     let (mut coordinator, member) = Coordinator::with_one_member();
-    coordinator.ask(committing("g", &member.member_id, 1, 5));
+    coordinator.request(committing("g", &member.member_id, 1, 5));
     // The member dies. Retention counts from then, not from the commit.
-    coordinator.pass(7 * DAY_MS);
-    assert_eq!(offset_of(Some(coordinator.ask(fetching("g")))), 5);
+    coordinator.advance_time(7 * DAY_MS);
+    assert_eq!(offset_of(Some(coordinator.request(fetching("g")))), 5);
     coordinator.fail_over(0);
-    coordinator.pass(DAY_MS / 24);
-    assert_eq!(offset_of(Some(coordinator.ask(fetching("g")))), -1);
+    coordinator.advance_time(DAY_MS / 24);
+    assert_eq!(offset_of(Some(coordinator.request(fetching("g")))), -1);
 }
 
 /// Commits partitions of `orders` one by one, because they would not fit into one batch.
@@ -252,61 +255,61 @@ fn commit_many(coordinator: &mut Coordinator, group: &str, partitions: i32) {
     for partition_index in 0..partitions {
         let mut request = commit_of(group, "", -1, 5, Uuid::ZERO, None);
         request.topics[0].partitions[0].partition_index = partition_index;
-        assert_eq!(committed(coordinator.ask(Api::OffsetCommit(request))), ErrorCode::None);
+        assert_eq!(committed(coordinator.request(Api::OffsetCommit(request))), ErrorCode::None);
     }
 }
 
 #[test]
 fn offsets_with_huge_group_ids_are_removed_in_batches_that_fit_the_log() {
-    let mut coordinator = alone();
+    let mut coordinator = single_broker();
     let giant = "g".repeat(30_000);
     for deletes in [false, true] {
         commit_many(&mut coordinator, &giant, 100);
-        coordinator.ask(committing("other", "", -1, 5));
+        coordinator.request(committing("other", "", -1, 5));
         if deletes {
-            coordinator.learn(News::TopicsDeleted(vec![(Uuid([1; 16]), "orders".into())]));
-            coordinator.pass(1_000);
+            coordinator.notify(Notification::TopicsDeleted(vec![(Uuid([1; 16]), "orders".into())]));
+            coordinator.advance_time(1_000);
         } else {
-            coordinator.pass(7 * DAY_MS + 601_000);
+            coordinator.advance_time(7 * DAY_MS + 601_000);
         }
-        assert_eq!(offset_of(Some(coordinator.ask(fetching("other")))), -1);
-        assert_eq!(offset_of(Some(coordinator.ask(fetching(&giant)))), -1);
+        assert_eq!(offset_of(Some(coordinator.request(fetching("other")))), -1);
+        assert_eq!(offset_of(Some(coordinator.request(fetching(&giant)))), -1);
         assert_eq!(coordinator.refused, 0);
     }
 }
 
 #[test]
 fn offset_expiry_does_not_spin_while_appends_fail() {
-    let mut coordinator = alone();
+    let mut coordinator = single_broker();
     commit_many(&mut coordinator, "large", 1_500);
     commit_many(&mut coordinator, "small", 1);
-    coordinator.pass(7 * DAY_MS - 1_000);
+    coordinator.advance_time(7 * DAY_MS - 1_000);
     coordinator.append_error = Some(ErrorCode::NotEnoughReplicas);
-    coordinator.pass(10_000);
+    coordinator.advance_time(10_000);
     assert_eq!(coordinator.refused, 2, "some of one group, then the other one");
     coordinator.append_error = None;
-    coordinator.pass(600_000);
+    coordinator.advance_time(600_000);
     assert!(list(&mut coordinator, &[], &[]).is_empty());
 }
 
 #[test]
 fn a_retention_time_from_the_client_is_honored() {
-    let mut coordinator = alone();
+    let mut coordinator = single_broker();
     let mut request = commit_of("s", "", -1, 5, Uuid::ZERO, None);
     request.retention_time_ms = 1_000;
-    coordinator.ask_at(4, Api::OffsetCommit(request));
+    coordinator.request_at(4, Api::OffsetCommit(request));
     coordinator.fail_over(0);
-    coordinator.pass(599_999);
-    assert_eq!(offset_of(Some(coordinator.ask(fetching("s")))), 5, "nobody has looked yet");
-    coordinator.pass(1);
-    assert_eq!(offset_of(Some(coordinator.ask(fetching("s")))), -1);
+    coordinator.advance_time(599_999);
+    assert_eq!(offset_of(Some(coordinator.request(fetching("s")))), 5, "nobody has looked yet");
+    coordinator.advance_time(1);
+    assert_eq!(offset_of(Some(coordinator.request(fetching("s")))), -1);
 }
 
 #[test]
 fn offset_delete_is_rejected_while_the_group_may_subscribe_to_the_topic() {
     let (mut coordinator, member) = Coordinator::with_one_member();
-    coordinator.ask(committing("g", &member.member_id, 1, 5));
-    let delete = |coordinator: &mut Coordinator, group| match coordinator.ask(deleting(group)) {
+    coordinator.request(committing("g", &member.member_id, 1, 5));
+    let delete = |coordinator: &mut Coordinator, group| match coordinator.request(deleting(group)) {
         Response::OffsetDelete(it) => {
             (it.error_code, it.topics.first().map(|topic| topic.partitions[0].error_code))
         }
@@ -315,7 +318,7 @@ fn offset_delete_is_rejected_while_the_group_may_subscribe_to_the_topic() {
     assert_eq!(delete(&mut coordinator, "unknown"), (ErrorCode::GroupIdNotFound.code(), None));
     let subscribed = ErrorCode::GroupSubscribedToTopic.code();
     assert_eq!(delete(&mut coordinator, "g"), (0, Some(subscribed)), "what it reads is illegible");
-    coordinator.pass(10_000);
+    coordinator.advance_time(10_000);
     assert_eq!(delete(&mut coordinator, "g"), (0, Some(0)));
-    assert_eq!(offset_of(Some(coordinator.ask(fetching("g")))), -1);
+    assert_eq!(offset_of(Some(coordinator.request(fetching("g")))), -1);
 }

@@ -3,7 +3,7 @@
 
 use super::offsets::{committing, fetching, offset_of};
 use crate::harness::Coordinator;
-use crate::{Random, alone};
+use crate::{Random, single_broker};
 use headwater_group::internal::{Api, Response};
 use headwater_protocol::messages::heartbeat::HeartbeatRequest;
 use headwater_protocol::messages::join_group::{JoinGroupRequest, JoinGroupResponse};
@@ -70,7 +70,7 @@ impl History {
             deaf: false,
         };
         Self {
-            coordinator: alone(),
+            coordinator: single_broker(),
             random: Random::from_seed(seed),
             clients: (0..CLIENTS).map(client).collect(),
             sent: Vec::new(),
@@ -104,10 +104,10 @@ impl History {
                 None => return,
                 Some(answer) => self.joined(number, answer),
             },
-            Phase::Syncing(ticket) => match self.coordinator.answer(ticket) {
+            Phase::Syncing(ticket) => match self.coordinator.take_response(ticket) {
                 None => return,
                 Some(Response::SyncGroup(answer)) if answer.error_code == 0 => {
-                    self.learn(number, &answer.assignment);
+                    self.record_assignment(number, &answer.assignment);
                     Phase::In(None)
                 }
                 Some(Response::SyncGroup(answer)) => self.refused(number, answer.error_code),
@@ -123,7 +123,7 @@ impl History {
                 };
                 Phase::In(Some(self.send(Api::Heartbeat(request))))
             }
-            Phase::In(Some(ticket)) => match self.coordinator.answer(ticket) {
+            Phase::In(Some(ticket)) => match self.coordinator.take_response(ticket) {
                 None => return,
                 Some(Response::Heartbeat(answer)) if answer.error_code == 0 => Phase::In(None),
                 Some(Response::Heartbeat(answer)) => self.refused(number, answer.error_code),
@@ -185,7 +185,7 @@ impl History {
     }
 
     /// Invariant: in a generation a partition has one owner.
-    fn learn(&mut self, number: usize, assignment: &[u8]) {
+    fn record_assignment(&mut self, number: usize, assignment: &[u8]) {
         let client = &mut self.clients[number];
         client.owned = assignment.to_vec();
         self.newest = self.newest.max(client.generation);
@@ -207,24 +207,26 @@ impl History {
     }
 
     /// Invariant: no commit is accepted once a later generation has its assignment.
-    fn hear_of_commits(&mut self) {
+    fn check_commits(&mut self) {
         let coordinator = &mut self.coordinator;
         let confirmed = &mut self.confirmed;
-        self.commits.retain(|(ticket, offset, stale_since)| match coordinator.answer(*ticket) {
-            None => true,
-            Some(Response::OffsetCommit(answer)) => {
-                if answer.topics[0].partitions[0].error_code == 0 {
-                    assert_eq!(*stale_since, 0, "a stale commit was accepted");
-                    *confirmed = (*confirmed).max(*offset);
+        self.commits.retain(|(ticket, offset, stale_since)| {
+            match coordinator.take_response(*ticket) {
+                None => true,
+                Some(Response::OffsetCommit(answer)) => {
+                    if answer.topics[0].partitions[0].error_code == 0 {
+                        assert_eq!(*stale_since, 0, "a stale commit was accepted");
+                        *confirmed = (*confirmed).max(*offset);
+                    }
+                    false
                 }
-                false
+                Some(other) => panic!("{other:?}"),
             }
-            Some(other) => panic!("{other:?}"),
         });
     }
 
     /// Injects a random fault.
-    fn disturb(&mut self) {
+    fn inject_fault(&mut self) {
         let number = self.random.below(CLIENTS);
         match self.random.below(13) {
             0 => self.clients[number].alive = false,
@@ -268,7 +270,7 @@ impl History {
             }
             _ => {
                 let pause_ms = [1, 100, 3_000, 12_000, 70_000][self.random.below(5)];
-                self.coordinator.pass(pause_ms);
+                self.coordinator.advance_time(pause_ms);
             }
         }
     }
@@ -286,10 +288,10 @@ impl History {
             if history.clients[number].alive {
                 history.commit(number);
             }
-            history.hear_of_commits();
-            history.coordinator.pass(200);
+            history.check_commits();
+            history.coordinator.advance_time(200);
             if history.random.one_in(20) {
-                history.disturb();
+                history.inject_fault();
             }
         }
         history.settle();
@@ -304,7 +306,7 @@ impl History {
         self.clients[1].alive = true;
         self.clients.iter_mut().for_each(|client| client.deaf = false);
         for _ in 0..SETTLES_IN_S {
-            self.coordinator.pass(1_000);
+            self.coordinator.advance_time(1_000);
             for number in 0..CLIENTS {
                 if self.clients[number].alive {
                     self.act(number);
@@ -312,7 +314,7 @@ impl History {
                 }
             }
         }
-        self.hear_of_commits();
+        self.check_commits();
         let alive = || self.clients.iter().filter(|client| client.alive);
         let mut owned: Vec<u8> = alive().flat_map(|client| client.owned.clone()).collect();
         owned.sort_unstable();
@@ -320,10 +322,10 @@ impl History {
         let mut generations: Vec<i32> = alive().map(|client| client.generation).collect();
         generations.dedup();
         assert_eq!(generations.len(), 1, "one generation: {generations:?}");
-        let read = self.coordinator.ask(fetching("g"));
+        let read = self.coordinator.request(fetching("g"));
         assert!(offset_of(Some(read)) >= self.confirmed, "a confirmed offset was lost");
         // Let all remaining timeouts expire.
-        self.coordinator.pass(600_000);
+        self.coordinator.advance_time(600_000);
         assert_eq!(self.coordinator.waiting(), 0, "somebody was never answered");
     }
 }

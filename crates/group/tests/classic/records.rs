@@ -113,7 +113,7 @@ fn known_records_are_decoded_and_unknown_records_are_errors() {
 fn a_log_written_by_kafka_can_be_loaded() {
     let log = vec![records(REAL_LOG).collect()];
     let mut coordinator = Coordinator::with_log(Cluster::default(), log);
-    let mut read = |group: &str| offset_of(Some(coordinator.ask(fetching(group))));
+    let mut read = |group: &str| offset_of(Some(coordinator.request(fetching(group))));
     assert_eq!((read("classic-group"), read("new-group"), read("simple")), (0, 0, -1));
 }
 
@@ -152,12 +152,12 @@ fn corrupted_record_values_affect_only_their_own_keys() {
         }
         let mut coordinator = Coordinator::with_log(Cluster::with(&[("orders", 3)]), vec![log]);
         coordinator.commits_at_once = true;
-        coordinator.ask(committing("s", "", -1, 5));
+        coordinator.request(committing("s", "", -1, 5));
         for _ in 0..10 {
-            coordinator.pass(100_000_000);
+            coordinator.advance_time(100_000_000);
             list(&mut coordinator, &[], &[]);
         }
-        coordinator.ask(committing("s", "", -1, 6));
-        assert_eq!(offset_of(Some(coordinator.ask(fetching("s")))), 6);
+        coordinator.request(committing("s", "", -1, 6));
+        assert_eq!(offset_of(Some(coordinator.request(fetching("s")))), 6);
     }
 }

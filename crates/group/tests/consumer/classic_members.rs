@@ -63,13 +63,13 @@ pub fn read_assignment(bytes: &bytes::Bytes) -> Partitions {
 
 impl Coordinator {
     pub fn join(&mut self, request: JoinGroupRequest) -> JoinGroupResponse {
-        let Response::JoinGroup(answer) = self.ask(Api::JoinGroup(request)) else { panic!() };
+        let Response::JoinGroup(answer) = self.request(Api::JoinGroup(request)) else { panic!() };
         answer
     }
 
     /// Sends a SyncGroup, and returns the member's assignment or the error.
     pub fn sync(&mut self, request: SyncGroupRequest) -> Result<Partitions, ErrorCode> {
-        let Response::SyncGroup(answer) = self.ask(Api::SyncGroup(request)) else { panic!() };
+        let Response::SyncGroup(answer) = self.request(Api::SyncGroup(request)) else { panic!() };
         match ErrorCode::from_code(answer.error_code).unwrap() {
             ErrorCode::None => Ok(read_assignment(&answer.assignment)),
             error => Err(error),
@@ -83,7 +83,7 @@ impl Coordinator {
             generation_id: generation,
             ..Default::default()
         };
-        let Response::Heartbeat(answer) = self.ask(Api::Heartbeat(request)) else { panic!() };
+        let Response::Heartbeat(answer) = self.request(Api::Heartbeat(request)) else { panic!() };
         ErrorCode::from_code(answer.error_code).unwrap()
     }
 }
@@ -178,9 +178,9 @@ fn a_classic_member_that_does_not_sync_or_rejoin_in_time_is_removed() {
     };
     // It joins and does not ask for its assignment.
     coordinator.join(quick.clone());
-    coordinator.pass(9_000);
+    coordinator.advance_time(9_000);
     assert_eq!(coordinator.classic_heartbeat("old", 2), ErrorCode::None);
-    coordinator.pass(6_000);
+    coordinator.advance_time(6_000);
     assert_eq!(coordinator.classic_heartbeat("old", 2), ErrorCode::UnknownMemberId);
 
     // The member should rejoin, but only sends heartbeats.
@@ -190,7 +190,7 @@ fn a_classic_member_that_does_not_sync_or_rejoin_in_time_is_removed() {
     for _ in 0..2 {
         let told = coordinator.classic_heartbeat("old", generation);
         assert_eq!(told, ErrorCode::RebalanceInProgress);
-        coordinator.pass(7_500);
+        coordinator.advance_time(7_500);
     }
     assert_eq!(coordinator.classic_heartbeat("old", generation), ErrorCode::UnknownMemberId);
 }
@@ -202,7 +202,9 @@ fn leave_group_removes_members_of_both_protocols() {
     let identity = |member: &str| MemberIdentity { member_id: member.into(), ..Default::default() };
     let members = vec![identity("old"), identity("who"), identity("third")];
     let request = LeaveGroupRequest { group_id: "group".into(), members, ..Default::default() };
-    let Response::LeaveGroup(answer) = coordinator.ask(Api::LeaveGroup(request)) else { panic!() };
+    let Response::LeaveGroup(answer) = coordinator.request(Api::LeaveGroup(request)) else {
+        panic!()
+    };
     let errors: Vec<i16> = answer.members.iter().map(|member| member.error_code).collect();
     assert_eq!(errors, [0, ErrorCode::UnknownMemberId.code(), 0]);
     assert_eq!(coordinator.describe().members.len(), 1);
@@ -217,7 +219,7 @@ fn a_removed_member_learns_that_it_has_lost_its_partitions() {
     for _ in 0..2 {
         let members = vec![MemberIdentity { member_id: id.as_str().into(), ..Default::default() }];
         let removal = LeaveGroupRequest { group_id: "group".into(), members, ..Default::default() };
-        coordinator.ask(Api::LeaveGroup(removal));
+        coordinator.request(Api::LeaveGroup(removal));
         let refused = coordinator.join(join(&id, &["a"], &has));
         assert_eq!(refused.error_code, ErrorCode::UnknownMemberId.code());
         assert_eq!(coordinator.describe().members.len(), 1);

@@ -28,7 +28,7 @@ const SETTLED_MS: u64 = 180_000;
 const PATIENCE_MS: u64 = 2_000;
 
 /// The partitions that a member owns, as topic and index.
-type Has = BTreeSet<(String, i32)>;
+type OwnedPartitions = BTreeSet<(String, i32)>;
 
 struct Random(SplitMix64);
 
@@ -58,7 +58,7 @@ struct Member {
     /// The epoch or generation.
     epoch: i32,
     topics: Vec<&'static str>,
-    has: Has,
+    has: OwnedPartitions,
     next: Next,
     next_ms: u64,
     /// Its request in flight, and the time when it was sent.
@@ -66,7 +66,7 @@ struct Member {
     /// Whether it may have missed a response, and must send a full request.
     unsure: bool,
     /// The owned partitions that it last reported.
-    told: Option<Has>,
+    told: Option<OwnedPartitions>,
     /// When it sent the last request that got a response. Its session counts from then.
     heard_ms: u64,
     /// The assignments that it computed as the leader of a classic group.
@@ -93,7 +93,7 @@ impl Run {
 
     fn run(&mut self) {
         while self.coordinator.now_ms() < TROUBLE_MS {
-            self.trouble();
+            self.inject_fault();
             self.step();
         }
         self.is_quiet = true;
@@ -103,9 +103,9 @@ impl Run {
         self.check_settled();
     }
 
-    fn trouble(&mut self) {
+    fn inject_fault(&mut self) {
         match self.random.below(60) {
-            0..3 if self.members.len() < 6 => self.bear(),
+            0..3 if self.members.len() < 6 => self.add_member(),
             3 if !self.members.is_empty() => {
                 let dead = self.random.below(self.members.len() as u64) as usize;
                 self.members.remove(dead);
@@ -132,11 +132,11 @@ impl Run {
     }
 
     fn count_of(&self, topic: &str) -> i32 {
-        use headwater_group::World;
+        use headwater_group::ClusterView;
         self.coordinator.cluster.topic(topic).map_or(0, |topic| topic.partitions)
     }
 
-    fn bear(&mut self) {
+    fn add_member(&mut self) {
         self.born += 1;
         let topics = [vec!["a"], vec!["b"], vec!["a", "b"], vec!["a", "b"]];
         self.members.push(Member {
@@ -144,7 +144,7 @@ impl Run {
             id: format!("member-{}", self.born),
             epoch: 0,
             topics: topics[self.random.below(4) as usize].clone(),
-            has: Has::new(),
+            has: OwnedPartitions::new(),
             next: Next::Join,
             next_ms: self.coordinator.now_ms(),
             asked: None,
@@ -158,22 +158,22 @@ impl Run {
     /// Advances the time, and lets each member handle a response and send a request.
     fn step(&mut self) {
         let pass_ms = 1 + self.random.below(500);
-        self.coordinator.pass(pass_ms);
+        self.coordinator.advance_time(pass_ms);
         let batches = if self.is_quiet { usize::MAX / 2 } else { self.random.below(4) as usize };
         self.coordinator.commit(batches.min(self.coordinator.uncommitted()));
         for index in 0..self.members.len() {
             let mut member = self.members[index].clone();
-            self.listen(&mut member);
+            self.poll_response(&mut member);
             if member.asked.is_none() && member.next_ms <= self.coordinator.now_ms() {
-                self.speak(&mut member);
-                self.listen(&mut member);
+                self.send_request(&mut member);
+                self.poll_response(&mut member);
             }
             self.members[index] = member;
             self.check_owners();
         }
     }
 
-    fn speak(&mut self, member: &mut Member) {
+    fn send_request(&mut self, member: &mut Member) {
         let api = match (member.is_classic, member.next) {
             (true, Next::Join) => {
                 // It reads nothing while it joins, as consumers with the range assignor do.
@@ -192,7 +192,7 @@ impl Run {
                 generation_id: member.epoch,
                 ..Default::default()
             }),
-            (false, _) => Api::ConsumerGroupHeartbeat(self.report(member)),
+            (false, _) => Api::ConsumerGroupHeartbeat(self.heartbeat_request(member)),
         };
         // Sometimes send a request twice, and lose the first response. Only full requests are duplicated, because a
         // retry is always a full request.
@@ -206,9 +206,9 @@ impl Run {
         }
     }
 
-    fn report(&mut self, member: &mut Member) -> ConsumerGroupHeartbeatRequest {
+    fn heartbeat_request(&mut self, member: &mut Member) -> ConsumerGroupHeartbeatRequest {
         if member.epoch == 0 {
-            member.told = Some(Has::new());
+            member.told = Some(OwnedPartitions::new());
             return joining(&member.id, &member.topics);
         }
         let mut request = alive(&member.id, member.epoch);
@@ -231,10 +231,10 @@ impl Run {
         request
     }
 
-    fn listen(&mut self, member: &mut Member) {
+    fn poll_response(&mut self, member: &mut Member) {
         let Some((ticket, since_ms)) = member.asked else { return };
         let now_ms = self.coordinator.now_ms();
-        let Some(answer) = self.coordinator.answer(ticket) else {
+        let Some(answer) = self.coordinator.take_response(ticket) else {
             // A JoinGroup may have to wait for the other members.
             let patience_ms = if member.next == Next::Join { 70_000 } else { PATIENCE_MS };
             if now_ms - since_ms > patience_ms {
@@ -252,7 +252,9 @@ impl Run {
         member.heard_ms = since_ms;
         member.next_ms = now_ms + 3_000;
         match answer {
-            Response::ConsumerGroupHeartbeat(answer) => self.heartbeat_answered(member, answer),
+            Response::ConsumerGroupHeartbeat(answer) => {
+                self.handle_heartbeat_response(member, answer)
+            }
             Response::JoinGroup(answer) => {
                 if self.proceeds(member, answer.error_code) {
                     self.joined(member, answer);
@@ -277,7 +279,11 @@ impl Run {
         }
     }
 
-    fn heartbeat_answered(&self, member: &mut Member, answer: ConsumerGroupHeartbeatResponse) {
+    fn handle_heartbeat_response(
+        &self,
+        member: &mut Member,
+        answer: ConsumerGroupHeartbeatResponse,
+    ) {
         match ErrorCode::from_code(answer.error_code).unwrap() {
             ErrorCode::None => {
                 member.unsure = false;
@@ -394,16 +400,17 @@ impl Run {
     fn check_settled(&self) {
         let read: BTreeSet<&str> =
             self.members.iter().flat_map(|member| member.topics.iter().copied()).collect();
-        let all: Has = read
+        let all: OwnedPartitions = read
             .into_iter()
             .flat_map(|topic| (0..self.count_of(topic)).map(|it| (topic.to_owned(), it)))
             .collect();
-        let had: Has = self.members.iter().flat_map(|member| member.has.iter().cloned()).collect();
+        let had: OwnedPartitions =
+            self.members.iter().flat_map(|member| member.has.iter().cloned()).collect();
         assert_eq!(had, all, "{:#?}", self.members);
     }
 }
 
-fn flat(partitions: &Partitions) -> Has {
+fn flat(partitions: &Partitions) -> OwnedPartitions {
     let topics = partitions.iter();
     topics.flat_map(|(topic, all)| all.iter().map(|&it| (topic.clone(), it))).collect()
 }

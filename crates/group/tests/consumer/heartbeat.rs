@@ -60,9 +60,9 @@ fn a_member_recovers_from_a_lost_response() {
     // Subscribing to another topic bumps the epoch. The member misses the response, and sends its previous epoch.
     let more = ["a".into(), "b".into()].to_vec();
     coordinator.cluster.put_topic("b", 1);
-    let news =
+    let notification =
         ConsumerGroupHeartbeatRequest { subscribed_topic_names: Some(more), ..alive("m1", 1) };
-    assert_eq!(coordinator.beat(news).0, 2);
+    assert_eq!(coordinator.beat(notification).0, 2);
     let mut again = ConsumerGroupHeartbeatRequest {
         topic_partitions: coordinator.owned(&[("a", &[0, 1])]),
         ..alive("m1", 1)
@@ -103,9 +103,9 @@ fn a_member_is_removed_when_its_session_expires() {
     let mut coordinator = coordinator(&[("a", 2)]);
     coordinator.beat(joining("m1", &["a"]));
     coordinator.beat(joining("m2", &["a"]));
-    coordinator.pass(44_999);
+    coordinator.advance_time(44_999);
     coordinator.beat(alive("m2", 2));
-    coordinator.pass(1);
+    coordinator.advance_time(1);
     assert_eq!(coordinator.beat(alive("m2", 2)).1, Some(partitions(&[("a", &[0, 1])])));
     assert_eq!(coordinator.refusal(alive("m1", 1)), ErrorCode::UnknownMemberId);
 }
@@ -117,9 +117,9 @@ fn many_expired_members_are_removed_in_batches_that_fit_the_log() {
         coordinator.beat(joining(&format!("{member}{}", "m".repeat(10_000)), &["a"]));
     }
     coordinator.fail_over(0);
-    coordinator.pass(44_000);
+    coordinator.advance_time(44_000);
     coordinator.beat(joining("late", &["a"]));
-    coordinator.pass(2_000);
+    coordinator.advance_time(2_000);
     assert_eq!(coordinator.refused, 0, "by batches that the log takes");
     coordinator.commit_all();
     assert_eq!(coordinator.describe().members.len(), 1);
@@ -146,9 +146,9 @@ fn a_member_that_does_not_revoke_in_time_is_removed() {
     coordinator.beat(quick);
     coordinator.beat(joining("m2", &["a"]));
     coordinator.beat(alive("m1", 1));
-    coordinator.pass(9_999);
+    coordinator.advance_time(9_999);
     assert_eq!(coordinator.beat(alive("m1", 1)), (1, None));
-    coordinator.pass(1);
+    coordinator.advance_time(1);
     assert_eq!(coordinator.refusal(alive("m1", 1)), ErrorCode::UnknownMemberId);
     assert_eq!(coordinator.beat(alive("m2", 2)).1, Some(partitions(&[("a", &[0, 1])])));
 }
@@ -163,7 +163,7 @@ fn group_configs_override_the_broker_settings() {
     };
     coordinator.cluster.group_settings.insert("group".to_owned(), settings);
     assert_eq!(coordinator.heartbeat(joining("m1", &["a"])).heartbeat_interval_ms, 7_000);
-    coordinator.pass(49_999);
+    coordinator.advance_time(49_999);
     coordinator.beat(alive("m1", 1));
 }
 
@@ -200,7 +200,7 @@ fn a_static_member_that_does_not_return_is_removed() {
     let mut coordinator = coordinator(&[("a", 1)]);
     coordinator.beat(joining_as("m1", "one"));
     coordinator.beat(alive_as("m1", "one", -2));
-    coordinator.pass(45_000);
+    coordinator.advance_time(45_000);
     assert_eq!(coordinator.state(), "Empty");
 }
 
@@ -268,7 +268,9 @@ fn an_invalid_heartbeat_is_rejected_without_side_effects() {
 fn before_version_1_the_coordinator_generates_member_ids() {
     let mut coordinator = coordinator(&[("a", 1)]);
     let request = Api::ConsumerGroupHeartbeat(joining("", &["a"]));
-    let Response::ConsumerGroupHeartbeat(answer) = coordinator.ask_at(0, request) else { panic!() };
+    let Response::ConsumerGroupHeartbeat(answer) = coordinator.request_at(0, request) else {
+        panic!()
+    };
     let member = answer.member_id.unwrap();
     assert_eq!(member.len(), 22);
     assert_eq!(coordinator.beat(alive(&member, 1)), (1, None));
@@ -313,11 +315,11 @@ fn the_group_uses_the_assignor_that_most_members_request() {
 fn a_new_target_assignment_waits_for_the_assignment_interval() {
     let mut coordinator = Coordinator::new(Cluster::with(&[("a", 2)]));
     coordinator.beat(joining("m1", &["a"]));
-    coordinator.pass(400);
+    coordinator.advance_time(400);
     let answer = coordinator.heartbeat(joining("m2", &["a"]));
     assert_eq!((answer.member_epoch, answer.heartbeat_interval_ms), (1, 600), "it is due then");
     assert_eq!(coordinator.state(), "Assigning");
-    coordinator.pass(600);
+    coordinator.advance_time(600);
     assert_eq!(coordinator.state(), "Reconciling");
     assert_eq!(coordinator.heartbeat(alive("m2", 1)).heartbeat_interval_ms, 5_000);
 
@@ -339,9 +341,9 @@ fn a_write_that_fails_changes_nothing() {
     assert_eq!(answer.error_code, ErrorCode::NotCoordinator.code());
     assert_eq!(coordinator.describe(), before);
     coordinator.append_error = None;
-    coordinator.pass(44_999);
+    coordinator.advance_time(44_999);
     coordinator.beat(alive("m1", 1));
-    coordinator.pass(45_000);
+    coordinator.advance_time(45_000);
     assert_eq!(coordinator.state(), "Empty", "its session counts again");
 }
 
@@ -354,8 +356,8 @@ fn a_failover_keeps_the_group_and_restarts_the_sessions() {
     let before = coordinator.describe();
     coordinator.fail_over(0);
     assert_eq!(coordinator.describe(), before);
-    coordinator.pass(44_999);
+    coordinator.advance_time(44_999);
     coordinator.beat(alive("m2", 2));
-    coordinator.pass(1);
+    coordinator.advance_time(1);
     assert_eq!(coordinator.describe().members.len(), 1, "a new session for everybody");
 }

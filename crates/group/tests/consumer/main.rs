@@ -60,7 +60,7 @@ impl Coordinator {
         &mut self,
         request: ConsumerGroupHeartbeatRequest,
     ) -> ConsumerGroupHeartbeatResponse {
-        match self.ask(Api::ConsumerGroupHeartbeat(request)) {
+        match self.request(Api::ConsumerGroupHeartbeat(request)) {
             Response::ConsumerGroupHeartbeat(answer) => answer,
             other => panic!("{other:?}"),
         }
@@ -83,7 +83,7 @@ impl Coordinator {
     }
 
     fn named(&self, topics: &[TopicPartitions]) -> Partitions {
-        use headwater_group::World;
+        use headwater_group::ClusterView;
         let name = |it: &TopicPartitions| self.cluster.topic_name(it.topic_id).unwrap().to_string();
         topics.iter().map(|it| (name(it), it.partitions.clone())).collect()
     }
@@ -101,7 +101,7 @@ impl Coordinator {
     fn describe(&mut self) -> DescribedGroup {
         let request =
             ConsumerGroupDescribeRequest { group_ids: vec!["group".into()], ..Default::default() };
-        match self.ask(Api::ConsumerGroupDescribe(request)) {
+        match self.request(Api::ConsumerGroupDescribe(request)) {
             Response::ConsumerGroupDescribe(mut answer) => answer.groups.remove(0),
             other => panic!("{other:?}"),
         }

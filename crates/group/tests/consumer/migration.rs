@@ -18,9 +18,9 @@ fn classic(policy: MigrationPolicy) -> Coordinator {
     coordinator.cluster.settings.group_initial_rebalance_delay_ms = 0;
     // Before version 4, a new member joins with a single request.
     let ticket = coordinator.send_at(3, Api::JoinGroup(join("", &["a"], &Partitions::new())));
-    coordinator.pass(0);
+    coordinator.advance_time(0);
     coordinator.commit_all();
-    let Some(Response::JoinGroup(joined)) = coordinator.answer(ticket) else { panic!() };
+    let Some(Response::JoinGroup(joined)) = coordinator.take_response(ticket) else { panic!() };
     assert_eq!((joined.error_code, joined.generation_id), (0, 1));
     let all = lead(&mut coordinator, &joined.member_id, 1, &[0, 1]);
     assert_eq!(all, Ok(partitions(&[("a", &[0, 1])])));
@@ -85,7 +85,7 @@ fn a_group_stays_classic_if_the_policy_forbids_upgrades() {
 #[test]
 fn an_empty_group_adopts_the_protocol_of_the_joining_member() {
     let mut coordinator = classic(MigrationPolicy::Disabled);
-    coordinator.pass(20_000);
+    coordinator.advance_time(20_000);
     assert_eq!(coordinator.beat(joining("new", &["a"])).1, Some(partitions(&[("a", &[0, 1])])));
     let refused = coordinator.join(join("old", &["a"], &Partitions::new()));
     assert_eq!(refused.error_code, ErrorCode::InconsistentGroupProtocol.code());
@@ -94,9 +94,9 @@ fn an_empty_group_adopts_the_protocol_of_the_joining_member() {
     assert_eq!(joined.error_code, ErrorCode::MemberIdRequired.code());
     let ticket =
         coordinator.send(Api::JoinGroup(join(&joined.member_id, &["a"], &Partitions::new())));
-    coordinator.pass(0);
+    coordinator.advance_time(0);
     coordinator.commit_all();
-    let Some(Response::JoinGroup(joined)) = coordinator.answer(ticket) else { panic!() };
+    let Some(Response::JoinGroup(joined)) = coordinator.take_response(ticket) else { panic!() };
     assert_eq!(joined.members.len(), 1, "it leads a classic group");
     assert_eq!(coordinator.describe().error_code, ErrorCode::GroupIdNotFound.code());
 }
@@ -106,9 +106,9 @@ fn an_upgrade_makes_waiting_classic_members_rejoin() {
     let mut coordinator = classic(MigrationPolicy::Bidirectional);
     let id = coordinator.join(join("", &["a"], &Partitions::new())).member_id;
     let waiting = coordinator.send(Api::JoinGroup(join(&id, &["a"], &Partitions::new())));
-    assert_eq!(coordinator.answer(waiting), None);
+    assert_eq!(coordinator.take_response(waiting), None);
     coordinator.beat(joining("new", &["a"]));
-    let Some(Response::JoinGroup(answer)) = coordinator.answer(waiting) else { panic!() };
+    let Some(Response::JoinGroup(answer)) = coordinator.take_response(waiting) else { panic!() };
     assert_eq!(answer.error_code, ErrorCode::RebalanceInProgress.code());
     assert_eq!(coordinator.join(join(&id, &["a"], &Partitions::new())).error_code, 0);
 }
@@ -128,7 +128,7 @@ fn a_group_is_downgraded_when_its_last_consumer_protocol_member_leaves() {
         // The classic member rejoins, becomes the leader, and assigns.
         let again = coordinator.send(Api::JoinGroup(join(&old, &["a"], &Partitions::new())));
         coordinator.commit_all();
-        let Some(Response::JoinGroup(joined)) = coordinator.answer(again) else { panic!() };
+        let Some(Response::JoinGroup(joined)) = coordinator.take_response(again) else { panic!() };
         assert_eq!((joined.error_code, joined.members.len()), (0, 1));
         let got = lead(&mut coordinator, &old, joined.generation_id, &[0, 1]);
         assert_eq!(got, Ok(partitions(&[("a", &[0, 1])])));
@@ -147,7 +147,7 @@ fn the_rebalance_after_a_downgrade_survives_a_new_coordinator_and_a_failed_write
     assert_eq!(coordinator.classic_heartbeat(&old, generation), ErrorCode::RebalanceInProgress);
     // The member does not rejoin, and its removal cannot be written.
     coordinator.append_error = Some(ErrorCode::NotEnoughReplicas);
-    coordinator.pass(600_000);
+    coordinator.advance_time(600_000);
     assert!(coordinator.refused > 0);
     assert_eq!(coordinator.classic_heartbeat(&old, generation), ErrorCode::RebalanceInProgress);
 }

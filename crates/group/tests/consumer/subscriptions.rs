@@ -61,7 +61,7 @@ fn regular_expressions_match_newly_created_topics() {
     coordinator.cluster.put_topic("bills", 1);
     coordinator.topics_changed();
     assert_eq!(coordinator.beat(alive("m1", 1)), (1, None), "all topics were just looked at");
-    coordinator.pass(10_000);
+    coordinator.advance_time(10_000);
     let both = partitions(&[("bills", &[0]), ("orders", &[0])]);
     assert_eq!(coordinator.beat(alive("m1", 1)), (2, Some(both)));
     let member = &coordinator.describe().members[0];
@@ -115,11 +115,11 @@ fn a_new_regex_match_is_detected_again_after_a_failed_write() {
     coordinator.beat(matching("m1", "a|b"));
     coordinator.cluster.put_topic("b", 1);
     coordinator.topics_changed();
-    coordinator.pass(10_000);
+    coordinator.advance_time(10_000);
     coordinator.append_error = Some(ErrorCode::NotEnoughReplicas);
     assert_ne!(coordinator.heartbeat(alive("m1", 1)).error_code, 0);
     coordinator.append_error = None;
-    coordinator.pass(10_000);
+    coordinator.advance_time(10_000);
     let both = partitions(&[("a", &[0]), ("b", &[0])]);
     assert_eq!(coordinator.beat(alive("m1", 1)), (2, Some(both)));
 }

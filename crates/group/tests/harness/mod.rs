@@ -5,9 +5,11 @@
 use bytes::Bytes;
 use headwater_coordinator::{Loader, LogRecord, Output, Replies, Shard};
 use headwater_group::internal::{
-    Api, CoordinatorEvent, GroupCoordinator, News, Record, Request, Response, ShareSettings,
+    Api, CoordinatorEvent, GroupCoordinator, Notification, Record, Request, Response, ShareSettings,
 };
-use headwater_group::{Caller, Event, GroupSettings, Settings, StreamsSettings, Topic, World};
+use headwater_group::{
+    Caller, ClusterView, Event, GroupSettings, Settings, StreamsSettings, Topic,
+};
 use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord, ValidBatch};
 use headwater_protocol::wire::Str;
 use headwater_types::{EndOffset, ErrorCode, Now, Offset, Ticket, TopicId, Uuid, WorkerId};
@@ -63,7 +65,7 @@ impl Cluster {
     }
 }
 
-impl World for Cluster {
+impl ClusterView for Cluster {
     fn settings(&self) -> &Settings {
         &self.settings
     }
@@ -195,21 +197,21 @@ impl Coordinator {
     }
 
     /// Submits a request, commits the whole log, and returns the response, which must be ready by then.
-    pub fn ask(&mut self, api: Api) -> Response {
+    pub fn request(&mut self, api: Api) -> Response {
         let ticket = self.send(api);
         self.commit_all();
-        self.answer(ticket).expect("it is answered at once")
+        self.take_response(ticket).expect("it is answered at once")
     }
 
-    /// Like [`Coordinator::ask`], at an older version.
-    pub fn ask_at(&mut self, api_version: i16, api: Api) -> Response {
+    /// Like [`Coordinator::request`], at an older version.
+    pub fn request_at(&mut self, api_version: i16, api: Api) -> Response {
         let ticket = self.send_at(api_version, api);
         self.commit_all();
-        self.answer(ticket).expect("it is answered at once")
+        self.take_response(ticket).expect("it is answered at once")
     }
 
     /// Takes a response, if it has arrived.
-    pub fn answer(&mut self, ticket: Ticket) -> Option<Response> {
+    pub fn take_response(&mut self, ticket: Ticket) -> Option<Response> {
         self.answers.remove(&ticket)
     }
 
@@ -219,20 +221,20 @@ impl Coordinator {
     }
 
     /// Whether the groups' in-memory state contains `text`.
-    pub fn remembers(&self, text: &str) -> bool {
+    pub fn state_contains(&self, text: &str) -> bool {
         format!("{:?}", self.shard.machine()).contains(text)
     }
 
     /// Notifies the coordinator that topics have changed.
     pub fn topics_changed(&mut self) {
-        self.learn(News::TopicsChanged);
+        self.notify(Notification::TopicsChanged);
     }
 
     /// Notifies the coordinator of a change in the cluster.
-    pub fn learn(&mut self, news: News) {
-        let output = self.shard.learn(self.now(), &self.cluster, news);
+    pub fn notify(&mut self, notification: Notification) {
+        let output = self.shard.notify(self.now(), &self.cluster, notification);
         self.take(output);
-        self.pass(0);
+        self.advance_time(0);
     }
 
     fn take(&mut self, output: Output<Response, CoordinatorEvent>) {
@@ -293,7 +295,7 @@ impl Coordinator {
     }
 
     /// Advances the clock, and runs the timers that become due.
-    pub fn pass(&mut self, ms: u64) {
+    pub fn advance_time(&mut self, ms: u64) {
         let until_ms = self.now_ms + ms;
         while let Some(due_ms) = self.shard.next_deadline_ms().filter(|due_ms| *due_ms <= until_ms)
         {

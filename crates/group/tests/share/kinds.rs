@@ -40,7 +40,7 @@ fn committed(it: &mut Coordinator, group: &str) -> Result<i64, ErrorCode> {
     }];
     let api =
         Api::OffsetFetch(OffsetFetchRequest { groups, require_stable: true, ..Default::default() });
-    let Response::OffsetFetch(answer) = it.ask(api) else { panic!("another API") };
+    let Response::OffsetFetch(answer) = it.request(api) else { panic!("another API") };
     let Some(topic) = answer.groups[0].topics.first() else {
         return Err(code(answer.groups[0].error_code));
     };
@@ -56,7 +56,7 @@ fn listed(it: &mut Coordinator, types: &[&str], states: &[&str]) -> Vec<String> 
         states_filter: states.iter().map(|it| (*it).into()).collect(),
         ..Default::default()
     };
-    let Response::ListGroups(answer) = it.ask(Api::ListGroups(request)) else {
+    let Response::ListGroups(answer) = it.request(Api::ListGroups(request)) else {
         panic!("another API")
     };
     answer
@@ -85,11 +85,11 @@ fn an_empty_share_group_is_not_replaced_by_another_kind_of_group() {
         ),
         (Api::StreamsGroupHeartbeat(Box::new(streams)), not_found),
     ] {
-        assert_eq!(it.ask(api.clone()), api.refuse(error));
+        assert_eq!(it.request(api.clone()), api.refuse(error));
     }
     assert_eq!(committed(&mut it, "g"), Err(not_found));
     let request = ConsumerGroupHeartbeatRequest { group_id: "g".into(), ..Default::default() };
-    let Response::ConsumerGroupHeartbeat(answer) = it.ask(Api::ConsumerGroupHeartbeat(request))
+    let Response::ConsumerGroupHeartbeat(answer) = it.request(Api::ConsumerGroupHeartbeat(request))
     else {
         panic!("another API")
     };
@@ -97,23 +97,24 @@ fn an_empty_share_group_is_not_replaced_by_another_kind_of_group() {
     assert_eq!(answer.error_message.as_deref(), Some("Group g is not a consumer group."));
     let request =
         ConsumerGroupDescribeRequest { group_ids: vec!["g".into()], ..Default::default() };
-    let Response::ConsumerGroupDescribe(answer) = it.ask(Api::ConsumerGroupDescribe(request))
+    let Response::ConsumerGroupDescribe(answer) = it.request(Api::ConsumerGroupDescribe(request))
     else {
         panic!("another API")
     };
     assert_eq!(answer.groups[0].error_message.as_deref(), Some("Group g is not a consumer group."));
     let request = DescribeGroupsRequest { groups: vec!["g".into()], ..Default::default() };
-    let Response::DescribeGroups(answer) = it.ask(Api::DescribeGroups(request)) else {
+    let Response::DescribeGroups(answer) = it.request(Api::DescribeGroups(request)) else {
         panic!("another API")
     };
     assert_eq!(answer.groups[0].error_message.as_deref(), Some("Group g is not a classic group."));
     let request = StreamsGroupDescribeRequest { group_ids: vec!["g".into()], ..Default::default() };
-    let Response::StreamsGroupDescribe(answer) = it.ask(Api::StreamsGroupDescribe(request)) else {
+    let Response::StreamsGroupDescribe(answer) = it.request(Api::StreamsGroupDescribe(request))
+    else {
         panic!("another API")
     };
     assert_eq!(answer.groups[0].error_message.as_deref(), Some("Group g is not a streams group."));
     it.producer = Some(ProducerId(1));
-    assert_eq!(it.ask(committing("g")), committing("g").refuse(not_found));
+    assert_eq!(it.request(committing("g")), committing("g").refuse(not_found));
     assert_eq!(it.log.len(), written);
 }
 
@@ -123,7 +124,7 @@ fn describing_a_share_group_as_a_streams_group_reports_a_disabled_protocol() {
     it.join("a", &["t"]);
     it.cluster.streams.is_enabled = false;
     let request = StreamsGroupDescribeRequest { group_ids: vec!["g".into()], ..Default::default() };
-    let Response::StreamsGroupDescribe(response) = it.ask(Api::StreamsGroupDescribe(request))
+    let Response::StreamsGroupDescribe(response) = it.request(Api::StreamsGroupDescribe(request))
     else {
         panic!("another API")
     };
@@ -139,7 +140,7 @@ fn offsets_reserve_a_group_id_even_in_an_open_transaction() {
     {
         let mut it = Coordinator::new();
         it.producer = producer;
-        it.ask(committing("g"));
+        it.request(committing("g"));
         it.producer = None;
         let answer = it.beat(joining("a", &["t"]));
         assert_eq!(code(answer.error_code), ErrorCode::GroupIdNotFound);
@@ -152,7 +153,7 @@ fn offsets_reserve_a_group_id_even_in_an_open_transaction() {
 fn all_kinds_are_listed_and_deleted_together() {
     let mut it = Coordinator::new();
     it.join("a", &["t"]);
-    it.ask(committing("other"));
+    it.request(committing("other"));
     assert_eq!(committed(&mut it, "other"), Ok(5));
     assert_eq!(listed(&mut it, &[], &[]), ["other classic ", "g share share"]);
     assert_eq!(listed(&mut it, &["Share"], &["stable"]), ["g share share"]);
@@ -160,7 +161,7 @@ fn all_kinds_are_listed_and_deleted_together() {
     it.beat(alive("a", -1));
     let ticket = it.send(deleting(&["g", "other"]));
     it.end_change(&[]);
-    assert_eq!(deleted(it.answer(ticket)), [ErrorCode::None; 2]);
+    assert_eq!(deleted(it.response(ticket)), [ErrorCode::None; 2]);
     assert!(listed(&mut it, &[], &[]).is_empty());
 }
 
@@ -168,7 +169,10 @@ fn all_kinds_are_listed_and_deleted_together() {
 fn a_failed_commit_is_rolled_back() {
     let mut it = Coordinator::new();
     it.append_error = Some(ErrorCode::NotEnoughReplicas);
-    assert_eq!(it.ask(committing("g")), committing("g").refuse(ErrorCode::CoordinatorNotAvailable));
+    assert_eq!(
+        it.request(committing("g")),
+        committing("g").refuse(ErrorCode::CoordinatorNotAvailable)
+    );
     assert_eq!(committed(&mut it, "g"), Ok(-1));
 }
 
@@ -176,7 +180,7 @@ fn a_failed_commit_is_rolled_back() {
 fn a_group_that_an_older_release_made_keeps_its_id() {
     let (mut it, mut older) = (Coordinator::new(), Coordinator::new());
     it.join("a", &["t"]);
-    older.ask(committing("g"));
+    older.request(committing("g"));
     it.log.extend(older.log);
     it.fail_over();
     assert_eq!(committed(&mut it, "g"), Ok(5));

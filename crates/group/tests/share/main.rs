@@ -18,7 +18,8 @@ mod offsets;
 use harness::{Cluster, to_batch};
 use headwater_coordinator::{Loader, LogRecord, Output, Shard};
 use headwater_group::internal::{
-    Api, CoordinatorEvent, Failures, GroupCoordinator, News, Request, Response, StateChange, Step,
+    Api, CoordinatorEvent, Failures, GroupCoordinator, Notification, Request, Response,
+    StateChange, Step,
 };
 use headwater_group::{Caller, Event};
 use headwater_protocol::messages::delete_groups::DeleteGroupsRequest;
@@ -108,18 +109,18 @@ impl Coordinator {
         ticket
     }
 
-    fn answer(&self, ticket: Ticket) -> Response {
+    fn response(&self, ticket: Ticket) -> Response {
         self.answers[&ticket].clone()
     }
 
-    fn ask(&mut self, api: Api) -> Response {
+    fn request(&mut self, api: Api) -> Response {
         let ticket = self.send(api);
-        self.answer(ticket)
+        self.response(ticket)
     }
 
     fn beat(&mut self, request: Beat) -> ShareGroupHeartbeatResponse {
         let ticket = self.send(Api::ShareGroupHeartbeat(request));
-        let Response::ShareGroupHeartbeat(answer) = self.answer(ticket) else {
+        let Response::ShareGroupHeartbeat(answer) = self.response(ticket) else {
             panic!("another API")
         };
         answer
@@ -137,19 +138,19 @@ impl Coordinator {
 
     fn describe(&mut self) -> DescribedGroup {
         let ticket = self.send(Api::ShareGroupDescribe(vec!["g".into()]));
-        let Response::ShareGroupDescribe(mut groups) = self.answer(ticket) else {
+        let Response::ShareGroupDescribe(mut groups) = self.response(ticket) else {
             panic!("another API")
         };
         groups.remove(0)
     }
 
-    fn learn(&mut self, news: News) {
-        let output = self.shard.learn(self.now, &self.cluster, news);
+    fn notify(&mut self, notification: Notification) {
+        let output = self.shard.notify(self.now, &self.cluster, notification);
         self.take(output);
     }
 
     fn topics_changed(&mut self) {
-        self.learn(News::TopicsChanged);
+        self.notify(Notification::TopicsChanged);
     }
 
     /// Ends the only open change, which fails in these topics. Returns its steps, each with the number of its topic.
@@ -161,11 +162,11 @@ impl Coordinator {
             let failed = failures.entry("g".into()).or_default();
             failed.insert(self.cluster.id_of(name), ErrorCode::CoordinatorNotAvailable);
         }
-        self.learn(News::StatesChanged(change.number, failures));
+        self.notify(Notification::StatesChanged(change.number, failures));
         change.steps["g"].iter().map(|(it, step)| (it.topic.0[15], it.partition.0, *step)).collect()
     }
 
-    fn pass(&mut self, ms: u64) {
+    fn advance_time(&mut self, ms: u64) {
         self.now.monotonic_ms += ms;
         self.now.wall_ms += i64::try_from(ms).unwrap();
         while self.shard.next_deadline_ms().is_some_and(|due_ms| due_ms <= self.now.monotonic_ms) {

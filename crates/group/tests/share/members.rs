@@ -1,7 +1,7 @@
 //! Joining, assignments, sessions and failures.
 
 use super::{Beat, Coordinator, alive, assigned, code, create, initialize, joining};
-use headwater_group::internal::{Failures, News};
+use headwater_group::internal::{Failures, Notification};
 use headwater_group::{Event, Removal};
 use headwater_types::ErrorCode;
 
@@ -49,7 +49,7 @@ fn a_new_member_waits_for_the_assignment_interval_but_not_for_a_revocation() {
     let epoch = it.join("a", &["t"]);
     let early = it.beat(joining("b", &["t"]));
     assert_eq!((assigned(&early), early.heartbeat_interval_ms), (Some(vec![]), 250));
-    it.pass(1_000);
+    it.advance_time(1_000);
     assert_eq!(assigned(&it.beat(alive("b", early.member_epoch))), Some(vec![(1, 1)]));
     assert_eq!(assigned(&it.beat(alive("a", epoch))), Some(vec![(1, 0)]));
 }
@@ -102,17 +102,17 @@ fn a_member_that_missed_a_response_gets_its_assignment_again() {
 fn a_silent_member_is_removed_and_the_empty_group_stays() {
     let mut it = Coordinator::new();
     it.join("a", &["t"]);
-    it.pass(44_999);
+    it.advance_time(44_999);
     assert_eq!(it.describe().members.len(), 1);
     let written = it.log.len();
-    it.pass(1);
+    it.advance_time(1);
     assert_eq!(it.kinds_from(written), [-14, -13, -10, 11]);
     let removal = Removal::Silent;
     assert_eq!(
         it.events,
         [Event::MemberRemoved { group: "g".into(), member: "a".into(), removal }]
     );
-    it.pass(30 * 24 * 3_600_000);
+    it.advance_time(30 * 24 * 3_600_000);
     assert_eq!(it.describe().group_state, "Empty");
 }
 
@@ -129,8 +129,8 @@ fn the_assignment_follows_the_topics() {
 
     let (id, written) = (it.cluster.id_of("u"), it.log.len());
     it.cluster.delete_topic("u");
-    it.learn(News::TopicsDeleted(vec![(id, "u".into())]));
-    it.pass(0);
+    it.notify(Notification::TopicsDeleted(vec![(id, "u".into())]));
+    it.advance_time(0);
     assert_eq!(it.kinds_from(written), [15]);
     assert_eq!(it.log[written].value.as_deref().unwrap(), [0, 0, 1, 1, 1, 0]);
     let without = it.beat(alive("a", grown.member_epoch));
@@ -151,7 +151,7 @@ fn a_failed_initialization_is_repeated_and_holds_back_only_its_topic() {
     let partly = it.beat(alive("a", 2));
     assert_eq!((assigned(&partly), partly.heartbeat_interval_ms), (Some(vec![(2, 0)]), 250));
     assert!(it.changes.is_empty());
-    it.pass(1_000);
+    it.advance_time(1_000);
     it.beat(alive("a", 3));
     let steps = [(1, 0, create(3)), (1, 1, create(3)), (2, 0, initialize(3, -1))];
     assert_eq!(it.end_change(&[]), steps);
@@ -163,10 +163,10 @@ fn a_timed_out_initialization_is_retried_and_its_late_result_ignored() {
     let mut it = Coordinator::new();
     it.beat(joining("a", &["u"]));
     let lost = it.changes.remove(0);
-    it.pass(30_000);
-    it.pass(1_000);
+    it.advance_time(30_000);
+    it.advance_time(1_000);
     it.beat(alive("a", 2));
-    it.learn(News::StatesChanged(lost.number, Failures::new()));
+    it.notify(Notification::StatesChanged(lost.number, Failures::new()));
     assert_eq!(assigned(&it.beat(alive("a", 2))), None);
     it.end_change(&[]);
     assert_eq!(assigned(&it.beat(alive("a", 2))), Some(vec![(2, 0)]));
@@ -181,13 +181,13 @@ fn a_new_coordinator_keeps_the_members_and_verifies_the_share_state() {
     assert_eq!(it.describe(), before);
     assert_eq!(it.beat(alive("a", epoch)).member_epoch, epoch);
     assert_eq!(it.end_change(&["u"]), [(2, 0, initialize(epoch, -1))]);
-    it.pass(1_000);
+    it.advance_time(1_000);
     it.beat(alive("a", epoch));
     it.end_change(&[]);
     it.beat(alive("a", epoch));
     assert_eq!((it.log.len(), it.changes.len()), (written, 0));
     it.fail_over();
-    it.pass(45_000);
+    it.advance_time(45_000);
     assert_eq!(it.describe().group_state, "Empty");
 }
 
@@ -202,9 +202,9 @@ fn a_failed_append_is_rolled_back() {
     it.join("a", &["u"]);
     let before = it.describe();
     it.append_error = Some(ErrorCode::NotEnoughReplicas);
-    it.pass(45_000);
+    it.advance_time(45_000);
     assert_eq!(it.describe(), before);
     it.append_error = None;
-    it.pass(45_000);
+    it.advance_time(45_000);
     assert_eq!(it.describe().group_state, "Empty");
 }

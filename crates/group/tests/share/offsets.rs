@@ -36,7 +36,7 @@ fn altering(starts: &[(&str, i32, i64)]) -> Api {
     })
 }
 
-fn forgetting(names: &[&str]) -> Api {
+fn deleting_offsets(names: &[&str]) -> Api {
     let topics = names.iter().map(|&name| DeleteShareGroupOffsetsRequestTopic {
         topic_name: name.into(),
         ..Default::default()
@@ -50,7 +50,7 @@ fn forgetting(names: &[&str]) -> Api {
 
 /// The codes of the items, or the error of the whole request.
 fn outcome(it: &Coordinator, ticket: Ticket) -> Result<Vec<ErrorCode>, ErrorCode> {
-    let (error, items): (i16, Vec<ErrorCode>) = match it.answer(ticket) {
+    let (error, items): (i16, Vec<ErrorCode>) = match it.response(ticket) {
         Response::AlterShareGroupOffsets(answer) => {
             let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
             (answer.error_code, partitions.map(|it| code(it.error_code)).collect())
@@ -75,11 +75,11 @@ fn emptied() -> Coordinator {
 fn a_group_with_a_member_is_not_changed() {
     let mut it = Coordinator::new();
     it.join("a", &["t"]);
-    for api in [altering(&[("t", 0, 5)]), forgetting(&["t"])] {
+    for api in [altering(&[("t", 0, 5)]), deleting_offsets(&["t"])] {
         let ticket = it.send(api);
         assert_eq!(outcome(&it, ticket), Err(ErrorCode::NonEmptyGroup));
     }
-    assert_eq!(deleted(it.ask(deleting(&["g"]))), [ErrorCode::NonEmptyGroup]);
+    assert_eq!(deleted(it.request(deleting(&["g"]))), [ErrorCode::NonEmptyGroup]);
     assert!(it.changes.is_empty());
 }
 
@@ -98,7 +98,7 @@ fn a_reset_has_a_new_epoch_and_keeps_the_group_empty_until_it_ends() {
     let ticket = it.send(altering(&starts));
     assert!(!it.answers.contains_key(&ticket));
     assert_eq!(code(it.beat(joining("b", &["t"])).error_code), CoordinatorLoadInProgress);
-    assert_eq!(deleted(it.ask(deleting(&["g"]))), [CoordinatorLoadInProgress]);
+    assert_eq!(deleted(it.request(deleting(&["g"]))), [CoordinatorLoadInProgress]);
     assert_eq!(it.end_change(&[]), [(1, 0, initialize(5, 5)), (1, 1, Step::Delete)]);
     let unknown = UnknownTopicOrPartition;
     assert_eq!(
@@ -136,9 +136,9 @@ fn a_waiting_request_is_always_answered() {
     assert_eq!((outcome(&it, ticket), it.changes.len()), (Err(CoordinatorNotAvailable), 0));
     it.append_error = None;
     let ticket = it.send(altering(&[("t", 0, 5)]));
-    it.pass(30_000);
+    it.advance_time(30_000);
     assert_eq!(outcome(&it, ticket), Err(CoordinatorNotAvailable));
-    let ticket = it.send(forgetting(&["t"]));
+    let ticket = it.send(deleting_offsets(&["t"]));
     it.fail_over();
     assert_eq!(outcome(&it, ticket), Err(ErrorCode::NotCoordinator));
 }
@@ -146,21 +146,21 @@ fn a_waiting_request_is_always_answered() {
 #[test]
 fn a_failed_deletion_of_offsets_can_be_repeated() {
     let mut it = emptied();
-    let ticket = it.send(forgetting(&["t", "t", "u", "v"]));
+    let ticket = it.send(deleting_offsets(&["t", "t", "u", "v"]));
     it.end_change(&["t"]);
     let unknown = UnknownTopicOrPartition;
     assert_eq!(outcome(&it, ticket), Ok(vec![CoordinatorNotAvailable, unknown, unknown]));
-    let ticket = it.send(forgetting(&["t"]));
+    let ticket = it.send(deleting_offsets(&["t"]));
     assert_eq!(it.end_change(&[]), [(1, 0, Step::Delete), (1, 1, Step::Delete)]);
     assert_eq!(outcome(&it, ticket), Ok(vec![OK]));
-    let ticket = it.send(forgetting(&["t"]));
+    let ticket = it.send(deleting_offsets(&["t"]));
     assert_eq!(outcome(&it, ticket), Ok(vec![unknown]));
 }
 
 #[test]
 fn a_member_finishes_an_interrupted_deletion_before_it_reads() {
     let mut it = emptied();
-    it.send(forgetting(&["t"]));
+    it.send(deleting_offsets(&["t"]));
     it.fail_over();
     let first = it.beat(joining("b", &["t"]));
     assert_eq!(assigned(&first), Some(vec![]));
@@ -173,11 +173,11 @@ fn a_member_finishes_an_interrupted_deletion_before_it_reads() {
 #[test]
 fn a_reset_finishes_an_interrupted_deletion_so_that_it_is_not_lost() {
     let mut it = emptied();
-    it.send(forgetting(&["t"]));
+    it.send(deleting_offsets(&["t"]));
     it.end_change(&["t"]);
     it.send(altering(&[("t", 0, 7)]));
     assert_eq!(it.end_change(&[]), [(1, 0, initialize(5, 7)), (1, 1, Step::Delete)]);
-    it.pass(1_000);
+    it.advance_time(1_000);
     it.beat(joining("b", &["t"]));
     assert_eq!(it.end_change(&[]), [(1, 0, initialize(6, -1)), (1, 1, create(6))]);
 }
@@ -187,11 +187,11 @@ fn a_group_is_deleted_only_after_its_share_state() {
     let mut it = emptied();
     let ticket = it.send(deleting(&["none", "g"]));
     it.end_change(&["t"]);
-    assert_eq!(deleted(it.answer(ticket)), [ErrorCode::GroupIdNotFound, CoordinatorNotAvailable]);
+    assert_eq!(deleted(it.response(ticket)), [ErrorCode::GroupIdNotFound, CoordinatorNotAvailable]);
     assert_eq!(it.describe().group_state, "Empty");
     let (ticket, written) = (it.send(deleting(&["g"])), it.log.len());
     assert_eq!(it.end_change(&[]), [(1, 0, Step::Delete), (1, 1, Step::Delete)]);
-    assert_eq!(deleted(it.answer(ticket)), [OK]);
+    assert_eq!(deleted(it.response(ticket)), [OK]);
     assert_eq!(it.kinds_from(written), [15, -12, -15, -11]);
     it.fail_over();
     assert_eq!(code(it.describe().error_code), ErrorCode::GroupIdNotFound);
@@ -202,6 +202,6 @@ fn a_group_without_partitions_is_deleted_at_once() {
     let mut it = Coordinator::new();
     it.join("a", &["v"]);
     it.beat(alive("a", -1));
-    assert_eq!(deleted(it.ask(deleting(&["g"]))), [OK]);
+    assert_eq!(deleted(it.request(deleting(&["g"]))), [OK]);
     assert_eq!(code(it.describe().error_code), ErrorCode::GroupIdNotFound);
 }

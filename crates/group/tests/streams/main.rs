@@ -91,7 +91,7 @@ fn coordinator(topics: &[(&str, i32)]) -> Coordinator {
 
 impl Coordinator {
     fn heartbeat(&mut self, request: Beat) -> StreamsHeartbeatAnswer {
-        match self.ask(Api::StreamsGroupHeartbeat(Box::new(request))) {
+        match self.request(Api::StreamsGroupHeartbeat(Box::new(request))) {
             Response::StreamsGroupHeartbeat(answer) => *answer,
             other => panic!("{other:?}"),
         }
@@ -120,7 +120,7 @@ impl Coordinator {
     fn describe(&mut self) -> DescribedGroup {
         let request =
             StreamsGroupDescribeRequest { group_ids: vec!["app".into()], ..Default::default() };
-        match self.ask(Api::StreamsGroupDescribe(request)) {
+        match self.request(Api::StreamsGroupDescribe(request)) {
             Response::StreamsGroupDescribe(mut answer) => answer.groups.remove(0),
             other => panic!("{other:?}"),
         }

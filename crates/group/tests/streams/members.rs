@@ -31,13 +31,17 @@ fn commit(group: &mut Coordinator, member: &str, epoch: i32, partition_index: i3
         }],
         ..Default::default()
     };
-    let Response::OffsetCommit(answer) = group.ask(Api::OffsetCommit(request)) else { panic!() };
+    let Response::OffsetCommit(answer) = group.request(Api::OffsetCommit(request)) else {
+        panic!()
+    };
     ErrorCode::from_code(answer.topics[0].partitions[0].error_code).unwrap()
 }
 
 fn delete(group: &mut Coordinator) -> ErrorCode {
     let request = DeleteGroupsRequest { groups_names: vec!["app".into()], ..Default::default() };
-    let Response::DeleteGroups(answer) = group.ask(Api::DeleteGroups(request)) else { panic!() };
+    let Response::DeleteGroups(answer) = group.request(Api::DeleteGroups(request)) else {
+        panic!()
+    };
     ErrorCode::from_code(answer.results[0].error_code).unwrap()
 }
 
@@ -62,12 +66,12 @@ fn a_member_that_is_silent_or_does_not_revoke_is_removed_even_after_a_failover()
     group.beat(joining("b"));
     group.beat(alive("a", first));
     group.fail_over(0);
-    group.pass(9_999);
+    group.advance_time(9_999);
     assert_eq!(group.describe().members.len(), 2);
-    group.pass(1);
+    group.advance_time(1);
     assert_eq!(group.refusal(alive("a", first)), ErrorCode::UnknownMemberId);
     assert_eq!(group.beat(alive("b", first + 1)).1, Some(vec![0, 1]));
-    group.pass(45_000);
+    group.advance_time(45_000);
     assert_eq!(group.state(), "Empty");
 }
 
@@ -79,7 +83,7 @@ fn a_new_group_waits_for_more_members() {
     assert_eq!((first.status.unwrap()[0].status_code, first.heartbeat_interval_ms), (5, 3_000));
     let (epoch, _) = group.beat(joining("b"));
     assert!(epoch > 0, "epoch 0 would make the next heartbeat a join");
-    group.pass(3_000);
+    group.advance_time(3_000);
     assert_eq!(group.beat(alive("a", first.member_epoch)).1, Some(vec![0]));
     assert_eq!(group.beat(alive("b", epoch)).1, Some(vec![1]));
 }
@@ -91,7 +95,7 @@ fn the_threads_of_an_instance_share_its_endpoint() {
     let user_endpoint = Some(Endpoint { host: "a".into(), port: 80, ..Default::default() });
     let [(first, _), (second, _)] = ["a1", "a2"]
         .map(|name| group.beat(Beat { user_endpoint: user_endpoint.clone(), ..joining(name) }));
-    group.pass(1);
+    group.advance_time(1);
     group.beat(alive("a1", first));
     let told = group.heartbeat(alive("a2", second)).response.partitions_by_user_endpoint.unwrap();
     assert_eq!((told.len(), &told[0].active_partitions[0].partitions[..]), (1, &[0, 1][..]));
@@ -117,7 +121,7 @@ fn a_deleted_group_leaves_nothing() {
     assert_eq!(delete(&mut group), ErrorCode::None);
     group.fail_over(0);
     assert_eq!(group.describe().error_code, ErrorCode::GroupIdNotFound.code());
-    assert!(!group.remembers("app"));
+    assert!(!group.state_contains("app"));
 }
 
 #[test]

@@ -95,7 +95,7 @@ fn invalid_topologies_are_rejected_and_create_no_group() {
             "{subtopologies:?}"
         );
     }
-    assert!(!group.remembers("app"));
+    assert!(!group.state_contains("app"));
 }
 
 #[test]

@@ -1,12 +1,12 @@
 //! Finds partitions that another program wrote, or that were moved aside, and copies them.
 
-use super::folder::{Surroundings, check_folder, parse_folder_name};
+use super::log_dir::{CheckpointedState, check_log_dir, parse_dir_name};
 use super::repair::{copy, sync_all};
 use crate::disk::{Disk, DiskError, DiskTask, OpenMode, read_whole};
-use crate::folder::parse_partition_metadata;
-use crate::folder::parts::METADATA_TOPIC;
 use crate::log::FileName;
 use crate::log::parts::METADATA;
+use crate::log_dir::parse_partition_metadata;
+use crate::log_dir::parts::METADATA_TOPIC;
 use headwater_types::{PartitionIndex, TopicId};
 use std::path::{Path, PathBuf};
 
@@ -22,7 +22,7 @@ pub struct SourcePartition {
     /// The topic id, if the directory records one.
     pub topic_id: Option<TopicId>,
     /// Its entries in the checkpoints of the log directory.
-    pub around: Surroundings,
+    pub around: CheckpointedState,
 }
 
 /// The partitions found at a path.
@@ -38,7 +38,7 @@ pub struct Source {
 /// When the path cannot be read.
 pub fn find_sources(disk: &dyn Disk, path: &Path) -> Result<Source, DiskError> {
     let name = path.file_name().map(|name| name.to_string_lossy().into_owned());
-    let own = name.as_deref().and_then(partition_name);
+    let own = name.as_deref().and_then(parse_partition_name);
     let entries = disk.list(path)?;
     let holds_log = entries.iter().any(|entry| {
         !entry.is_folder
@@ -49,50 +49,62 @@ pub fn find_sources(disk: &dyn Disk, path: &Path) -> Result<Source, DiskError> {
     if let Some((topic, partition)) = own.filter(|_| holds_log) {
         let parent = path.parent().unwrap_or(Path::new("."));
         let parent = if parent == Path::new("") { Path::new(".") } else { parent };
-        let around = check_folder(disk, parent)?.surroundings(&topic, partition);
-        source.partitions.push(found(disk, path.to_owned(), topic, partition, around)?);
+        let checkpointed_state = check_log_dir(disk, parent)?.checkpointed_state(&topic, partition);
+        source.partitions.push(source_partition(
+            disk,
+            path.to_owned(),
+            topic,
+            partition,
+            checkpointed_state,
+        )?);
         return Ok(source);
     }
-    let folder = check_folder(disk, path)?;
+    let dir = check_log_dir(disk, path)?;
     for entry in entries.into_iter().filter(|entry| entry.is_folder) {
         // Skip stray directories. They are adopted one by one, because several may belong to the same partition.
-        let Some((topic, partition)) = parse_folder_name(&entry.name) else { continue };
+        let Some((topic, partition)) = parse_dir_name(&entry.name) else { continue };
         if topic == METADATA_TOPIC {
             continue;
         }
-        let around = folder.surroundings(&topic, partition);
-        source.partitions.push(found(disk, path.join(entry.name), topic, partition, around)?);
+        let checkpointed_state = dir.checkpointed_state(&topic, partition);
+        source.partitions.push(source_partition(
+            disk,
+            path.join(entry.name),
+            topic,
+            partition,
+            checkpointed_state,
+        )?);
     }
     Ok(source)
 }
 
-fn found(
+fn source_partition(
     disk: &dyn Disk,
-    folder: PathBuf,
+    dir: PathBuf,
     topic: String,
     partition: PartitionIndex,
-    around: Surroundings,
+    checkpointed_state: CheckpointedState,
 ) -> Result<SourcePartition, DiskError> {
-    let bytes = read_whole(disk, &folder.join(METADATA), 64 * 1024)?;
+    let bytes = read_whole(disk, &dir.join(METADATA), 64 * 1024)?;
     let topic_id = bytes.and_then(|bytes| parse_partition_metadata(&bytes).ok());
-    Ok(SourcePartition { folder, topic, partition, topic_id, around })
+    Ok(SourcePartition { folder: dir, topic, partition, topic_id, around: checkpointed_state })
 }
 
 /// Parses the name of a partition directory, including one that was moved aside, such as `orders-3.0123…-stray`.
-fn partition_name(name: &str) -> Option<(String, PartitionIndex)> {
+fn parse_partition_name(name: &str) -> Option<(String, PartitionIndex)> {
     let aside = ["-stray", "-future", "-delete"];
     let plain = aside.iter().find_map(|why| name.strip_suffix(why)?.rsplit_once('.'));
-    parse_folder_name(plain.map_or(name, |(plain, _)| plain))
+    parse_dir_name(plain.map_or(name, |(plain, _)| plain))
 }
 
 /// Durably removes the topic id file from a partition directory, if there is one.
 ///
 /// # Errors
 /// When the file cannot be removed.
-pub fn remove_topic_id(disk: &dyn Disk, folder: &Path) -> Result<(), DiskError> {
-    match disk.run(&DiskTask::Unlink(folder.join(METADATA))) {
+pub fn remove_topic_id(disk: &dyn Disk, dir: &Path) -> Result<(), DiskError> {
+    match disk.run(&DiskTask::Unlink(dir.join(METADATA))) {
         Err(error) if !error.is_not_found() => Err(error),
-        _ => disk.run(&DiskTask::SyncFolder(folder.to_owned())),
+        _ => disk.run(&DiskTask::SyncFolder(dir.to_owned())),
     }
 }
 
@@ -131,9 +143,9 @@ mod tests {
     #[test]
     fn names_of_directories_that_were_moved_aside_are_parsed() {
         let orders = Some(("orders.eu".to_owned(), PartitionIndex(3)));
-        assert_eq!(partition_name("orders.eu-3"), orders);
-        assert_eq!(partition_name("orders.eu-3.0123-stray"), orders);
-        assert_eq!(partition_name("orders.eu-3.0123-future"), orders);
-        assert_eq!(partition_name("data"), None);
+        assert_eq!(parse_partition_name("orders.eu-3"), orders);
+        assert_eq!(parse_partition_name("orders.eu-3.0123-stray"), orders);
+        assert_eq!(parse_partition_name("orders.eu-3.0123-future"), orders);
+        assert_eq!(parse_partition_name("data"), None);
     }
 }

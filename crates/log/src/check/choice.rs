@@ -4,13 +4,13 @@
 //! sequence of batches whose offsets ascend with their positions. On a tie, the sequence with more offsets wins. The
 //! other batches are copies, or have wrong offsets.
 
-use crate::log::Found;
+use crate::log::ScannedBatch;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 /// A batch's byte range, offsets and leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct BatchLocation {
     pub position: u64,
     /// The position after its last byte.
     pub end: u64,
@@ -20,8 +20,8 @@ pub(super) struct Place {
     pub epoch: i32,
 }
 
-impl Place {
-    pub fn of(found: &Found) -> Self {
+impl BatchLocation {
+    pub fn of(found: &ScannedBatch) -> Self {
         let head = &found.head;
         Self {
             position: found.position,
@@ -35,63 +35,68 @@ impl Place {
 
 /// The batches that belong to the log, sorted by position.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Chosen {
-    places: Vec<Place>,
+pub(super) struct ChosenBatches {
+    locations: Vec<BatchLocation>,
 }
 
-impl Chosen {
+impl ChosenBatches {
     /// Chooses from batches that are sorted by position. They may overlap, because a copy may end inside the next batch
     /// without changing any of its bytes.
-    pub fn of(all: Vec<Place>) -> Self {
+    pub fn of(all: Vec<BatchLocation>) -> Self {
         if all.is_sorted_by(|a, b| a.last < b.base && a.end <= b.position) {
-            return Self { places: all };
+            return Self { locations: all };
         }
         // Find the best ascending subsequence. A successor must start after a batch's last byte, so that batch's run
         // can be extended only once the scan has reached that position.
-        let mut lasts: Vec<i64> = all.iter().map(|place| place.last).collect();
+        let mut lasts: Vec<i64> = all.iter().map(|location| location.last).collect();
         lasts.sort_unstable();
         let rank = |offset: i64| lasts.partition_point(|last| *last < offset);
         let mut runs = BestRuns(vec![None; all.len()]);
         let mut before: Vec<Option<usize>> = Vec::with_capacity(all.len());
         let mut waiting: BinaryHeap<Reverse<(u64, usize, Run)>> = BinaryHeap::new();
-        for (at, place) in all.iter().enumerate() {
+        for (at, location) in all.iter().enumerate() {
             while let Some(Reverse((end, rank, run))) = waiting.peek().copied()
-                && end <= place.position
+                && end <= location.position
             {
                 waiting.pop();
                 runs.add(rank, run);
             }
-            let earlier = runs.best(rank(place.base));
+            let earlier = runs.best(rank(location.base));
             before.push(earlier.map(|run| run.ends_with.0));
-            waiting.push(Reverse((place.end, rank(place.last), Run::then(earlier, place, at))));
+            waiting.push(Reverse((
+                location.end,
+                rank(location.last),
+                Run::extended(earlier, location, at),
+            )));
         }
         while let Some(Reverse((_, rank, run))) = waiting.pop() {
             runs.add(rank, run);
         }
         let mut next = runs.best(all.len()).map(|run| run.ends_with.0);
-        let mut places = Vec::new();
+        let mut locations = Vec::new();
         while let Some(at) = next {
-            places.extend(all.get(at));
+            locations.extend(all.get(at));
             next = before.get(at).copied().flatten();
         }
-        places.reverse();
-        Self { places }
+        locations.reverse();
+        Self { locations }
     }
 
     /// Whether a batch was chosen.
-    pub fn contains(&self, found: &Found) -> bool {
-        self.behind(found.position).is_some_and(|place| *place == Place::of(found))
+    pub fn contains(&self, found: &ScannedBatch) -> bool {
+        self.first_from(found.position)
+            .is_some_and(|location| *location == BatchLocation::of(found))
     }
 
     /// The first chosen batch at or after `position`.
-    pub fn behind(&self, position: u64) -> Option<&Place> {
-        self.all_behind(position).first()
+    pub fn first_from(&self, position: u64) -> Option<&BatchLocation> {
+        self.all_from(position).first()
     }
 
     /// All chosen batches at or after `position`.
-    pub fn all_behind(&self, position: u64) -> &[Place] {
-        let at = self.places.partition_point(|place| place.position < position);
-        self.places.get(at..).unwrap_or_default()
+    pub fn all_from(&self, position: u64) -> &[BatchLocation] {
+        let at = self.locations.partition_point(|location| location.position < position);
+        self.locations.get(at..).unwrap_or_default()
     }
 }
 
@@ -105,9 +110,9 @@ struct Run {
 }
 
 impl Run {
-    fn then(earlier: Option<Self>, place: &Place, at: usize) -> Self {
+    fn extended(earlier: Option<Self>, location: &BatchLocation, at: usize) -> Self {
         let (batches, offsets) = earlier.map_or((0, 0), |run| (run.batches, run.offsets));
-        let own = place.last.saturating_sub(place.base).saturating_add(1);
+        let own = location.last.saturating_sub(location.base).saturating_add(1);
         let offsets = offsets.saturating_add(own);
         Self { batches: batches + 1, offsets, ends_with: Reverse(at) }
     }
@@ -140,13 +145,13 @@ impl BestRuns {
 /// Whether a batch's epoch is wrong, judging by the epochs of the following batches. Epochs never decrease, so it is
 /// wrong if dropping it leaves more epochs in order than keeping it. On a tie, it is wrong unless it appears again.
 pub(super) fn is_out_of_order(epoch: i32, behind: &[i32]) -> bool {
-    let with = ascending(behind.iter().copied().filter(|next| *next >= epoch)) + 1;
-    let without = ascending(behind.iter().copied());
+    let with = longest_ascending_len(behind.iter().copied().filter(|next| *next >= epoch)) + 1;
+    let without = longest_ascending_len(behind.iter().copied());
     without > with || without == with && !behind.contains(&epoch)
 }
 
 /// The length of the longest non-decreasing subsequence.
-fn ascending(epochs: impl Iterator<Item = i32>) -> usize {
+fn longest_ascending_len(epochs: impl Iterator<Item = i32>) -> usize {
     // For each length, the lowest end of a run of that length.
     let mut ends: Vec<i32> = Vec::new();
     for epoch in epochs {
@@ -164,15 +169,15 @@ mod tests {
     use super::*;
 
     fn chosen(bases: &[i64]) -> Vec<i64> {
-        let place = |(at, base): (usize, &i64)| Place {
+        let location = |(at, base): (usize, &i64)| BatchLocation {
             position: at as u64 * 100,
             end: at as u64 * 100 + 100,
             base: *base,
             last: base + 1,
             epoch: 0,
         };
-        let chosen = Chosen::of(bases.iter().enumerate().map(place).collect());
-        chosen.places.iter().map(|place| place.base).collect()
+        let chosen = ChosenBatches::of(bases.iter().enumerate().map(location).collect());
+        chosen.locations.iter().map(|location| location.base).collect()
     }
 
     #[test]
@@ -186,32 +191,41 @@ mod tests {
 
     #[test]
     fn of_two_runs_the_one_with_more_offsets_is_chosen() {
-        let three = Place { last: 20, ..place(100, 18) };
+        let three = BatchLocation { last: 20, ..location_at(100, 18) };
         // The first batch's real offset is 16.
-        let chosen = Chosen::of(vec![place(0, 20), three, place(200, 21)]);
-        assert_eq!(chosen.places, [three, place(200, 21)]);
+        let chosen = ChosenBatches::of(vec![location_at(0, 20), three, location_at(200, 21)]);
+        assert_eq!(chosen.locations, [three, location_at(200, 21)]);
     }
 
-    fn place(position: u64, offset: i64) -> Place {
-        Place { position, end: position + 100, base: offset, last: offset, epoch: 0 }
+    fn location_at(position: u64, offset: i64) -> BatchLocation {
+        BatchLocation { position, end: position + 100, base: offset, last: offset, epoch: 0 }
     }
 
     #[test]
     fn of_two_overlapping_batches_the_copy_is_left_out() {
         // A copy of the fourth batch has overwritten the second, and ends inside the third.
-        let all = vec![place(0, 1), place(110, 4), place(200, 3), place(300, 4), place(400, 5)];
-        let chosen = Chosen::of(all);
-        let bases: Vec<i64> = chosen.places.iter().map(|place| place.base).collect();
+        let all = vec![
+            location_at(0, 1),
+            location_at(110, 4),
+            location_at(200, 3),
+            location_at(300, 4),
+            location_at(400, 5),
+        ];
+        let chosen = ChosenBatches::of(all);
+        let bases: Vec<i64> = chosen.locations.iter().map(|location| location.base).collect();
         assert_eq!(bases, [1, 3, 4, 5]);
-        assert_eq!(Chosen::of(vec![place(0, 1), place(99, 2)]).places.len(), 1);
+        assert_eq!(
+            ChosenBatches::of(vec![location_at(0, 1), location_at(99, 2)]).locations.len(),
+            1
+        );
     }
 
     #[test]
     fn the_next_batch_is_found_by_position() {
-        let chosen = Chosen::of((0..5).map(|n| place(n * 100, n as i64)).collect());
-        assert_eq!(chosen.behind(0).unwrap().base, 0);
-        assert_eq!(chosen.behind(101).unwrap().base, 2);
-        assert_eq!(chosen.behind(401), None);
+        let chosen = ChosenBatches::of((0..5).map(|n| location_at(n * 100, n as i64)).collect());
+        assert_eq!(chosen.first_from(0).unwrap().base, 0);
+        assert_eq!(chosen.first_from(101).unwrap().base, 2);
+        assert_eq!(chosen.first_from(401), None);
     }
 
     #[test]

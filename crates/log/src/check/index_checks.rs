@@ -3,7 +3,7 @@
 use super::finding::{Finding, Meaning};
 use crate::disk::{Disk, DiskError, read_whole};
 use crate::log::{
-    AbortedTransaction, Found, INDEX_BYTES_MAX, OffsetEntry, TimeEntry, fits_checksum,
+    AbortedTransaction, INDEX_BYTES_MAX, OffsetEntry, ScannedBatch, TimeEntry, fits_checksum,
     parse_aborted,
 };
 use std::collections::BTreeSet;
@@ -13,9 +13,9 @@ use std::path::{Path, PathBuf};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Completeness {
     /// The segment is closed, or the log was stopped cleanly.
-    Whole,
+    Complete,
     /// The log may be in use right now, or was not shut down cleanly.
-    SoFar,
+    Partial,
 }
 
 /// Checks an `.index` and a `.timeindex` while their segment is scanned.
@@ -23,14 +23,14 @@ pub(super) struct IndexChecks {
     base: i64,
     /// The offset of an entry whose position matched a batch. The offset itself is not verified yet.
     pending: Option<i64>,
-    offsets: Index<OffsetEntry>,
-    times: Index<TimeEntry>,
+    offsets: IndexCheck<OffsetEntry>,
+    times: IndexCheck<TimeEntry>,
 }
 
 /// The check of one index file.
-struct Index<E> {
+struct IndexCheck<E> {
     path: PathBuf,
-    there: bool,
+    exists: bool,
     entries: std::iter::Peekable<std::vec::IntoIter<E>>,
     last: Option<E>,
     /// The problem, with the byte position of the entry.
@@ -39,7 +39,7 @@ struct Index<E> {
     entry_bytes: u64,
 }
 
-impl<E: Copy> Index<E> {
+impl<E: Copy> IndexCheck<E> {
     fn load<const N: usize>(
         disk: &dyn Disk,
         path: PathBuf,
@@ -65,7 +65,7 @@ impl<E: Copy> Index<E> {
         }
         Ok(Self {
             path,
-            there,
+            exists: there,
             last: entries.last().copied(),
             entries: entries.into_iter().peekable(),
             problem,
@@ -107,7 +107,7 @@ impl<E: Copy> Index<E> {
 impl IndexChecks {
     /// Reads the indexes of a segment.
     pub fn load(disk: &dyn Disk, log: &Path, base: i64) -> Result<Self, DiskError> {
-        let offsets = Index::load(
+        let offsets = IndexCheck::load(
             disk,
             log.with_extension("index"),
             OffsetEntry::parse,
@@ -116,7 +116,7 @@ impl IndexChecks {
             |entry| *entry != OffsetEntry::default(),
             |a: &OffsetEntry, b| a.relative < b.relative && a.position < b.position,
         )?;
-        let times = Index::load(
+        let times = IndexCheck::load(
             disk,
             log.with_extension("timeindex"),
             TimeEntry::parse,
@@ -127,7 +127,7 @@ impl IndexChecks {
     }
 
     /// Checks the entries for the next batch. `largest` is the largest timestamp up to and including it.
-    pub fn note(&mut self, found: &Found, largest: i64) {
+    pub fn check_batch(&mut self, found: &ScannedBatch, largest: i64) {
         let head = &found.head;
         let reached = |entry: &OffsetEntry| u64::from(entry.position) <= found.position;
         while let Some(entry) = self.offsets.take_if(reached) {
@@ -172,18 +172,18 @@ impl IndexChecks {
         if let Some(offset) = self.pending {
             self.offsets.fail(format!("it says offset {offset}, which ends no batch"));
         }
-        if completeness == Completeness::Whole {
+        if completeness == Completeness::Complete {
             let last = self.times.last.map_or(-1, |entry| entry.timestamp);
             // An entry with timestamp 0 looks like an unused one.
-            if self.times.there && last < largest && largest > 0 {
+            if self.times.exists && last < largest && largest > 0 {
                 let problem = format!("it ends with {last}, the segment's largest is {largest}");
                 self.times.problem.get_or_insert((None, problem));
             }
             let missing = || Some((None, "it is missing".to_owned()));
-            if !self.offsets.there {
+            if !self.offsets.exists {
                 self.offsets.problem = missing();
             }
-            if !self.times.there {
+            if !self.times.exists {
                 self.times.problem = missing();
             }
         }
@@ -211,7 +211,7 @@ pub(super) fn check_aborted(
         return Ok(wrong("it is no index of aborted transactions"));
     };
     let checksum = read_whole(disk, &log.with_extension("txncrc"), INDEX_BYTES_MAX)?;
-    let is_whole = matches!(completeness, Completeness::Whole);
+    let is_whole = matches!(completeness, Completeness::Complete);
     if is_whole && checksum.is_some_and(|stored| !fits_checksum(&bytes, &stored)) {
         return Ok(wrong("it does not fit the checksum in its .txncrc"));
     }
@@ -229,8 +229,8 @@ pub(super) fn check_aborted(
     let should: Vec<_> = aborted.iter().filter(known).collect();
     let is: Vec<_> = entries.iter().filter(known).collect();
     let fits = match completeness {
-        Completeness::Whole => should == is,
-        Completeness::SoFar => should.starts_with(&is),
+        Completeness::Complete => should == is,
+        Completeness::Partial => should.starts_with(&is),
     };
     Ok(match (fits, there) {
         (true, _) => None,

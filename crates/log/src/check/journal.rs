@@ -2,11 +2,11 @@
 //! checkpoints.
 
 use super::finding::{Finding, Meaning};
-use super::folder::Surroundings;
+use super::log_dir::CheckpointedState;
 use super::partition::PartitionReport;
 use crate::disk::{Disk, DiskError, OpenMode};
-use crate::folder::parts::Checkpoints;
-use crate::journal::{Key, Known, Replay};
+use crate::journal::{DurableOffsets, Key, Replay};
+use crate::log_dir::parts::Checkpoints;
 use headwater_types::{PartitionIndex, TopicId};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -15,28 +15,31 @@ use std::path::Path;
 #[derive(Debug)]
 pub struct JournalReport {
     /// For each log, its known offsets and whether the journal holds records of it.
-    logs: BTreeMap<Key, (Known, bool)>,
+    logs: BTreeMap<Key, (DurableOffsets, bool)>,
 }
 
 /// Reads the whole journal of a log directory, and changes nothing. A missing journal counts as empty.
 ///
 /// # Errors
 /// When a file cannot be read.
-pub fn check_journal(disk: &dyn Disk, folder: &Path) -> Result<JournalReport, DiskError> {
-    Ok(JournalReport { logs: Replay::read(disk, folder, OpenMode::Read)?.into_known() })
+pub fn check_journal(disk: &dyn Disk, log_dir: &Path) -> Result<JournalReport, DiskError> {
+    Ok(JournalReport { logs: Replay::read(disk, log_dir, OpenMode::Read)?.into_durable_offsets() })
 }
 
-/// Finds the files that startup would list in [`LogFolder::damaged_files`](crate::LogFolder::damaged_files), and
+/// Finds the files that startup would list in [`LogDir::damaged_files`](crate::LogDir::damaged_files), and
 /// changes nothing.
 ///
 /// # Errors
 /// When a file cannot be read.
-pub fn find_damaged_files(disk: &dyn Disk, folder: &Path) -> Result<Vec<Finding>, DiskError> {
-    let (_, mut names) = Checkpoints::load(disk, folder)?;
-    names.extend(Replay::read(disk, folder, OpenMode::Read)?.damaged_files());
+pub fn find_damaged_files(disk: &dyn Disk, log_dir: &Path) -> Result<Vec<Finding>, DiskError> {
+    let (_, mut names) = Checkpoints::load(disk, log_dir)?;
+    names.extend(Replay::read(disk, log_dir, OpenMode::Read)?.damaged_files());
     let problem =
         "it is damaged, so logs may lack their newest records, or serve deleted records again";
-    Ok(names.iter().map(|name| Finding::of(folder.join(name), Meaning::Damaged, problem)).collect())
+    Ok(names
+        .iter()
+        .map(|name| Finding::of(log_dir.join(name), Meaning::Damaged, problem))
+        .collect())
 }
 
 impl JournalReport {
@@ -46,14 +49,18 @@ impl JournalReport {
     }
 
     /// Moves the recovery point of a checked partition to the end of the records that its own files must have.
-    pub fn complete(&self, partition: &PartitionReport, around: Surroundings) -> Surroundings {
+    pub fn complete(
+        &self,
+        partition: &PartitionReport,
+        checkpointed_state: CheckpointedState,
+    ) -> CheckpointedState {
         let key = partition.topic_id.zip(partition.partition.as_ref().map(|(_, index)| *index));
         let Some((known, has_records)) = key.and_then(|key| self.logs.get(&key)) else {
-            return around;
+            return checkpointed_state;
         };
         let end = if *has_records { known.recovery_point } else { known.end };
         // A checkpoint from before a truncation may be too high.
-        let checkpointed = around.recovery_point.filter(|_| !known.truncated);
-        Surroundings { recovery_point: checkpointed.max(Some(end)), ..around }
+        let checkpointed = checkpointed_state.recovery_point.filter(|_| !known.truncated);
+        CheckpointedState { recovery_point: checkpointed.max(Some(end)), ..checkpointed_state }
     }
 }

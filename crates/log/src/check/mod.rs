@@ -2,27 +2,29 @@
 //!
 //! Nothing here needs an open log. [`check_partition`] is read-only and can run while a broker writes. It checks each
 //! batch's header, checksum and order, compares the indexes, snapshots and epochs with the batches, and finds leftover
-//! files. [`check_folder`] does the same for a log directory's own files. [`plan_repair`] describes what
+//! files. [`check_log_dir`] does the same for a log directory's own files. [`plan_repair`] describes what
 //! [`RepairPlan::execute`] would do.
 //!
 //! Problems are reported as [`Finding`]s, with the file, the byte position, the offsets and the meaning.
 
 mod adopt;
 mod choice;
+mod derived_state;
 mod finding;
-mod folder;
 mod index_checks;
 mod journal;
+mod log_dir;
 mod partition;
 mod rebuild;
 mod repair;
-mod shadow;
 mod walk;
 
 pub use adopt::{Source, SourcePartition, copy_partition, find_sources, remove_topic_id};
 pub use finding::{Finding, Meaning, OffsetRange, Severity};
-pub use folder::{FolderIdentity, FolderReport, Surroundings, check_folder, folder_identity};
 pub use journal::{JournalReport, check_journal, find_damaged_files};
+pub use log_dir::{
+    CheckpointedState, LogDirIdentity, LogDirReport, check_log_dir, log_dir_identity,
+};
 pub use partition::{
     CheckOptions, PartitionReport, check_partition, check_segment, find_first_gap,
 };
@@ -31,17 +33,28 @@ pub use repair::{NewEnd, RepairPlan, RepairStep, plan_repair};
 use crate::disk::{Disk, DiskError};
 use std::path::Path;
 
+// Former names, which released programs use.
+pub use self::CheckpointedState as Surroundings;
+pub use self::LogDirIdentity as FolderIdentity;
+pub use self::LogDirReport as FolderReport;
+pub use self::check_log_dir as check_folder;
+pub use self::check_whole_log_dir as check_whole_folder;
+pub use self::log_dir_identity as folder_identity;
+
 /// Checks a log directory and all its partitions, and returns the findings.
 ///
 /// # Errors
 /// The directory or a file in it cannot be read.
-pub fn check_whole_folder(disk: &dyn Disk, folder: &Path) -> Result<Vec<Finding>, DiskError> {
-    let report = check_folder(disk, folder)?;
+#[doc(alias = "check_whole_folder")]
+pub fn check_whole_log_dir(disk: &dyn Disk, log_dir: &Path) -> Result<Vec<Finding>, DiskError> {
+    let report = check_log_dir(disk, log_dir)?;
     let mut findings = report.findings.clone();
     for (topic, partition, path) in &report.partitions {
-        let around = report.surroundings(topic, *partition);
+        let checkpointed_state = report.checkpointed_state(topic, *partition);
         let options = CheckOptions { deep: true };
-        findings.extend(check_partition(disk, path, &around, options, &mut |_| {})?.findings);
+        findings.extend(
+            check_partition(disk, path, &checkpointed_state, options, &mut |_| {})?.findings,
+        );
     }
     Ok(findings)
 }

@@ -1,7 +1,7 @@
 //! Rebuilds indexes, snapshots and the leader epoch checkpoint from segments that hold only intact batches.
 
-use super::repair::write_if_other;
-use super::shadow::Shadow;
+use super::derived_state::DerivedState;
+use super::repair::write_if_changed;
 use crate::checkpoint::epochs_to_text;
 use crate::disk::{Disk, DiskError, DiskTask, OpenMode, read_whole};
 use crate::log::parts::{EPOCHS, file_path};
@@ -14,7 +14,7 @@ const INDEX_INTERVAL_BYTES: u32 = 4096;
 
 /// The files to rebuild.
 #[derive(Debug, Default)]
-pub(super) struct Wanted {
+pub(super) struct FilesToRebuild {
     /// Indexes of segments.
     pub indexes: BTreeSet<(i64, FileKind)>,
     /// Offsets of snapshots.
@@ -22,8 +22,8 @@ pub(super) struct Wanted {
     pub epochs: bool,
 }
 
-impl Wanted {
-    fn is_nothing(&self) -> bool {
+impl FilesToRebuild {
+    fn is_empty(&self) -> bool {
         self.indexes.is_empty() && self.snapshots.is_empty() && !self.epochs
     }
 }
@@ -32,42 +32,42 @@ impl Wanted {
 /// in `right`.
 pub(super) fn rebuild(
     disk: &dyn Disk,
-    folder: &Path,
+    dir: &Path,
     bases: &[i64],
     right: &BTreeSet<i64>,
-    mut wanted: Wanted,
+    mut wanted: FilesToRebuild,
 ) -> Result<(), DiskError> {
-    if wanted.is_nothing() {
+    if wanted.is_empty() {
         return Ok(());
     }
     let first = bases.first().copied().unwrap_or(0);
     let lines = match right.range(..=first).next_back() {
         Some(at) => {
-            let path = file_path(folder, *at, FileKind::Snapshot);
+            let path = file_path(dir, *at, FileKind::Snapshot);
             let bytes = read_whole(disk, &path, 1 << 30)?.unwrap_or_default();
             parse_snapshot(&bytes).unwrap_or_default()
         }
         None => Vec::new(),
     };
-    let mut shadow = Shadow::new(&lines, INDEX_INTERVAL_BYTES);
+    let mut derived = DerivedState::new(&lines, INDEX_INTERVAL_BYTES);
     let mut end = first;
     for base in bases.iter().copied() {
-        shadow.begin_segment(base);
-        let path = file_path(folder, base, FileKind::Log);
+        derived.begin_segment(base);
+        let path = file_path(dir, base, FileKind::Log);
         let file = disk.open(&path, OpenMode::Read)?;
         let mut scanner = Scanner::new(&*file, 0, file.length()?, WINDOW_WHOLE);
         end = end.max(base);
         while let Step::Batch(found) = scanner.step()? {
             let head = &found.head;
-            write_snapshots(disk, folder, &shadow, &mut wanted.snapshots, head.base)?;
+            write_snapshots(disk, dir, &derived, &mut wanted.snapshots, head.base)?;
             let marker = match head.is_control() && head.producer >= 0 {
                 true => Marker::parse(&scanner.read(&found)?),
                 false => None,
             };
-            shadow.note(&found, marker.as_ref());
+            derived.apply(&found, marker.as_ref());
             end = head.last.saturating_add(1);
         }
-        let indexes = shadow.indexes();
+        let indexes = derived.indexes();
         let checksum = match indexes.aborted.is_empty() {
             true => Vec::new(),
             false => crate::log::aborted_checksum(&indexes.aborted),
@@ -79,21 +79,21 @@ pub(super) fn rebuild(
             (FileKind::TimeIndex, indexes.times),
             (FileKind::OffsetIndex, indexes.offsets),
         ] {
-            let path = file_path(folder, base, kind);
+            let path = file_path(dir, base, kind);
             let index = if kind == FileKind::TxnChecksum { FileKind::TxnIndex } else { kind };
             match wanted.indexes.contains(&(base, index)) {
                 false => {}
                 true if bytes.is_empty() && index == FileKind::TxnIndex => {
                     disk.run(&DiskTask::Unlink(path))?;
                 }
-                true => write_if_other(disk, &path, &bytes)?,
+                true => write_if_changed(disk, &path, &bytes)?,
             }
         }
     }
-    write_snapshots(disk, folder, &shadow, &mut wanted.snapshots, end)?;
+    write_snapshots(disk, dir, &derived, &mut wanted.snapshots, end)?;
     if wanted.epochs {
-        let text = epochs_to_text(shadow.epochs.entries());
-        write_if_other(disk, &folder.join(EPOCHS), text.as_bytes())?;
+        let text = epochs_to_text(derived.epochs.entries());
+        write_if_changed(disk, &dir.join(EPOCHS), text.as_bytes())?;
     }
     Ok(())
 }
@@ -101,15 +101,15 @@ pub(super) fn rebuild(
 /// Writes the snapshots that are due before an offset.
 fn write_snapshots(
     disk: &dyn Disk,
-    folder: &Path,
-    shadow: &Shadow,
+    dir: &Path,
+    derived: &DerivedState,
     due: &mut BTreeSet<i64>,
     up_to: i64,
 ) -> Result<(), DiskError> {
     while due.first().is_some_and(|at| *at <= up_to) {
         let Some(at) = due.pop_first() else { break };
-        let path = file_path(folder, at, FileKind::Snapshot);
-        write_if_other(disk, &path, &shadow.producers.to_snapshot())?;
+        let path = file_path(dir, at, FileKind::Snapshot);
+        write_if_changed(disk, &path, &derived.producers.to_snapshot())?;
     }
     Ok(())
 }

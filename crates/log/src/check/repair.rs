@@ -6,12 +6,12 @@
 //! same files. An intact batch is never lost.
 
 use super::finding::{Finding, Meaning, OffsetRange};
-use super::folder::Surroundings;
-use super::partition::{CheckOptions, DAMAGED, Edit, Examined, PartitionReport, examine};
-use super::rebuild::{Wanted, rebuild};
+use super::log_dir::CheckpointedState;
+use super::partition::{CheckOptions, CheckOutcome, DAMAGED, Edit, PartitionReport, run_check};
+use super::rebuild::{FilesToRebuild, rebuild};
 use super::walk::header_bytes;
 use crate::disk::{Disk, DiskError, DiskFile, DiskTask, OpenMode, read_whole, write_whole_durably};
-use crate::log::parts::{EPOCHS, METADATA, file_path, write_again};
+use crate::log::parts::{EPOCHS, METADATA, file_path, rewrite_range};
 use crate::log::{ActiveProducer, FileKind, FileName, finish_swaps};
 use headwater_types::{EndOffset, Offset};
 use std::fmt;
@@ -108,8 +108,8 @@ pub struct NewEnd {
 
 impl fmt::Display for NewEnd {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { at, lost, begins_anew } = self;
-        match begins_anew {
+        let Self { at, lost, begins_anew: is_replacement } = self;
+        match is_replacement {
             true => write!(f, "start empty at offset {at}: {lost} are lost"),
             false => write!(f, "continue at offset {at}: {lost} are lost"),
         }
@@ -119,11 +119,11 @@ impl fmt::Display for NewEnd {
 /// The plan for repairing one partition.
 #[derive(Debug)]
 pub struct RepairPlan {
-    examined: Examined,
-    around: Surroundings,
+    outcome: CheckOutcome,
+    checkpointed_state: CheckpointedState,
     steps: Vec<RepairStep>,
     new_end: Option<NewEnd>,
-    left: Vec<Finding>,
+    unrepairable: Vec<Finding>,
 }
 
 /// Checks a partition directory and plans its repair, without changing anything. A missing directory counts as empty.
@@ -132,26 +132,26 @@ pub struct RepairPlan {
 /// The directory or a file in it cannot be read.
 pub fn plan_repair(
     disk: &dyn Disk,
-    folder: &Path,
-    around: &Surroundings,
+    dir: &Path,
+    checkpointed_state: &CheckpointedState,
     progress: &mut dyn FnMut(u64),
 ) -> Result<RepairPlan, DiskError> {
-    let examined = examine(disk, folder, around, CheckOptions::default(), progress)?;
+    let outcome = run_check(disk, dir, checkpointed_state, CheckOptions::default(), progress)?;
     let mut plan = RepairPlan {
-        examined,
-        around: *around,
+        outcome,
+        checkpointed_state: *checkpointed_state,
         steps: Vec::new(),
         new_end: None,
-        left: Vec::new(),
+        unrepairable: Vec::new(),
     };
-    plan.make();
+    plan.plan_steps();
     Ok(plan)
 }
 
 impl RepairPlan {
     /// The report of the check.
     pub fn report(&self) -> &PartitionReport {
-        &self.examined.report
+        &self.outcome.report
     }
 
     /// The planned steps, in order.
@@ -171,12 +171,12 @@ impl RepairPlan {
 
     /// The findings that this repair cannot fix.
     pub fn left(&self) -> &[Finding] {
-        &self.left
+        &self.unrepairable
     }
 
     /// Producers with a transaction that is open at the log's end.
     pub fn open_transactions(&self) -> impl Iterator<Item = &ActiveProducer> {
-        self.examined.producers.iter().filter(|producer| producer.transaction_start.is_some())
+        self.outcome.producers.iter().filter(|producer| producer.transaction_start.is_some())
     }
 
     /// Offsets of which the records are lost.
@@ -194,15 +194,15 @@ impl RepairPlan {
     /// Where the log continues, if `finding` reports a missing tail.
     fn new_end_after(&self, finding: &Finding) -> Option<NewEnd> {
         let lost = finding.offsets.filter(|_| finding.meaning == Meaning::Missing)?;
-        let begins_anew = self.examined.segments.is_empty();
+        let is_replacement = self.outcome.segments.is_empty();
         // If all segments are lost, skip their offsets, so that offsets which consumers have committed are not reused.
-        let at = if begins_anew { lost.end? } else { self.examined.report.end };
-        Some(NewEnd { at, lost, begins_anew })
+        let at = if is_replacement { lost.end? } else { self.outcome.report.end };
+        Some(NewEnd { at, lost, begins_anew: is_replacement })
     }
 
-    fn make(&mut self) {
-        for finding in &self.examined.report.findings {
-            if self.examined.missing.iter().any(|(_, missing)| missing == finding) {
+    fn plan_steps(&mut self) {
+        for finding in &self.outcome.report.findings {
+            if self.outcome.missing.iter().any(|(_, missing)| missing == finding) {
                 let (file, offsets) = (finding.file.clone(), finding.offsets);
                 self.steps.push(RepairStep::TakeOut {
                     file,
@@ -259,13 +259,13 @@ impl RepairPlan {
                     Meaning::Unreadable | Meaning::Damaged | Meaning::Missing | Meaning::TornTail,
                     _,
                 ) => {
-                    self.left.push(finding.clone());
+                    self.unrepairable.push(finding.clone());
                     continue;
                 }
             };
             self.steps.push(step);
         }
-        self.rebuild_behind_edits();
+        self.rebuild_after_edits();
         self.steps.sort_by_key(|step| match step {
             RepairStep::FinishSwap { .. } => 0,
             RepairStep::TakeOut { .. } | RepairStep::MendHeader { .. } => 1,
@@ -277,15 +277,15 @@ impl RepairPlan {
     /// A snapshot is rebuilt only at a segment's base offset or at the log end. Beyond the end, it would describe lost
     /// batches.
     fn may_have_snapshot(&self, at: i64) -> bool {
-        let end = self.examined.report.end.0;
-        at == end || at < end && self.examined.segments.contains_key(&at)
+        let end = self.outcome.report.end.0;
+        at == end || at < end && self.outcome.segments.contains_key(&at)
     }
 
     /// Adds steps for the indexes and snapshots that the segment edits invalidate.
-    fn rebuild_behind_edits(&mut self) {
-        let folder = self.examined.report.folder.clone();
+    fn rebuild_after_edits(&mut self) {
+        let dir = self.outcome.report.folder.clone();
         let edited: Vec<i64> = self
-            .examined
+            .outcome
             .segments
             .iter()
             .filter(|(_, (_, edits))| !edits.is_empty())
@@ -293,19 +293,19 @@ impl RepairPlan {
             .collect();
         for base in &edited {
             for kind in [FileKind::OffsetIndex, FileKind::TimeIndex] {
-                self.steps.push(RepairStep::Rebuild { file: file_path(&folder, *base, kind) });
+                self.steps.push(RepairStep::Rebuild { file: file_path(&dir, *base, kind) });
             }
         }
         // Remove later snapshots, because they include producer state from the lost batches. The state is rebuilt from
         // the remaining batches when needed.
         let cut = self
-            .examined
+            .outcome
             .segments
             .iter()
             .find(|(_, (_, edits))| edits.iter().any(|edit| edit.head.is_none()));
         let Some((first, _)) = cut else { return };
-        for at in self.examined.snapshots.iter().filter(|at| *at > first) {
-            let file = file_path(&folder, *at, FileKind::Snapshot);
+        for at in self.outcome.snapshots.iter().filter(|at| *at > first) {
+            let file = file_path(&dir, *at, FileKind::Snapshot);
             self.steps.push(RepairStep::Remove { file });
         }
     }
@@ -320,23 +320,24 @@ impl RepairPlan {
         disk: &dyn Disk,
         progress: &mut dyn FnMut(u64),
     ) -> Result<PartitionReport, DiskError> {
-        let folder = self.examined.report.folder.clone();
-        self.write_unsynced_again(disk)?;
+        let dir = self.outcome.report.folder.clone();
+        self.rewrite_unsynced(disk)?;
         if let Some(new_end) = self.new_end {
-            self.around.recovery_point = Some(new_end.at);
+            self.checkpointed_state.recovery_point = Some(new_end.at);
             if new_end.begins_anew {
-                self.around.log_start = Offset(new_end.at.0);
-                disk.create_folder(&folder)?;
+                self.checkpointed_state.log_start = Offset(new_end.at.0);
+                disk.create_folder(&dir)?;
                 // The empty segment's name gives the next startup the offset at which the log continues.
-                write_whole_durably(disk, &file_path(&folder, new_end.at.0, FileKind::Log), &[])?;
-                self.examined.segments.insert(new_end.at.0, (0, Vec::new()));
+                write_whole_durably(disk, &file_path(&dir, new_end.at.0, FileKind::Log), &[])?;
+                self.outcome.segments.insert(new_end.at.0, (0, Vec::new()));
             }
         }
-        if finish_swaps(disk, &folder, &disk.list(&folder)?)? {
+        if finish_swaps(disk, &dir, &disk.list(&dir)?)? {
             // Finishing the swaps changed the segments, so plan again.
-            return plan_repair(disk, &folder, &self.around, progress)?.execute(disk, progress);
+            return plan_repair(disk, &dir, &self.checkpointed_state, progress)?
+                .execute(disk, progress);
         }
-        let mut wanted = Wanted::default();
+        let mut wanted = FilesToRebuild::default();
         for step in &self.steps {
             match step {
                 RepairStep::Remove { file } => disk.run(&DiskTask::Unlink(file.clone()))?,
@@ -361,41 +362,42 @@ impl RepairPlan {
                 _ => {}
             }
         }
-        for (base, (length, edits)) in &self.examined.segments {
+        for (base, (length, edits)) in &self.outcome.segments {
             if !edits.is_empty() {
-                rewrite(disk, &folder, *base, *length, edits)?;
+                rewrite(disk, &dir, *base, *length, edits)?;
                 wanted.indexes.extend(INDEXES.map(|kind| (*base, kind)));
             }
         }
-        let bases: Vec<i64> = self.examined.segments.keys().copied().collect();
-        rebuild(disk, &folder, &bases, &self.examined.snapshots, wanted)?;
-        sync_all(disk, &folder)?;
-        let after = examine(disk, &folder, &self.around, CheckOptions::default(), progress)?;
-        give_up_missing(disk, after, self.around.log_start)
+        let bases: Vec<i64> = self.outcome.segments.keys().copied().collect();
+        rebuild(disk, &dir, &bases, &self.outcome.snapshots, wanted)?;
+        sync_all(disk, &dir)?;
+        let after =
+            run_check(disk, &dir, &self.checkpointed_state, CheckOptions::default(), progress)?;
+        accept_gaps(disk, after, self.checkpointed_state.log_start)
     }
 
     /// A failed sync of the broker may have left records only in the page cache, and no later sync writes them.
-    fn write_unsynced_again(&self, disk: &dyn Disk) -> Result<(), DiskError> {
-        let point = self.around.recovery_point.unwrap_or(EndOffset(0));
-        let mut end = self.examined.report.end.0;
-        for (&base, &(length, _)) in self.examined.segments.iter().rev() {
+    fn rewrite_unsynced(&self, disk: &dyn Disk) -> Result<(), DiskError> {
+        let point = self.checkpointed_state.recovery_point.unwrap_or(EndOffset(0));
+        let mut end = self.outcome.report.end.0;
+        for (&base, &(length, _)) in self.outcome.segments.iter().rev() {
             if std::mem::replace(&mut end, base) <= point.0 {
                 break;
             }
-            let path = file_path(&self.examined.report.folder, base, FileKind::Log);
-            write_again(&*disk.open(&path, OpenMode::ReadWrite)?, 0, length)?;
+            let path = file_path(&self.outcome.report.folder, base, FileKind::Log);
+            rewrite_range(&*disk.open(&path, OpenMode::ReadWrite)?, 0, length)?;
         }
         Ok(())
     }
 }
 
 /// Durably allows the gaps that lost segments and a repair have left. Returns the report without them.
-fn give_up_missing(
+fn accept_gaps(
     disk: &dyn Disk,
-    examined: Examined,
+    outcome: CheckOutcome,
     start: Offset,
 ) -> Result<PartitionReport, DiskError> {
-    let Examined { mut report, coverage, missing, segments, .. } = examined;
+    let CheckOutcome { mut report, coverage, missing, segments, .. } = outcome;
     let (Some(mut coverage), Some(&first)) = (coverage, segments.keys().next()) else {
         return Ok(report);
     };
@@ -415,15 +417,15 @@ fn give_up_missing(
 /// Rewrites a segment with its edits.
 fn rewrite(
     disk: &dyn Disk,
-    folder: &Path,
+    dir: &Path,
     base: i64,
     length: u64,
     edits: &[Edit],
 ) -> Result<(), DiskError> {
-    let path = file_path(folder, base, FileKind::Log);
+    let path = file_path(dir, base, FileKind::Log);
     let file = disk.open(&path, OpenMode::Read)?;
     for edit in edits {
-        keep_aside(disk, &*file, &path, edit)?;
+        save_removed_bytes(disk, &*file, &path, edit)?;
     }
     let cleaned_path = with_suffix(&path, ".cleaned");
     let cleaned = disk.open(&cleaned_path, OpenMode::Truncate)?;
@@ -445,21 +447,21 @@ fn rewrite(
     cleaned.sync()?;
     // Remove the indexes first: a missing index is rebuilt, but a stale one might be trusted.
     for kind in INDEXES {
-        let index = file_path(folder, base, kind);
+        let index = file_path(dir, base, kind);
         disk.forget_shared(&index);
         disk.run(&DiskTask::Unlink(index))?;
     }
-    disk.run(&DiskTask::SyncFolder(folder.to_owned()))?;
+    disk.run(&DiskTask::SyncFolder(dir.to_owned()))?;
     let swap = with_suffix(&path, ".swap");
     disk.rename(&cleaned_path, &swap)?;
-    disk.run(&DiskTask::SyncFolder(folder.to_owned()))?;
+    disk.run(&DiskTask::SyncFolder(dir.to_owned()))?;
     disk.forget_shared(&path);
     disk.rename(&swap, &path)?;
-    disk.run(&DiskTask::SyncFolder(folder.to_owned()))
+    disk.run(&DiskTask::SyncFolder(dir.to_owned()))
 }
 
 /// Saves the bytes that an edit removes in a side file.
-fn keep_aside(
+fn save_removed_bytes(
     disk: &dyn Disk,
     file: &dyn DiskFile,
     path: &Path,
@@ -478,7 +480,7 @@ fn keep_aside(
         };
         let aside = with_suffix(path, &suffix);
         match disk.open(&aside, OpenMode::Read) {
-            Ok(kept) if same(file, edit.position, end, &*kept)? => return Ok(()),
+            Ok(kept) if has_same_bytes(file, edit.position, end, &*kept)? => return Ok(()),
             // This file is from another repair, so try the next name.
             Ok(_) => number += 1,
             Err(error) if error.is_not_found() => {
@@ -497,7 +499,12 @@ fn header_bytes_max() -> u64 {
     crate::log::parts::HEAD_BYTES as u64
 }
 
-fn same(file: &dyn DiskFile, from: u64, end: u64, other: &dyn DiskFile) -> Result<bool, DiskError> {
+fn has_same_bytes(
+    file: &dyn DiskFile,
+    from: u64,
+    end: u64,
+    other: &dyn DiskFile,
+) -> Result<bool, DiskError> {
     if other.length()? != end - from {
         return Ok(false);
     }
@@ -545,15 +552,15 @@ pub(super) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 }
 
 /// Syncs all files in a directory, and the directory itself.
-pub(super) fn sync_all(disk: &dyn Disk, folder: &Path) -> Result<(), DiskError> {
-    for entry in disk.list(folder)?.into_iter().filter(|entry| !entry.is_folder) {
-        disk.open(&folder.join(entry.name), OpenMode::ReadWrite)?.sync()?;
+pub(super) fn sync_all(disk: &dyn Disk, dir: &Path) -> Result<(), DiskError> {
+    for entry in disk.list(dir)?.into_iter().filter(|entry| !entry.is_folder) {
+        disk.open(&dir.join(entry.name), OpenMode::ReadWrite)?.sync()?;
     }
-    disk.run(&DiskTask::SyncFolder(folder.to_owned()))
+    disk.run(&DiskTask::SyncFolder(dir.to_owned()))
 }
 
 /// Writes a file unless it already has this content.
-pub(super) fn write_if_other(
+pub(super) fn write_if_changed(
     disk: &dyn Disk,
     path: &Path,
     content: &[u8],

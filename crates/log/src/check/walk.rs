@@ -1,16 +1,16 @@
 //! Scans a segment that may hold arbitrary bytes, and continues after damaged parts.
 //!
 //! A batch's checksum does not cover its first 17 bytes: base offset, length, leader epoch and magic. If only those are
-//! wrong, the records are intact and the header is inferred from the neighbouring batches: a [`Piece::Mendable`]. Any
-//! other damage is a [`Piece::Broken`] up to the next intact batch.
+//! wrong, the records are intact and the header is inferred from the neighbouring batches: a [`ScanItem::Repairable`]. Any
+//! other damage is a [`ScanItem::Corrupt`] up to the next intact batch.
 //!
 //! A batch with a wrong base offset looks like a batch that a misdirected write put over another. The only difference
 //! is that the misdirected batch also appears elsewhere in the log.
 
-use super::choice::{Chosen, Place, is_out_of_order};
+use super::choice::{BatchLocation, ChosenBatches, is_out_of_order};
 use crate::disk::{DiskError, DiskFile};
-use crate::log::parts::{EpochCache, HEAD_BYTES, Head, WINDOW_LOOKUP, relative};
-use crate::log::{Found, Scanner, Step, WINDOW_WHOLE};
+use crate::log::parts::{EpochCache, HEAD_BYTES, ParsedHeader, WINDOW_LOOKUP, relative};
+use crate::log::{ScannedBatch, Scanner, Step, WINDOW_WHOLE};
 use headwater_types::Offset;
 
 /// The information about a segment that is known before the scan.
@@ -30,18 +30,18 @@ pub(super) struct Bounds {
 
 /// The result of one step of the scan.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Piece {
+pub(super) enum ScanItem {
     /// An intact batch with plausible offsets.
-    Good(Found),
+    Intact(ScannedBatch),
     /// A repairable batch, with its corrected header.
-    Mendable { found: Found, problem: String },
+    Repairable { found: ScannedBatch, problem: String },
     /// Bytes that are not a usable batch.
-    Broken(Broken),
+    Corrupt(CorruptRange),
 }
 
 /// Bytes that are not a batch, or a batch that is damaged or misplaced.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Broken {
+pub(super) struct CorruptRange {
     pub position: u64,
     pub end: u64,
     /// The first offset that is missing.
@@ -64,7 +64,7 @@ pub(super) struct Walker<'a> {
     /// Epoch of the batch before.
     epoch: i32,
     /// The batches that belong to the log. Computed at the first anomaly.
-    chosen: Option<Chosen>,
+    chosen: Option<ChosenBatches>,
 }
 
 /// The number of bytes read at a time in the search for the next batch.
@@ -101,27 +101,29 @@ impl<'a> Walker<'a> {
     }
 
     /// The bytes of a batch.
-    pub fn read(&self, found: &Found) -> Result<Vec<u8>, DiskError> {
+    pub fn read(&self, found: &ScannedBatch) -> Result<Vec<u8>, DiskError> {
         self.scanner.read(found)
     }
 
-    pub fn next(&mut self) -> Result<Option<Piece>, DiskError> {
+    pub fn next(&mut self) -> Result<Option<ScanItem>, DiskError> {
         let piece = match self.scanner.step()? {
             Step::End => return Ok(None),
-            Step::Broken { position, problem } => self.broken(position, problem, None)?,
-            Step::Batch(found) if !self.scanner.checksum_is_right(&found)? => {
-                self.broken(found.position, "its checksum is wrong", Some(found))?
+            Step::Corrupt { position, problem } => {
+                self.handle_corruption(position, problem, None)?
             }
-            Step::Batch(found) => self.place(found)?,
+            Step::Batch(found) if !self.scanner.has_valid_checksum(&found)? => {
+                self.handle_corruption(found.position, "its checksum is wrong", Some(found))?
+            }
+            Step::Batch(found) => self.check_offsets(found)?,
         };
         let piece = self.check_epoch(piece)?;
         match &piece {
-            Piece::Good(found) | Piece::Mendable { found, .. } => {
+            ScanItem::Intact(found) | ScanItem::Repairable { found, .. } => {
                 self.expected = found.head.last.saturating_add(1);
                 self.epoch = self.epoch.max(found.head.epoch);
             }
             // Restart the scanner after the damaged bytes.
-            Piece::Broken(broken) => {
+            ScanItem::Corrupt(broken) => {
                 self.scanner = Scanner::new(self.file, broken.end, self.length, WINDOW_WHOLE);
             }
         }
@@ -129,33 +131,33 @@ impl<'a> Walker<'a> {
     }
 
     /// Checks whether the offsets of a batch with a valid checksum fit its position.
-    fn place(&mut self, found: Found) -> Result<Piece, DiskError> {
+    fn check_offsets(&mut self, found: ScannedBatch) -> Result<ScanItem, DiskError> {
         let head = found.head;
         if head.base == self.expected && self.fits(&head, None) {
-            return Ok(Piece::Good(found));
+            return Ok(ScanItem::Intact(found));
         }
         let problem = if head.base < self.expected {
             format!("it begins at offset {}, which has gone by", head.base)
         } else {
             format!("its offsets {}..{} do not fit what follows", head.base, head.last)
         };
-        let follower = self.good_at(found.end())?.map(|next| next.head.base);
-        if let Some(mended) = self.mended(&found, self.until(found.end(), follower))
-            && !self.stands_elsewhere(&found)?
+        let follower = self.intact_batch_at(found.end())?.map(|next| next.head.base);
+        if let Some(mended) = self.repair_offsets(&found, self.offset_after(found.end(), follower))
+            && !self.appears_elsewhere(&found)?
         {
-            return Ok(Piece::Mendable { found: mended, problem });
+            return Ok(ScanItem::Repairable { found: mended, problem });
         }
         let belongs = self.chosen(found.position)?.contains(&found);
-        let until = self.goes_on(found.end())?;
+        let until = self.resume_offset(found.end())?;
         if belongs && head.base >= self.expected && self.fits(&head, until) {
             // A gap: offsets that compaction, a repair or an ended transaction left out.
-            return Ok(Piece::Good(found));
+            return Ok(ScanItem::Intact(found));
         }
         let chosen = self.chosen(found.position)?;
-        let followed = chosen.behind(found.end()).is_some();
-        let next = chosen.behind(found.position.saturating_add(1));
+        let followed = chosen.first_from(found.end()).is_some();
+        let next = chosen.first_from(found.position.saturating_add(1));
         let end = next.map_or(found.end(), |next| next.position.min(found.end()));
-        Ok(Piece::Broken(Broken {
+        Ok(ScanItem::Corrupt(CorruptRange {
             position: found.position,
             end,
             first: self.expected,
@@ -167,7 +169,7 @@ impl<'a> Walker<'a> {
 
     /// Whether the same batch also appears elsewhere in the segment. A misdirected copy must not get the offsets of the
     /// batch that it overwrote.
-    fn stands_elsewhere(&self, found: &Found) -> Result<bool, DiskError> {
+    fn appears_elsewhere(&self, found: &ScannedBatch) -> Result<bool, DiskError> {
         for from in [0, found.end()] {
             let mut scanner = Scanner::new(self.file, from, self.length, WINDOW_WHOLE);
             while let Step::Batch(other) = scanner.step()? {
@@ -181,32 +183,35 @@ impl<'a> Walker<'a> {
     }
 
     /// The batch with corrected offsets, if it exactly fills the gap between its neighbours.
-    fn mended(&self, found: &Found, until: Option<i64>) -> Option<Found> {
+    fn repair_offsets(&self, found: &ScannedBatch, until: Option<i64>) -> Option<ScannedBatch> {
         let span = found.head.last.checked_sub(found.head.base)?;
         let last = self.expected.checked_add(span)?;
         let closes = found.head.magic == 2 && until == last.checked_add(1);
-        closes.then_some(Found { head: Head { base: self.expected, last, ..found.head }, ..*found })
+        closes.then_some(ScannedBatch {
+            head: ParsedHeader { base: self.expected, last, ..found.head },
+            ..*found
+        })
     }
 
-    fn broken(
+    fn handle_corruption(
         &mut self,
         position: u64,
         problem: &str,
-        believed: Option<Found>,
-    ) -> Result<Piece, DiskError> {
+        believed: Option<ScannedBatch>,
+    ) -> Result<ScanItem, DiskError> {
         let mut end = None;
         if let Some(found) = &believed {
-            let next = self.good_at(found.end())?;
+            let next = self.intact_batch_at(found.end())?;
             let goes_on = next.is_some_and(|next| self.is_plausible(&next.head));
             end = (goes_on || found.end() == self.length).then_some(found.end());
         }
         // The length field may be damaged too, so an intact batch may begin before the declared end.
         let next = self.resync(position.saturating_add(1))?;
         let end = end.map_or(next, |end| end.min(next));
-        let until = self.goes_on(end)?;
-        if let Some(found) = self.mend_length(position, end, until)? {
+        let until = self.resume_offset(end)?;
+        if let Some(found) = self.repair_length(position, end, until)? {
             self.scanner = Scanner::new(self.file, end, self.length, WINDOW_WHOLE);
-            return Ok(Piece::Mendable { found, problem: problem.to_owned() });
+            return Ok(ScanItem::Repairable { found, problem: problem.to_owned() });
         }
         // Trust the offsets of the neighbours over those in the damaged header.
         let own = believed.map(|found| found.head).filter(|head| head.base >= self.expected);
@@ -214,7 +219,7 @@ impl<'a> Walker<'a> {
             (None, Some(head)) => (head.base, Some(head.last.saturating_add(1))),
             (until, _) => (self.expected, until),
         };
-        Ok(Piece::Broken(Broken {
+        Ok(ScanItem::Corrupt(CorruptRange {
             position,
             end,
             first,
@@ -226,12 +231,12 @@ impl<'a> Walker<'a> {
 
     /// Returns the corrected batch if the bytes up to `end` are a batch whose only errors are in its length, magic or
     /// base offset.
-    fn mend_length(
+    fn repair_length(
         &mut self,
         position: u64,
         end: u64,
         until: Option<i64>,
-    ) -> Result<Option<Found>, DiskError> {
+    ) -> Result<Option<ScannedBatch>, DiskError> {
         let mut header = [0; HEAD_BYTES];
         let size = end.saturating_sub(position);
         let Ok(length) = i32::try_from(size.saturating_sub(12)) else { return Ok(None) };
@@ -244,10 +249,10 @@ impl<'a> Walker<'a> {
             let base = base.map(i64::to_be_bytes);
             let base = base.as_ref().map(|bytes| (0, bytes.as_slice()));
             for (at, bytes) in patches.iter().copied().chain(base) {
-                let places = header.iter_mut().skip(at);
-                places.zip(bytes).for_each(|(place, byte)| *place = *byte);
+                let locations = header.iter_mut().skip(at);
+                locations.zip(bytes).for_each(|(location, byte)| *location = *byte);
             }
-            Head::parse(&header)
+            ParsedHeader::parse(&header)
         };
         let own = patched(&header, None).filter(|head| {
             head.base >= self.expected && self.fits(head, until) && self.is_plausible(head)
@@ -255,17 +260,17 @@ impl<'a> Walker<'a> {
         let Some(head) = own.or_else(|| patched(&header, Some(self.expected))) else {
             return Ok(None);
         };
-        let found = Found { head, position };
-        let fits = self.fits(&head, until) && self.scanner.checksum_is_right(&found)?;
+        let found = ScannedBatch { head, position };
+        let fits = self.fits(&head, until) && self.scanner.has_valid_checksum(&found)?;
         Ok(fits.then_some(found))
     }
 
     /// Corrects a leader epoch that is lower than the previous one, or too high for the following batches.
-    fn check_epoch(&mut self, piece: Piece) -> Result<Piece, DiskError> {
+    fn check_epoch(&mut self, piece: ScanItem) -> Result<ScanItem, DiskError> {
         let (found, problem) = match piece {
-            Piece::Good(found) => (found, None),
-            Piece::Mendable { found, problem } => (found, Some(problem)),
-            Piece::Broken(_) => return Ok(piece),
+            ScanItem::Intact(found) => (found, None),
+            ScanItem::Repairable { found, problem } => (found, Some(problem)),
+            ScanItem::Corrupt(_) => return Ok(piece),
         };
         let epoch = found.head.epoch;
         let right = if epoch == self.epoch || epoch < 0 || found.head.magic < 2 {
@@ -273,23 +278,23 @@ impl<'a> Walker<'a> {
         } else if epoch < self.epoch {
             Some(self.epoch)
         } else {
-            self.epoch_instead(&found)?
+            self.corrected_epoch(&found)?
         };
         Ok(match (right, problem) {
-            (None, None) => Piece::Good(found),
-            (None, Some(problem)) => Piece::Mendable { found, problem },
+            (None, None) => ScanItem::Intact(found),
+            (None, Some(problem)) => ScanItem::Repairable { found, problem },
             (Some(right), problem) => {
                 let own = format!("its leader epoch is {epoch} between batches of {right}");
                 let problem = problem.map_or(own.clone(), |problem| format!("{problem}; {own}"));
-                let head = Head { epoch: right, ..found.head };
-                Piece::Mendable { found: Found { head, ..found }, problem }
+                let head = ParsedHeader { epoch: right, ..found.head };
+                ScanItem::Repairable { found: ScannedBatch { head, ..found }, problem }
             }
         })
     }
 
     /// The correct epoch for a batch whose epoch is higher than all earlier ones, if that epoch is wrong. Trusting a
     /// wrong epoch would make those of all following batches look wrong.
-    fn epoch_instead(&mut self, found: &Found) -> Result<Option<i32>, DiskError> {
+    fn corrected_epoch(&mut self, found: &ScannedBatch) -> Result<Option<i32>, DiskError> {
         let (before, epoch) = (self.epoch, found.head.epoch);
         let epochs = self.bounds.epochs.as_ref();
         let known = epochs.and_then(|epochs| epochs.epoch_of(Offset(found.head.base)));
@@ -298,8 +303,8 @@ impl<'a> Walker<'a> {
             return Ok(None);
         }
         let (next_base, next_epoch) = (self.bounds.next_base, self.bounds.next_epoch);
-        let places = self.chosen(found.position)?.all_behind(found.end());
-        let behind = places.iter().map(|place| place.epoch).chain(next_epoch);
+        let locations = self.chosen(found.position)?.all_from(found.end());
+        let behind = locations.iter().map(|location| location.epoch).chain(next_epoch);
         let behind: Vec<i32> = behind.filter(|next| *next >= before.max(0)).collect();
         let Some(first) = behind.iter().copied().find(|next| *next < epoch) else {
             // For the last batch of a closed segment, trust the epoch checkpoint, which was written when the segment
@@ -315,13 +320,13 @@ impl<'a> Walker<'a> {
     }
 
     /// The offset at which the log continues after the position `end`.
-    fn until(&self, end: u64, follower: Option<i64>) -> Option<i64> {
+    fn offset_after(&self, end: u64, follower: Option<i64>) -> Option<i64> {
         let at_end = end >= self.length;
         let behind = self.bounds.next_base.or(self.bounds.known_end.filter(|_| at_end));
         follower.or(behind.filter(|behind| *behind >= self.expected))
     }
 
-    fn fits(&self, head: &Head, until: Option<i64>) -> bool {
+    fn fits(&self, head: &ParsedHeader, until: Option<i64>) -> bool {
         // A closed segment may exceed the range of relative offsets, because compaction in Kafka before 2.0 merged
         // small segments that way.
         (relative(self.bounds.base, head.last).is_some() || self.bounds.next_base.is_some())
@@ -331,7 +336,7 @@ impl<'a> Walker<'a> {
     }
 
     /// Whether bytes found by a search are plausible as a batch header.
-    fn is_plausible(&self, head: &Head) -> bool {
+    fn is_plausible(&self, head: &ParsedHeader) -> bool {
         let records = head.last.saturating_sub(head.base).saturating_add(1);
         head.base >= self.expected
             && self.fits(head, None)
@@ -341,10 +346,10 @@ impl<'a> Walker<'a> {
     }
 
     /// The intact batch at a position, regardless of its offsets.
-    fn good_at(&self, position: u64) -> Result<Option<Found>, DiskError> {
+    fn intact_batch_at(&self, position: u64) -> Result<Option<ScannedBatch>, DiskError> {
         let mut scanner = Scanner::new(self.file, position, self.length, WINDOW_LOOKUP);
         match scanner.step()? {
-            Step::Batch(found) if scanner.checksum_is_right(&found)? => Ok(Some(found)),
+            Step::Batch(found) if scanner.has_valid_checksum(&found)? => Ok(Some(found)),
             _ => Ok(None),
         }
     }
@@ -352,30 +357,30 @@ impl<'a> Walker<'a> {
     /// The position of the next chosen batch after damage, or the end of the segment.
     fn resync(&mut self, from: u64) -> Result<u64, DiskError> {
         let length = self.length;
-        Ok(self.chosen(from)?.behind(from).map_or(length, |place| place.position))
+        Ok(self.chosen(from)?.first_from(from).map_or(length, |location| location.position))
     }
 
     /// The offset at which the log continues after the position `end`.
-    fn goes_on(&mut self, end: u64) -> Result<Option<i64>, DiskError> {
-        Ok(match self.chosen(end)?.behind(end).map(|place| place.base) {
-            Some(next) => self.until(end, Some(next)),
+    fn resume_offset(&mut self, end: u64) -> Result<Option<i64>, DiskError> {
+        Ok(match self.chosen(end)?.first_from(end).map(|location| location.base) {
+            Some(next) => self.offset_after(end, Some(next)),
             // No chosen batch follows, so the rest of the segment will be removed.
-            None => self.until(self.length, None),
+            None => self.offset_after(self.length, None),
         })
     }
 
     /// The batches that belong to the log, from the position `from` on.
-    fn chosen(&mut self, from: u64) -> Result<&Chosen, DiskError> {
+    fn chosen(&mut self, from: u64) -> Result<&ChosenBatches, DiskError> {
         if self.chosen.is_none() {
             let mut found = Vec::new();
             let mut scanner = Scanner::new(self.file, from, self.length, WINDOW_WHOLE);
-            let mut newest: Option<Found> = None;
+            let mut newest: Option<ScannedBatch> = None;
             loop {
                 let broken_at = match scanner.step()? {
                     Step::End => break,
-                    Step::Broken { position, .. } => position,
-                    Step::Batch(next) if scanner.checksum_is_right(&next)? => {
-                        found.extend(self.may_belong(&next));
+                    Step::Corrupt { position, .. } => position,
+                    Step::Batch(next) if scanner.has_valid_checksum(&next)? => {
+                        found.extend(self.candidate_location(&next));
                         newest = Some(next);
                         continue;
                     }
@@ -384,22 +389,22 @@ impl<'a> Walker<'a> {
                 // Search from inside the last intact batch, because a misdirected batch may overlap the next one.
                 let within = newest.as_ref().map_or(broken_at, |newest| newest.position);
                 let Some(next) = self.search(within.saturating_add(1), broken_at)? else { break };
-                found.extend(self.may_belong(&next));
+                found.extend(self.candidate_location(&next));
                 scanner = Scanner::new(self.file, next.end(), self.length, WINDOW_WHOLE);
                 newest = Some(next);
             }
-            self.chosen = Some(Chosen::of(found));
+            self.chosen = Some(ChosenBatches::of(found));
         }
         Ok(self.chosen.get_or_insert_default())
     }
 
-    fn may_belong(&self, found: &Found) -> Option<Place> {
+    fn candidate_location(&self, found: &ScannedBatch) -> Option<BatchLocation> {
         let fits = found.head.base >= self.expected && self.fits(&found.head, None);
-        fits.then(|| Place::of(found))
+        fits.then(|| BatchLocation::of(found))
     }
 
     /// Finds the first intact and plausible batch that starts at or after `from` and ends after `behind`.
-    fn search(&self, from: u64, behind: u64) -> Result<Option<Found>, DiskError> {
+    fn search(&self, from: u64, behind: u64) -> Result<Option<ScannedBatch>, DiskError> {
         let mut buffer = vec![0; RESYNC_BYTES + HEAD_BYTES];
         let mut checker = Scanner::new(self.file, from, self.length, WINDOW_LOOKUP);
         let mut at = from;
@@ -414,11 +419,11 @@ impl<'a> Walker<'a> {
                     continue;
                 }
                 let rest = bytes.get(skip..).unwrap_or_default();
-                let Some(head) = Head::parse(rest) else { continue };
-                let found = Found { head, position: at + skip as u64 };
+                let Some(head) = ParsedHeader::parse(rest) else { continue };
+                let found = ScannedBatch { head, position: at + skip as u64 };
                 if (behind.saturating_add(1)..=self.length).contains(&found.end())
                     && self.is_plausible(&head)
-                    && checker.checksum_is_right(&found)?
+                    && checker.has_valid_checksum(&found)?
                 {
                     return Ok(Some(found));
                 }
@@ -433,7 +438,7 @@ impl<'a> Walker<'a> {
 }
 
 /// Encodes the header fields that the checksum does not cover.
-pub(super) fn header_bytes(head: &Head) -> Vec<u8> {
+pub(super) fn header_bytes(head: &ParsedHeader) -> Vec<u8> {
     let length = i32::try_from(head.size.saturating_sub(12)).unwrap_or(i32::MAX);
     let mut bytes = Vec::with_capacity(17);
     bytes.extend(head.base.to_be_bytes());

@@ -18,7 +18,7 @@ pub(crate) struct BlockAppender {
 impl BlockAppender {
     /// Drops the cached block. Call it when the file was changed in another way, or the next append goes to another
     /// file.
-    pub fn forget(&mut self) {
+    pub fn invalidate(&mut self) {
         self.end = None;
     }
 
@@ -61,8 +61,8 @@ mod tests {
 
     #[test]
     fn a_file_holds_the_appended_bytes_and_zeros_up_to_the_next_block() {
-        let folder = tempfile::tempdir().unwrap();
-        let (path, disk) = (folder.path().join("f"), RealDisk::start(DiskOptions::default()));
+        let dir = tempfile::tempdir().unwrap();
+        let (path, disk) = (dir.path().join("f"), RealDisk::start(DiskOptions::default()));
         let file = disk.unwrap().open(&path, OpenMode::Create).unwrap();
         let (mut appender, mut all) = (BlockAppender::default(), Vec::new());
         let sizes = [1, 4095, 0, 4096, 100, 5000, PIECE_BYTES - 1004, 7, 2 * PIECE_BYTES + 3, 9];

@@ -8,7 +8,7 @@ use rustix::fs::FlockOperation::{self, NonBlockingLockExclusive, NonBlockingUnlo
 use rustix::io::{Errno, Result};
 
 /// Takes the locks with these two system calls. After a success the caller always holds the `flock`.
-pub(super) fn take(
+pub(super) fn acquire(
     flock: impl Fn(FlockOperation) -> Result<()>,
     fcntl: impl Fn(FlockOperation) -> Result<()>,
 ) -> Result<()> {
@@ -49,7 +49,7 @@ mod tests {
             }
             Ok(())
         };
-        take(|operation| call(FLOCK, operation), |operation| call(RECORD, operation))?;
+        acquire(|operation| call(FLOCK, operation), |operation| call(RECORD, operation))?;
         Ok(own.get())
     }
 

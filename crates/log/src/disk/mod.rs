@@ -9,22 +9,22 @@
 mod aligned;
 mod blocks;
 mod bulk;
-mod courtesy;
 mod locks;
 mod memory;
 mod queue;
 mod real;
 mod slice;
+mod throttle;
 
 pub(crate) use blocks::BlockAppender;
 pub(crate) use bulk::{BulkReader, BulkWriter};
-pub(crate) use courtesy::Pace;
 pub use memory::{
     Entry, FailurePlan, Fate, MemoryDisk, Misdirect, Moment, Node, OperationKind, PendingEffect,
     Trace, TraceStep,
 };
 pub use real::{DiskOptions, RealDisk};
 pub use slice::FileSlice;
+pub(crate) use throttle::IoThrottle;
 
 use crate::journal::commit::{Commit, Reclaim};
 use bytes::Bytes;
@@ -57,13 +57,13 @@ pub trait Disk: Send + Sync + fmt::Debug {
     ///
     /// # Errors
     /// The directory cannot be read or does not exist.
-    fn list(&self, folder: &Path) -> Result<Vec<FolderEntry>, DiskError>;
+    fn list(&self, dir: &Path) -> Result<Vec<DirEntry>, DiskError>;
 
     /// Creates a directory and its missing parents. Succeeds if it already exists.
     ///
     /// # Errors
     /// The file system call failed.
-    fn create_folder(&self, folder: &Path) -> Result<(), DiskError>;
+    fn create_folder(&self, dir: &Path) -> Result<(), DiskError>;
 
     /// Renames a file or directory immediately, replacing an existing file. The rename is durable only after the parent
     /// directory is synced.
@@ -104,7 +104,7 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// returned guard is dropped.
     ///
     /// # Errors
-    /// [`LockError::Held`] if another process, or another `LogFolder` in this process, holds the lock.
+    /// [`LockError::Held`] if another process, or another `LogDir` in this process, holds the lock.
     fn lock(&self, path: &Path) -> Result<Box<dyn LockGuard>, LockError>;
 }
 
@@ -199,7 +199,8 @@ pub enum OpenMode {
 
 /// An entry of a directory listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FolderEntry {
+#[doc(alias = "FolderEntry")]
+pub struct DirEntry {
     /// Its name within the directory.
     pub name: String,
     /// Whether it is a directory.
@@ -251,7 +252,7 @@ pub enum DiskTask {
         length: u64,
     },
     /// Makes the appends of several logs in a log directory durable, see
-    /// [`LogFolder::commit_task`](crate::LogFolder::commit_task).
+    /// [`LogDir::commit_task`](crate::LogDir::commit_task).
     Commit(Commit),
     /// Syncs the files that a journal file covers, so that the journal file can be reused.
     Reclaim(Reclaim),
@@ -342,17 +343,19 @@ impl DiskError {
     }
 
     /// Whether the operation may be tried again once there is room. A sync that found no room may not.
-    pub fn lacks_only_room(&self) -> bool {
-        self.is_full() && !self.is_of_sync()
+    #[doc(alias = "lacks_only_room")]
+    pub fn is_retriable_full(&self) -> bool {
+        self.is_full() && !self.is_sync_failure()
     }
 
     /// Whether a sync failed. The written data may then be lost, even if a second sync reports success.
-    pub fn is_of_sync(&self) -> bool {
+    #[doc(alias = "is_of_sync")]
+    pub fn is_sync_failure(&self) -> bool {
         self.operation == "sync" && !self.is_not_found() && !self.lacks_handles()
     }
 
     /// Whether it is EIO. A disk in memory reports that as `Other`, which the system never uses.
-    fn is_of_device(&self) -> bool {
+    fn is_device_error(&self) -> bool {
         self.kind == io::ErrorKind::Other
             || self.cause.raw_os_error() == Some(Errno::IO.raw_os_error())
     }
@@ -400,15 +403,15 @@ pub fn read_whole(
 ///
 /// # Errors
 /// A directory cannot be created or synced.
-pub fn create_folder_durably(disk: &dyn Disk, path: &Path) -> Result<(), DiskError> {
-    let folders =
-        path.ancestors().map(|one| if one == Path::new("") { Path::new(".") } else { one });
-    let is_missing = |folder: &&Path| disk.list(folder).is_err_and(|error| error.is_not_found());
-    let missing = folders.clone().take_while(is_missing).count();
+#[doc(alias = "create_folder_durably")]
+pub fn create_dir_durably(disk: &dyn Disk, path: &Path) -> Result<(), DiskError> {
+    let dirs = path.ancestors().map(|one| if one == Path::new("") { Path::new(".") } else { one });
+    let is_missing = |dir: &&Path| disk.list(dir).is_err_and(|error| error.is_not_found());
+    let missing = dirs.clone().take_while(is_missing).count();
     disk.create_folder(path)?;
-    for (height, folder) in folders.enumerate() {
-        let synced = disk.run(&DiskTask::SyncFolder(folder.to_owned()));
-        if height <= missing || synced.as_ref().is_err_and(DiskError::is_of_device) {
+    for (height, dir) in dirs.enumerate() {
+        let synced = disk.run(&DiskTask::SyncFolder(dir.to_owned()));
+        if height <= missing || synced.as_ref().is_err_and(DiskError::is_device_error) {
             synced?;
         }
     }
@@ -427,7 +430,7 @@ pub fn write_whole_durably(disk: &dyn Disk, path: &Path, content: &[u8]) -> Resu
     file.sync()?;
     disk.rename(&temporary, path)?;
     match path.parent() {
-        Some(folder) => disk.run(&DiskTask::SyncFolder(folder.to_owned())),
+        Some(dir) => disk.run(&DiskTask::SyncFolder(dir.to_owned())),
         None => Ok(()),
     }
 }

@@ -1,9 +1,9 @@
 //! The real file system, with a few I/O threads for slow tasks.
 
-use super::courtesy::Syncs;
 use super::queue::TaskQueue;
+use super::throttle::SyncTracker;
 use super::{
-    Completion, CompletionSink, Disk, DiskError, DiskFile, DiskTask, FolderEntry, LockError,
+    Completion, CompletionSink, DirEntry, Disk, DiskError, DiskFile, DiskTask, LockError,
     LockGuard, OpenMode, QueueFull, Space,
 };
 use parking_lot::Mutex;
@@ -77,24 +77,24 @@ pub struct RealDisk {
     threads: Vec<JoinHandle<()>>,
     shared: Arc<Mutex<SharedHandles>>,
     handles_max: usize,
-    common: Arc<Common>,
+    common: Arc<SharedFileState>,
 }
 
 /// The state that a disk's files share.
 #[derive(Debug, Default)]
-struct Common {
+struct SharedFileState {
     /// Open files.
     handles: AtomicUsize,
     /// The sync counters, by device.
-    syncs: Mutex<BTreeMap<u64, Arc<Syncs>>>,
+    syncs: Mutex<BTreeMap<u64, Arc<SyncTracker>>>,
     /// Counts the syncs of files.
     syncs_begun: AtomicU64,
     /// The files being synced, keyed by their number from `syncs_begun`.
     syncing: Mutex<BTreeMap<u64, PathBuf>>,
 }
 
-impl Common {
-    fn syncs_of(&self, file: &File) -> Arc<Syncs> {
+impl SharedFileState {
+    fn syncs_of(&self, file: &File) -> Arc<SyncTracker> {
         let device = file.metadata().map_or(0, |metadata| metadata.dev());
         Arc::clone(self.syncs.lock().entry(device).or_default())
     }
@@ -124,7 +124,7 @@ impl RealDisk {
             let (queue, shared) = (Arc::clone(&disk.queue), Arc::clone(&disk.shared));
             let sink = Arc::clone(&options.sink);
             let thread = std::thread::Builder::new().name(format!("disk-{index}"));
-            disk.threads.push(thread.spawn(move || serve(&queue, &shared, &sink))?);
+            disk.threads.push(thread.spawn(move || run_io_thread(&queue, &shared, &sink))?);
         }
         Ok(disk)
     }
@@ -143,9 +143,9 @@ impl Drop for RealDisk {
     }
 }
 
-fn serve(queue: &TaskQueue, shared: &Mutex<SharedHandles>, sink: &CompletionSink) {
+fn run_io_thread(queue: &TaskQueue, shared: &Mutex<SharedHandles>, sink: &CompletionSink) {
     while let Some((token, task)) = queue.pop() {
-        let result = run_making_room(&task, shared);
+        let result = run_freeing_handles(&task, shared);
         drop(task);
         sink(Completion { token, result });
     }
@@ -153,10 +153,10 @@ fn serve(queue: &TaskQueue, shared: &Mutex<SharedHandles>, sink: &CompletionSink
 
 /// Runs a task. A directory sync must open the directory. If that fails for lack of file handles, the sync has not
 /// started, so it is safe to drop the cached handles and retry.
-fn run_making_room(task: &DiskTask, shared: &Mutex<SharedHandles>) -> Result<(), DiskError> {
+fn run_freeing_handles(task: &DiskTask, shared: &Mutex<SharedHandles>) -> Result<(), DiskError> {
     let of_sync = matches!(task, DiskTask::Sync { .. } | DiskTask::SyncFolder(_));
     match run_task(task, shared) {
-        Err(error) if of_sync && error.lacks_only_room() => {
+        Err(error) if of_sync && error.is_retriable_full() => {
             shared.lock().by_path.clear();
             run_task(task, shared)
         }
@@ -175,14 +175,14 @@ fn rename(from: &Path, to: &Path, shared: &Mutex<SharedHandles>) -> Result<(), D
 
 fn run_task(task: &DiskTask, shared: &Mutex<SharedHandles>) -> Result<(), DiskError> {
     match task {
-        DiskTask::Sync { files, folders } => {
+        DiskTask::Sync { files, folders: dirs } => {
             sync_files(files)?;
-            folders.iter().try_for_each(|folder| sync_folder(folder))
+            dirs.iter().try_for_each(|dir| sync_dir(dir))
         }
-        DiskTask::SyncFolder(folder) => sync_folder(folder),
-        DiskTask::SyncFileSystem(folder) => File::open(folder)
-            .and_then(|folder| platform::sync_file_system(&folder))
-            .map_err(|error| DiskError::new("sync", folder, error)),
+        DiskTask::SyncFolder(dir) => sync_dir(dir),
+        DiskTask::SyncFileSystem(dir) => File::open(dir)
+            .and_then(|dir| platform::sync_file_system(&dir))
+            .map_err(|error| DiskError::new("sync", dir, error)),
         DiskTask::Rename { from, to } => rename(from, to, shared),
         DiskTask::Unlink(path) => match fs::remove_file(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -204,11 +204,11 @@ fn run_task(task: &DiskTask, shared: &Mutex<SharedHandles>) -> Result<(), DiskEr
 }
 
 /// From this many files on, several threads sync them, because the file system commits concurrent syncs together.
-const SYNC_FILES_SPREAD: usize = 32;
+const PARALLEL_SYNC_FILES_MIN: usize = 32;
 const SYNC_THREADS: usize = 4;
 
 fn sync_files(files: &[Arc<dyn DiskFile>]) -> Result<(), DiskError> {
-    if files.len() < SYNC_FILES_SPREAD {
+    if files.len() < PARALLEL_SYNC_FILES_MIN {
         return files.iter().try_for_each(|file| file.sync());
     }
     std::thread::scope(|scope| {
@@ -228,10 +228,10 @@ fn sync_files(files: &[Arc<dyn DiskFile>]) -> Result<(), DiskError> {
     })
 }
 
-fn sync_folder(folder: &Path) -> Result<(), DiskError> {
-    File::open(folder)
-        .and_then(|folder| folder.sync_all())
-        .map_err(|error| DiskError::new("sync", folder, error))
+fn sync_dir(dir: &Path) -> Result<(), DiskError> {
+    File::open(dir)
+        .and_then(|dir| dir.sync_all())
+        .map_err(|error| DiskError::new("sync", dir, error))
 }
 
 impl Disk for RealDisk {
@@ -252,10 +252,10 @@ impl Disk for RealDisk {
         self.shared.lock().remove(path);
     }
 
-    fn list(&self, folder: &Path) -> Result<Vec<FolderEntry>, DiskError> {
-        let wrap = |error| DiskError::new("list", folder, error);
+    fn list(&self, dir: &Path) -> Result<Vec<DirEntry>, DiskError> {
+        let wrap = |error| DiskError::new("list", dir, error);
         let mut entries = Vec::new();
-        for entry in fs::read_dir(folder).map_err(wrap)? {
+        for entry in fs::read_dir(dir).map_err(wrap)? {
             let entry = entry.map_err(wrap)?;
             // A file may be removed between the listing and this call.
             let metadata = match entry.metadata() {
@@ -268,7 +268,7 @@ impl Disk for RealDisk {
             let Ok(name) = entry.file_name().into_string() else { continue };
             let modified = metadata.modified().ok();
             let since = modified.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-            entries.push(FolderEntry {
+            entries.push(DirEntry {
                 modified_ms: since.and_then(|since| i64::try_from(since.as_millis()).ok()),
                 name,
                 is_folder: metadata.is_dir(),
@@ -279,8 +279,8 @@ impl Disk for RealDisk {
         Ok(entries)
     }
 
-    fn create_folder(&self, folder: &Path) -> Result<(), DiskError> {
-        fs::create_dir_all(folder).map_err(|error| DiskError::new("create", folder, error))
+    fn create_folder(&self, dir: &Path) -> Result<(), DiskError> {
+        fs::create_dir_all(dir).map_err(|error| DiskError::new("create", dir, error))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<(), DiskError> {
@@ -288,7 +288,7 @@ impl Disk for RealDisk {
     }
 
     fn run(&self, task: &DiskTask) -> Result<(), DiskError> {
-        run_making_room(task, &self.shared)
+        run_freeing_handles(task, &self.shared)
     }
 
     fn submit(&self, token: u64, task: DiskTask) -> Result<(), QueueFull> {
@@ -320,7 +320,7 @@ impl Disk for RealDisk {
             .truncate(false)
             .open(path)
             .map_err(|error| DiskError::new("open", path, error))?;
-        let locked = super::locks::take(
+        let locked = super::locks::acquire(
             |operation| rustix::fs::flock(&file, operation),
             |operation| rustix::fs::fcntl_lock(&file, operation),
         );
@@ -403,8 +403,8 @@ impl SharedHandles {
 struct RealFile {
     file: File,
     path: PathBuf,
-    common: Arc<Common>,
-    syncs: Arc<Syncs>,
+    common: Arc<SharedFileState>,
+    syncs: Arc<SyncTracker>,
     /// The first sync that failed. It is locked during a sync, because the system tells only one caller of an error.
     failure: Mutex<Option<DiskError>>,
 }
@@ -416,7 +416,11 @@ impl Drop for RealFile {
 }
 
 impl RealFile {
-    fn open(path: &Path, mode: OpenMode, common: &Arc<Common>) -> Result<Arc<Self>, DiskError> {
+    fn open(
+        path: &Path,
+        mode: OpenMode,
+        common: &Arc<SharedFileState>,
+    ) -> Result<Arc<Self>, DiskError> {
         let mut options = OpenOptions::new();
         options.read(true);
         match mode {
@@ -443,7 +447,7 @@ impl RealFile {
     }
 
     /// Runs a call that waits for the device, so that [`Disk::oldest_sync`] shows it if it hangs.
-    fn watched<T>(&self, call: impl FnOnce() -> T) -> T {
+    fn with_watchdog<T>(&self, call: impl FnOnce() -> T) -> T {
         let number = self.common.syncs_begun.fetch_add(1, Ordering::Relaxed);
         self.common.syncing.lock().insert(number, self.path.clone());
         let outcome = call();
@@ -499,15 +503,16 @@ impl DiskFile for RealFile {
     // block. The buffered read also reports any other error.
 
     fn read_blocks(&self, into: &mut [u8], position: u64) -> Result<usize, DiskError> {
-        let read =
-            platform::directly(&self.file, |file| rustix::io::pread(file, &mut *into, position));
+        let read = platform::with_direct_io(&self.file, |file| {
+            rustix::io::pread(file, &mut *into, position)
+        });
         let rest = into.get_mut(read..).unwrap_or_default();
         Ok(read + self.read_at(rest, position.saturating_add(read as u64))?)
     }
 
     fn write_blocks(&self, blocks: &[u8], position: u64) -> Result<(), DiskError> {
         let write = |file: &File| rustix::io::pwrite(file, blocks, position);
-        let written = self.watched(|| platform::directly(&self.file, write));
+        let written = self.with_watchdog(|| platform::with_direct_io(&self.file, write));
         let rest = blocks.get(written..).unwrap_or_default();
         self.write_at(&[rest], position.saturating_add(written as u64))
     }
@@ -528,7 +533,7 @@ impl DiskFile for RealFile {
         if let Some(failure) = &*failure {
             return Err(failure.clone());
         }
-        let synced = self.watched(|| self.syncs.note(|| platform::sync(&self.file)));
+        let synced = self.with_watchdog(|| self.syncs.track(|| platform::sync(&self.file)));
         synced.map_err(|error| failure.insert(self.error("sync", error)).clone())
     }
 
@@ -571,8 +576,8 @@ mod platform {
     }
 
     #[cfg(target_os = "linux")]
-    pub fn sync_file_system(folder: &File) -> io::Result<()> {
-        Ok(rustix::fs::syncfs(folder)?)
+    pub fn sync_file_system(dir: &File) -> io::Result<()> {
+        Ok(rustix::fs::syncfs(dir)?)
     }
 
     #[cfg(not(target_os = "linux"))]
@@ -582,7 +587,10 @@ mod platform {
 
     /// Runs a read or write with `O_DIRECT`. Returns the bytes transferred, or 0 if that fails.
     #[cfg(target_os = "linux")]
-    pub fn directly(file: &File, run: impl FnOnce(&File) -> rustix::io::Result<usize>) -> usize {
+    pub fn with_direct_io(
+        file: &File,
+        run: impl FnOnce(&File) -> rustix::io::Result<usize>,
+    ) -> usize {
         use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
         let Ok(flags) = fcntl_getfl(file) else { return 0 };
         if fcntl_setfl(file, flags | OFlags::DIRECT).is_err() {
@@ -595,7 +603,7 @@ mod platform {
     }
 
     #[cfg(not(target_os = "linux"))]
-    pub fn directly(_: &File, _: impl FnOnce(&File) -> rustix::io::Result<usize>) -> usize {
+    pub fn with_direct_io(_: &File, _: impl FnOnce(&File) -> rustix::io::Result<usize>) -> usize {
         0
     }
 
@@ -629,14 +637,14 @@ mod tests {
     const WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(120);
 
     fn disk() -> (tempfile::TempDir, RealDisk) {
-        let folder = tempfile::tempdir().unwrap();
-        (folder, RealDisk::start(DiskOptions::default()).unwrap())
+        let dir = tempfile::tempdir().unwrap();
+        (dir, RealDisk::start(DiskOptions::default()).unwrap())
     }
 
     #[test]
     fn pieces_are_written_one_after_the_other() {
-        let (folder, disk) = disk();
-        let file = disk.open(&folder.path().join("f"), OpenMode::Create).unwrap();
+        let (dir, disk) = disk();
+        let file = disk.open(&dir.path().join("f"), OpenMode::Create).unwrap();
         let many: Vec<&[u8]> = std::iter::repeat_n(b"abc".as_slice(), 2000).collect();
         file.write_at(&many, 5).unwrap();
         let mut back = vec![0; 7000];
@@ -647,8 +655,8 @@ mod tests {
 
     #[test]
     fn zeros_replace_no_byte_of_a_file() {
-        let (folder, disk) = disk();
-        let path = folder.path().join("f");
+        let (dir, disk) = disk();
+        let path = dir.path().join("f");
         let file = disk.open(&path, OpenMode::Create).unwrap();
         file.write_at(&[b"kept"], 0).unwrap();
         file.write_zeros(1, 100_000);
@@ -658,18 +666,18 @@ mod tests {
 
     #[test]
     fn a_failed_sync_of_a_file_stays_failed() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = RealFile::open(&folder.path().join("f"), OpenMode::Create, &Arc::default());
+        let dir = tempfile::tempdir().unwrap();
+        let file = RealFile::open(&dir.path().join("f"), OpenMode::Create, &Arc::default());
         let file = file.unwrap();
         file.sync().unwrap();
         *file.failure.lock() = Some(file.error("sync", Errno::IO));
-        assert!(file.sync().unwrap_err().is_of_sync());
+        assert!(file.sync().unwrap_err().is_sync_failure());
     }
 
     #[test]
     fn a_second_lock_is_refused_until_the_first_is_dropped() {
-        let (folder, disk) = disk();
-        let path = folder.path().join(".lock");
+        let (dir, disk) = disk();
+        let path = dir.path().join(".lock");
         let first = disk.lock(&path).unwrap();
         assert!(matches!(disk.lock(&path), Err(LockError::Held { .. })));
         drop(first);
@@ -678,33 +686,33 @@ mod tests {
 
     #[test]
     fn submitted_tasks_complete_with_their_token() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let (sender, ends) = channel();
         let sink: CompletionSink = Arc::new(move |end| sender.send(end).unwrap());
         let disk = RealDisk::start(DiskOptions { sink, ..DiskOptions::default() }).unwrap();
-        let file = disk.open(&folder.path().join("f"), OpenMode::Create).unwrap();
-        let task = DiskTask::Sync { files: vec![file], folders: vec![folder.path().to_owned()] };
+        let file = disk.open(&dir.path().join("f"), OpenMode::Create).unwrap();
+        let task = DiskTask::Sync { files: vec![file], folders: vec![dir.path().to_owned()] };
         disk.submit(7, task).unwrap();
         let end = ends.recv_timeout(WAIT_MAX).unwrap();
         assert_eq!(end.token, 7);
         assert!(end.result.is_ok());
-        disk.submit(8, DiskTask::SyncFolder(folder.path().join("none"))).unwrap();
+        disk.submit(8, DiskTask::SyncFolder(dir.path().join("none"))).unwrap();
         let end = ends.recv_timeout(WAIT_MAX).unwrap();
         assert!(end.result.unwrap_err().to_string().contains("none"));
     }
 
     #[test]
     fn shared_handles_are_bounded_and_forgotten() {
-        let (folder, _) = disk();
+        let (dir, _) = disk();
         let disk = RealDisk::start(DiskOptions { shared_handles_max: 4, ..Default::default() });
         let disk = disk.unwrap();
         for name in 0..20 {
-            let path = folder.path().join(name.to_string());
+            let path = dir.path().join(name.to_string());
             fs::write(&path, b"x").unwrap();
             disk.open_shared(&path).unwrap();
             assert!(disk.shared.lock().by_path.len() <= 4);
         }
-        let last = folder.path().join("19");
+        let last = dir.path().join("19");
         assert!(disk.shared.lock().by_path.contains_key(&last));
         disk.forget_shared(&last);
         assert!(!disk.shared.lock().by_path.contains_key(&last));
@@ -712,23 +720,23 @@ mod tests {
 
     #[test]
     fn a_rename_forgets_the_handles_below_both_names() {
-        let (folder, disk) = disk();
+        let (dir, disk) = disk();
         for name in ["a", "a-b", "b"] {
-            let folder = folder.path().join(name);
-            fs::create_dir(&folder).unwrap();
+            let dir = dir.path().join(name);
+            fs::create_dir(&dir).unwrap();
             for name in ["1", "2"] {
-                fs::write(folder.join(name), b"x").unwrap();
-                disk.open_shared(&folder.join(name)).unwrap();
+                fs::write(dir.join(name), b"x").unwrap();
+                disk.open_shared(&dir.join(name)).unwrap();
             }
         }
-        let [from, to] = ["a", "c"].map(|name| folder.path().join(name));
+        let [from, to] = ["a", "c"].map(|name| dir.path().join(name));
         disk.rename(&from, &to).unwrap();
         let left = || -> Vec<PathBuf> { disk.shared.lock().by_path.keys().cloned().collect() };
         let paths = |names: &[&str]| -> Vec<PathBuf> {
-            names.iter().map(|name| folder.path().join(name)).collect()
+            names.iter().map(|name| dir.path().join(name)).collect()
         };
         assert_eq!(left(), paths(&["a-b/1", "a-b/2", "b/1", "b/2"]));
-        disk.rename(&folder.path().join("a-b/1"), &folder.path().join("b/2")).unwrap();
+        disk.rename(&dir.path().join("a-b/1"), &dir.path().join("b/2")).unwrap();
         assert_eq!(left(), paths(&["a-b/2", "b/1"]));
     }
 }

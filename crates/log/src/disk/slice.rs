@@ -104,9 +104,9 @@ mod tests {
 
     #[test]
     fn an_eviction_changes_neither_synced_nor_dirty_bytes() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let disk = RealDisk::start(DiskOptions::default()).unwrap();
-        let file = disk.open(&folder.path().join("f"), OpenMode::Create).unwrap();
+        let file = disk.open(&dir.path().join("f"), OpenMode::Create).unwrap();
         let bytes: Vec<u8> = (0..200_000).map(|n| (n % 251) as u8).collect();
         file.write_at(&[&bytes[..70_001]], 0).unwrap();
         file.sync().unwrap();

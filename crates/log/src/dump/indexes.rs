@@ -140,7 +140,7 @@ pub fn epochs(disk: &dyn Disk, path: &Path) -> Result<Vec<EpochRow>, DumpError> 
 /// When a file cannot be read.
 pub fn check_offset_index(disk: &dyn Disk, path: &Path) -> Result<Vec<IndexProblem>, DumpError> {
     let rows = offset_index(disk, path)?;
-    let batches = batches_beside(disk, path)?;
+    let batches = segment_batches(disk, path)?;
     let mut problems = Vec::new();
     let mut last: Option<OffsetIndexRow> = None;
     for row in rows {
@@ -174,7 +174,7 @@ pub fn check_offset_index(disk: &dyn Disk, path: &Path) -> Result<Vec<IndexProbl
 /// When a file cannot be read.
 pub fn check_time_index(disk: &dyn Disk, path: &Path) -> Result<Vec<IndexProblem>, DumpError> {
     let rows = time_index(disk, path)?;
-    let batches = batches_beside(disk, path)?;
+    let batches = segment_batches(disk, path)?;
     let mut problems = Vec::new();
     let mut last: Option<TimeIndexRow> = None;
     for row in rows {
@@ -202,7 +202,7 @@ pub fn check_time_index(disk: &dyn Disk, path: &Path) -> Result<Vec<IndexProblem
 }
 
 /// The batches of the log file beside an index, without their bytes.
-fn batches_beside(disk: &dyn Disk, path: &Path) -> Result<Vec<BatchRow>, DumpError> {
+fn segment_batches(disk: &dyn Disk, path: &Path) -> Result<Vec<BatchRow>, DumpError> {
     let mut batches = Vec::new();
     for row in LogDump::open(disk, &path.with_extension("log"))? {
         if let LogRow::Batch(batch) = row? {

@@ -6,7 +6,7 @@ use crate::batch::{
     BatchLimits, Codec, DECOMPRESSED_BYTES_MAX, ReceivedBatch, ReceivedBatches, Record,
 };
 use crate::disk::{Disk, DiskFile, OpenMode};
-use crate::log::{Found, Marker, Scanner, Step, WINDOW_WHOLE};
+use crate::log::{Marker, ScannedBatch, Scanner, Step, WINDOW_WHOLE};
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::path::Path;
@@ -48,7 +48,7 @@ impl LogDump {
         while bytes_ahead < AHEAD_BYTES_MAX {
             match scanner.step()? {
                 Step::End => break,
-                Step::Broken { position, problem } => {
+                Step::Corrupt { position, problem } => {
                     let bytes_left = self.length - position;
                     self.position = self.length;
                     let problem = problem.to_owned();
@@ -57,7 +57,7 @@ impl LogDump {
                     break;
                 }
                 Step::Batch(found) => {
-                    let is_valid = scanner.checksum_is_right(&found)?;
+                    let is_valid = scanner.has_valid_checksum(&found)?;
                     let bytes = Bytes::from(scanner.read(&found)?);
                     self.position = found.end();
                     bytes_ahead += bytes.len();
@@ -88,7 +88,7 @@ impl Iterator for LogDump {
 }
 
 impl BatchRow {
-    fn new(found: &Found, is_valid: bool, bytes: Bytes) -> Self {
+    fn new(found: &ScannedBatch, is_valid: bool, bytes: Bytes) -> Self {
         let head = &found.head;
         let codec = u8::try_from(head.attributes & 7).ok().and_then(Codec::from_bits);
         Self {

@@ -36,39 +36,39 @@ const FRAME_BYTES_MAX: usize = super::JOURNALED_BYTES_MAX + FIXED_BYTES + NAME_B
 pub(super) const MARK_BYTES: usize = PREFIX_BYTES + FIXED_BYTES;
 /// Every mark begins with these bytes, which are its length.
 const MARK_START: [u8; 4] = (FIXED_BYTES as u32).to_be_bytes();
-/// The kind of [`Fact::Known`], and of a mark.
-const KNOWN: u8 = 2;
+/// The kind of [`LogEvent::Durable`], and of a mark.
+const DURABLE_KIND: u8 = 2;
 /// The size of one read, unless a frame is larger.
 const WINDOW_BYTES: usize = 128 * 1024;
 
 /// The partition event that a frame records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fact {
+pub(crate) enum LogEvent {
     /// The frame's data belongs at `position` in the segment `base`, and ends at the offset `end`.
     Appended { base: i64, position: u64, end: EndOffset },
     /// Everything before `end` is durable, in the log's own files or in earlier frames. Everything before
     /// `recovery_point` is durable in the log's own files.
-    Known { end: EndOffset, recovery_point: EndOffset },
+    Durable { end: EndOffset, recovery_point: EndOffset },
     /// The segment `base` was truncated at `position`, and all later segments were removed. The log ends at `end`.
     Truncated { base: i64, position: u64, end: EndOffset },
     /// Segments with a smaller base are gone.
-    Starts { base: i64 },
+    StartMoved { base: i64 },
     /// The partition is gone.
-    Forgotten,
+    Removed,
     /// The segments with base offsets in `base..end` are durable in their own files. Earlier frames for them must not
     /// be replayed.
-    Settled { base: i64, end: i64 },
+    SegmentsSynced { base: i64, end: i64 },
 }
 
-impl Fact {
+impl LogEvent {
     fn to_parts(self) -> (u8, [i64; 3]) {
         match self {
             Self::Appended { base, position, end } => (1, [base, position as i64, end.0]),
-            Self::Known { end, recovery_point } => (KNOWN, [end.0, recovery_point.0, 0]),
+            Self::Durable { end, recovery_point } => (DURABLE_KIND, [end.0, recovery_point.0, 0]),
             Self::Truncated { base, position, end } => (3, [base, position as i64, end.0]),
-            Self::Starts { base } => (4, [base, 0, 0]),
-            Self::Forgotten => (5, [0; 3]),
-            Self::Settled { base, end } => (6, [base, end, 0]),
+            Self::StartMoved { base } => (4, [base, 0, 0]),
+            Self::Removed => (5, [0; 3]),
+            Self::SegmentsSynced { base, end } => (6, [base, end, 0]),
         }
     }
 
@@ -76,11 +76,11 @@ impl Fact {
         let position = || u64::try_from(b).ok();
         Some(match kind {
             1 => Self::Appended { base: a, position: position()?, end: EndOffset(c) },
-            KNOWN => Self::Known { end: EndOffset(a), recovery_point: EndOffset(b) },
+            DURABLE_KIND => Self::Durable { end: EndOffset(a), recovery_point: EndOffset(b) },
             3 => Self::Truncated { base: a, position: position()?, end: EndOffset(c) },
-            4 => Self::Starts { base: a },
-            5 => Self::Forgotten,
-            6 => Self::Settled { base: a, end: b },
+            4 => Self::StartMoved { base: a },
+            5 => Self::Removed,
+            6 => Self::SegmentsSynced { base: a, end: b },
             _ => return None,
         })
     }
@@ -116,7 +116,7 @@ pub(super) fn mark(seed: u64, position: u64) -> Vec<u8> {
     let nothing =
         LogIdentity { topic: String::new(), topic_id: Uuid::ZERO, partition: PartitionIndex(-1) };
     let mut bytes = Vec::with_capacity(MARK_BYTES);
-    put_parts(&mut bytes, seed, &nothing, (KNOWN, [0, 0, position as i64]), &[]);
+    put_parts(&mut bytes, seed, &nothing, (DURABLE_KIND, [0, 0, position as i64]), &[]);
     bytes
 }
 
@@ -130,10 +130,10 @@ pub(super) fn put_frame(
     out: &mut Vec<u8>,
     seed: u64,
     identity: &LogIdentity,
-    fact: Fact,
+    event: LogEvent,
     data: &[Bytes],
 ) {
-    put_parts(out, seed, identity, fact.to_parts(), data);
+    put_parts(out, seed, identity, event.to_parts(), data);
 }
 
 fn put_parts(
@@ -170,14 +170,14 @@ fn begin_checksum(seed: u64) -> Hasher {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Frame {
     pub identity: LogIdentity,
-    pub fact: Fact,
+    pub event: LogEvent,
     /// The position of its data in the journal file.
     pub data_at: u64,
     pub data_bytes: usize,
 }
 
 /// Reads the frames of a file, one after the other.
-pub(super) struct Frames<'a> {
+pub(super) struct FrameReader<'a> {
     file: &'a dyn DiskFile,
     pub generation: u64,
     pub seed: u64,
@@ -189,7 +189,7 @@ pub(super) struct Frames<'a> {
     window_at: u64,
 }
 
-impl<'a> Frames<'a> {
+impl<'a> FrameReader<'a> {
     /// `None` when the file has no header: it was never used, or its first use was cut short.
     pub fn open(file: &'a dyn DiskFile) -> Result<Option<Self>, DiskError> {
         let mut bytes = [0; HEADER_BYTES];
@@ -309,7 +309,7 @@ fn parse_frame(bytes: &[u8], seed: u64) -> Option<Frame> {
             topic_id: Uuid(*topic_id),
             partition: PartitionIndex(i32::from_be_bytes(*partition)),
         },
-        fact: Fact::from_parts(*kind, numbers.try_into().ok()?)?,
+        event: LogEvent::from_parts(*kind, numbers.try_into().ok()?)?,
         data_at: 0,
         data_bytes: data.len(),
     })
@@ -329,26 +329,28 @@ mod tests {
         }
     }
 
-    fn facts() -> [Fact; 6] {
+    fn sample_events() -> [LogEvent; 6] {
         [
-            Fact::Appended { base: 5, position: 77, end: EndOffset(9) },
-            Fact::Known { end: EndOffset(9), recovery_point: EndOffset(4) },
-            Fact::Truncated { base: 5, position: 70, end: EndOffset(8) },
-            Fact::Starts { base: 5 },
-            Fact::Forgotten,
-            Fact::Settled { base: 5, end: 9 },
+            LogEvent::Appended { base: 5, position: 77, end: EndOffset(9) },
+            LogEvent::Durable { end: EndOffset(9), recovery_point: EndOffset(4) },
+            LogEvent::Truncated { base: 5, position: 70, end: EndOffset(8) },
+            LogEvent::StartMoved { base: 5 },
+            LogEvent::Removed,
+            LogEvent::SegmentsSynced { base: 5, end: 9 },
         ]
     }
 
     /// A file with one frame of each kind, the first with data.
     fn file_bytes(seed: u64) -> Vec<u8> {
         let mut bytes = header(3, seed);
-        for fact in facts() {
-            let data = match fact {
-                Fact::Appended { .. } => vec![Bytes::from_static(b"ab"), Bytes::from_static(b"c")],
+        for event in sample_events() {
+            let data = match event {
+                LogEvent::Appended { .. } => {
+                    vec![Bytes::from_static(b"ab"), Bytes::from_static(b"c")]
+                }
                 _ => vec![],
             };
-            put_frame(&mut bytes, seed, &identity(), fact, &data);
+            put_frame(&mut bytes, seed, &identity(), event, &data);
             data.iter().for_each(|piece| bytes.extend_from_slice(piece));
         }
         bytes
@@ -359,7 +361,7 @@ mod tests {
         disk.create_folder(Path::new("/d")).unwrap();
         let file = disk.open(Path::new("/d/f"), OpenMode::Create).unwrap();
         file.write_at(&[bytes], 0).unwrap();
-        let mut frames = Frames::open(&*file).unwrap()?;
+        let mut frames = FrameReader::open(&*file).unwrap()?;
         Some(std::iter::from_fn(|| frames.next().unwrap()).collect())
     }
 
@@ -367,7 +369,7 @@ mod tests {
     fn frames_round_trip() {
         let bytes = file_bytes(6);
         let frames = read_all(&bytes).unwrap();
-        assert_eq!(frames.iter().map(|frame| frame.fact).collect::<Vec<_>>(), facts());
+        assert_eq!(frames.iter().map(|frame| frame.event).collect::<Vec<_>>(), sample_events());
         assert!(frames.iter().all(|frame| frame.identity == identity()));
         let first = &frames[0];
         let data = &bytes[first.data_at as usize..][..first.data_bytes];
@@ -398,7 +400,7 @@ mod tests {
     fn a_mark_is_found_across_two_windows_and_only_at_its_own_position() {
         let frames = file_bytes(6).split_off(HEADER_BYTES);
         for position in WINDOW_BYTES - MARK_BYTES..WINDOW_BYTES + MARK_BYTES {
-            for (seed, shift, count) in [(6, 0, facts().len()), (6, 1, 0), (5, 0, 0)] {
+            for (seed, shift, count) in [(6, 0, sample_events().len()), (6, 1, 0), (5, 0, 0)] {
                 let mut bytes = header(3, 6);
                 bytes.resize(position, 0);
                 bytes.extend(mark(seed, position as u64 + shift));

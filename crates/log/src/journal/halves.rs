@@ -36,14 +36,14 @@ pub(super) struct Halves<T> {
 }
 
 impl<T> Halves<T> {
-    pub fn of(&self, half: Half) -> &T {
+    pub fn get(&self, half: Half) -> &T {
         match half {
             Half::First => &self.first,
             Half::Second => &self.second,
         }
     }
 
-    pub fn of_mut(&mut self, half: Half) -> &mut T {
+    pub fn get_mut(&mut self, half: Half) -> &mut T {
         match half {
             Half::First => &mut self.first,
             Half::Second => &mut self.second,

@@ -3,7 +3,7 @@
 //! The journal keeps a handle to each file that it covers, until it reuses the journal file. On a quiet broker that may
 //! take weeks.
 
-use super::{FILES_FEW, Half, Journal, sync_file_system};
+use super::{COVERED_FILES_SOFT_MAX, Half, Journal, sync_file_system};
 use crate::disk::DiskError;
 
 impl Journal {
@@ -12,19 +12,19 @@ impl Journal {
     /// # Errors
     /// A sync failed, which takes the log directory offline.
     pub fn release_idle_files(&self) -> Result<(), DiskError> {
-        let mut books = self.books.lock();
-        let latest = books.additions;
-        let reviewed = std::mem::replace(&mut books.additions_reviewed, latest);
-        let files = books.vouched.iter().flat_map(|half| half.files.values());
-        if files.filter(|(asked, _)| *asked <= reviewed).count() <= FILES_FEW {
+        let mut state = self.state.lock();
+        let latest = state.additions;
+        let reviewed = std::mem::replace(&mut state.additions_at_idle_check, latest);
+        let files = state.covered.iter().flat_map(|half| half.files.values());
+        if files.filter(|(asked, _)| *asked <= reviewed).count() <= COVERED_FILES_SOFT_MAX {
             return Ok(());
         }
-        drop(books);
+        drop(state);
         self.check_not_failed()?;
-        if sync_file_system(&*self.disk, &self.folder).inspect_err(|error| self.fail(error))? {
-            self.note_all_synced(latest);
+        if sync_file_system(&*self.disk, &self.log_dir).inspect_err(|error| self.fail(error))? {
+            self.mark_all_synced(latest);
             return Ok(());
         }
-        Half::BOTH.into_iter().try_for_each(|half| self.sync_vouched(half))
+        Half::BOTH.into_iter().try_for_each(|half| self.sync_covered(half))
     }
 }

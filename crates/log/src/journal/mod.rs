@@ -3,7 +3,7 @@
 //! An append is first written to its segment through the page cache. A commit writes it again to the journal, with its
 //! segment position, and syncs only the journal. After a crash, [`replay`] restores the missing segment data and
 //! directory entries. Appends too large to be worth writing twice are synced in their own files, and the journal
-//! records only the durable end ([`Fact::Known`]).
+//! records only the durable end ([`LogEvent::Durable`]).
 //!
 //! Two files are used in turn. When one is full, the other is reused, which requires that all files it covers have been
 //! synced. Background tasks do that ([`reclaim`], [`pacing`]), so that commits normally do not wait. Each file starts
@@ -25,10 +25,10 @@ mod unsynced;
 mod write;
 
 pub use commit::{Commit, Reclaim};
-pub(crate) use frame::Fact;
+pub(crate) use frame::LogEvent;
 pub use replay::ReplaySummary;
-pub(crate) use replay::{Replay, SYNCS_FEW, sync_file_system};
-pub(crate) use unsynced::{Journalable, Unsynced};
+pub(crate) use replay::{Replay, SEPARATE_SYNCS_MAX, sync_file_system};
+pub(crate) use unsynced::{JournalPlan, UnsyncedAppends};
 
 use crate::disk::{BlockAppender, Disk, DiskError, DiskFile, DiskTask, OpenMode};
 use crate::log::LogIdentity;
@@ -53,18 +53,18 @@ pub(crate) const JOURNALED_BYTES_MAX: usize = 256 * 1024;
 const JOURNALED_ALONE_BYTES_MAX: usize = 128 * 1024;
 /// At least this many such appends must fit into a journal file, because each switch between the files costs syncs.
 const JOURNALED_ALONE_SETS_MIN: usize = 128;
-/// The default size of a journal file, see [`FolderOptions`](crate::FolderOptions).
+/// The default size of a journal file, see [`LogDirOptions`](crate::LogDirOptions).
 pub(crate) const FILE_BYTES_DEFAULT: u64 = 32 << 20;
 /// The minimum file size, so that a file holds at least one journaled append.
 const FILE_BYTES_MIN: u64 = 16 * 1024;
 /// If file handles are scarce, the journal switches files once the current one covers more files than this, because
 /// each keeps a handle open.
-const FILES_FEW: usize = 256;
+const COVERED_FILES_SOFT_MAX: usize = 256;
 /// The memory limit for appends that await their sync, across all logs of a log directory.
 pub(super) const RETAINED_BYTES_MAX: usize = 64 << 20;
 
 /// The most deleted partitions that the journal remembers.
-const FORGOTTEN_MAX: usize = 64 * 1024;
+const REMOVED_MAX: usize = 64 * 1024;
 
 /// Identifies a partition by topic id and index.
 pub(crate) type Key = (TopicId, PartitionIndex);
@@ -75,7 +75,7 @@ pub(crate) fn key_of(identity: &LogIdentity) -> Key {
 
 /// The offsets that the journal knows for a log, in addition to its checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Known {
+pub(crate) struct DurableOffsets {
     pub identity: Arc<LogIdentity>,
     /// Everything before it is on stable storage; `>= recovery_point`.
     pub end: EndOffset,
@@ -91,14 +91,14 @@ pub(crate) struct Known {
 #[derive(Debug)]
 pub(crate) struct Journal {
     disk: Arc<dyn Disk>,
-    folder: PathBuf,
+    log_dir: PathBuf,
     file_bytes: u64,
     /// Differs at every startup, so that no two uses of a file share a seed.
     salt: u64,
     /// Held while frames are written and synced.
     writer: Mutex<Writer>,
     /// Never held over I/O.
-    books: Mutex<Books>,
+    state: Mutex<JournalState>,
     /// Lets only one thread at a time sync the files that a journal file covers.
     reclaiming: Mutex<()>,
     /// Whether a task syncs the files of a busy log.
@@ -133,72 +133,72 @@ struct Writer {
 
 /// Tracks which logs and files each journal file covers.
 #[derive(Debug, Default)]
-struct Books {
-    vouched: Halves<Vouched>,
-    known: BTreeMap<Key, Known>,
+struct JournalState {
+    covered: Halves<CoveredFiles>,
+    durable_offsets: BTreeMap<Key, DurableOffsets>,
     /// Logs that were truncated since the last checkpoint began.
-    cut: BTreeSet<Key>,
-    /// Counts additions to `vouched`.
+    truncated: BTreeSet<Key>,
+    /// Counts additions to `covered`.
     additions: u64,
     /// The value of `additions` at the last check for idle files.
-    additions_reviewed: u64,
+    additions_at_idle_check: u64,
     /// Which of the two is being written.
     current: Half,
     /// Removed partitions. A commit in flight must not write frames for them.
-    forgotten: BTreeSet<Key>,
+    removed: BTreeSet<Key>,
     pacing: Pacing,
 }
 
 /// The files and directories to sync before a journal file is reused, each with the value of `additions` when it was
 /// last added.
 #[derive(Debug, Default)]
-struct Vouched {
+struct CoveredFiles {
     files: BTreeMap<PathBuf, (u64, Arc<dyn DiskFile>)>,
-    folders: BTreeMap<PathBuf, u64>,
+    dirs: BTreeMap<PathBuf, u64>,
     /// The segments whose data the frames hold.
     segments: BTreeSet<(Key, i64)>,
     /// Logs that frames are about.
-    mentioned: BTreeSet<Key>,
+    logs: BTreeSet<Key>,
 }
 
-impl Vouched {
+impl CoveredFiles {
     fn is_synced(&self) -> bool {
-        self.files.is_empty() && self.folders.is_empty()
+        self.files.is_empty() && self.dirs.is_empty()
     }
 }
 
 /// The content of one frame to write.
 pub(crate) struct Entry<'a> {
     pub identity: &'a Arc<LogIdentity>,
-    pub fact: Fact,
+    pub event: LogEvent,
     pub data: &'a [Bytes],
 }
 
 /// Files and directories that the journal covers and that still need their own sync.
 #[derive(Debug, Default)]
-struct Pending {
+struct PendingSyncs {
     files: Vec<Arc<dyn DiskFile>>,
-    folders: Vec<PathBuf>,
+    dirs: Vec<PathBuf>,
     /// The value of `additions` when these lists were collected.
     latest: u64,
 }
 
 /// The files and directories of an entry's log that must be synced before the journal file is reused.
 #[derive(Clone, Copy, Default)]
-struct Vouch<'a> {
+struct DeferredSyncs<'a> {
     files: &'a [Arc<dyn DiskFile>],
-    folders: &'a [PathBuf],
+    dirs: &'a [PathBuf],
 }
 
 impl Journal {
-    fn new(disk: Arc<dyn Disk>, folder: &Path, file_bytes: u64, salt: u64) -> Self {
+    fn new(disk: Arc<dyn Disk>, dir: &Path, file_bytes: u64, salt: u64) -> Self {
         Self {
             disk,
-            folder: folder.to_owned(),
+            log_dir: dir.to_owned(),
             file_bytes: file_bytes.max(FILE_BYTES_MIN),
             salt,
             writer: Mutex::default(),
-            books: Mutex::default(),
+            state: Mutex::default(),
             reclaiming: Mutex::default(),
             is_writing_back: AtomicBool::new(false),
             retained_bytes: Arc::default(),
@@ -207,25 +207,25 @@ impl Journal {
     }
 
     /// The offsets that the journal knows for a log, in addition to its checkpoint.
-    pub fn known(&self, key: Key) -> Option<Known> {
-        self.books.lock().known.get(&key).cloned()
+    pub fn durable_offsets(&self, key: Key) -> Option<DurableOffsets> {
+        self.state.lock().durable_offsets.get(&key).cloned()
     }
 
     /// Recovery points are about to be collected for a checkpoint.
     pub fn begin_checkpoint(&self) {
-        self.books.lock().cut.clear();
+        self.state.lock().truncated.clear();
     }
 
     /// Drops a log's known offsets if its checkpointed recovery point has reached them. They are always kept for a log
     /// that was truncated meanwhile, because the recovery point may predate the truncation.
-    pub fn checkpointed(&self, key: Key, recovery_point: EndOffset) {
-        let mut books = self.books.lock();
-        if books.cut.contains(&key) {
+    pub fn handle_checkpoint(&self, key: Key, recovery_point: EndOffset) {
+        let mut state = self.state.lock();
+        if state.truncated.contains(&key) {
             return;
         }
-        let Some(known) = books.known.get_mut(&key) else { return };
+        let Some(known) = state.durable_offsets.get_mut(&key) else { return };
         if known.end <= recovery_point {
-            books.known.remove(&key);
+            state.durable_offsets.remove(&key);
         } else {
             known.truncated = false;
         }
@@ -236,16 +236,19 @@ impl Journal {
         &self.retained_bytes
     }
 
-    /// Durably records truncations before they happen. Each event is a [`Fact::Truncated`]. The caller has already
+    /// Durably records truncations before they happen. Each event is a [`LogEvent::Truncated`]. The caller has already
     /// incremented the logs' `truncations`.
     ///
     /// # Errors
     /// The journal write failed. The logs must then not be truncated.
-    pub fn truncate(self: &Arc<Self>, cuts: &[(&Arc<LogIdentity>, Fact)]) -> Result<(), DiskError> {
-        self.books.lock().cut.extend(cuts.iter().map(|(identity, _)| key_of(identity)));
+    pub fn truncate(
+        self: &Arc<Self>,
+        cuts: &[(&Arc<LogIdentity>, LogEvent)],
+    ) -> Result<(), DiskError> {
+        self.state.lock().truncated.extend(cuts.iter().map(|(identity, _)| key_of(identity)));
         // Record it even for a log without other frames, because a log that ends before its checkpointed recovery point
         // would count as damaged.
-        self.note_all(cuts)
+        self.record_all(cuts)
     }
 
     /// Records the removal of the segments before `base`. Call it before removing them.
@@ -259,9 +262,9 @@ impl Journal {
     ) -> Result<(), DiskError> {
         let key = key_of(identity);
         let before = (key, i64::MIN)..(key, base);
-        let has = |half: &Vouched| half.segments.range(before.clone()).next().is_some();
-        if self.books.lock().vouched.iter().any(has) {
-            self.note(identity, Fact::Starts { base })?;
+        let has = |half: &CoveredFiles| half.segments.range(before.clone()).next().is_some();
+        if self.state.lock().covered.iter().any(has) {
+            self.record(identity, LogEvent::StartMoved { base })?;
         }
         Ok(())
     }
@@ -270,18 +273,18 @@ impl Journal {
     ///
     /// # Errors
     /// A sync failed, which takes the log directory offline.
-    pub fn settle_segments(
+    pub fn sync_segments(
         &self,
         identity: &LogIdentity,
-        folder: &Path,
+        dir: &Path,
         bases: Range<i64>,
     ) -> Result<bool, DiskError> {
         let key = key_of(identity);
         let within = (key, bases.start)..(key, bases.end);
-        let has = |half: &Vouched| half.segments.range(within.clone()).next().is_some();
-        let any = self.books.lock().vouched.iter().any(has);
+        let has = |half: &CoveredFiles| half.segments.range(within.clone()).next().is_some();
+        let any = self.state.lock().covered.iter().any(has);
         if any {
-            self.settle(folder)?;
+            self.sync_partition(dir)?;
         }
         Ok(any)
     }
@@ -294,11 +297,11 @@ impl Journal {
     pub fn replace_segments(
         self: &Arc<Self>,
         identity: &Arc<LogIdentity>,
-        folder: &Path,
+        dir: &Path,
         bases: Range<i64>,
     ) -> Result<(), DiskError> {
-        if self.settle_segments(identity, folder, bases.clone())? {
-            self.note(identity, Fact::Settled { base: bases.start, end: bases.end })?;
+        if self.sync_segments(identity, dir, bases.clone())? {
+            self.record(identity, LogEvent::SegmentsSynced { base: bases.start, end: bases.end })?;
         }
         Ok(())
     }
@@ -307,25 +310,25 @@ impl Journal {
     ///
     /// # Errors
     /// The journal write failed. The directory must then stay.
-    pub fn forget(self: &Arc<Self>, identity: &LogIdentity) -> Result<(), DiskError> {
+    pub fn record_removal(self: &Arc<Self>, identity: &LogIdentity) -> Result<(), DiskError> {
         let key = key_of(identity);
         {
-            let mut books = self.books.lock();
+            let mut state = self.state.lock();
             // An entry matters only while a commit is in flight, and no commit lasts for this many deletions.
-            while books.forgotten.len() >= FORGOTTEN_MAX {
-                books.forgotten.pop_first();
+            while state.removed.len() >= REMOVED_MAX {
+                state.removed.pop_first();
             }
-            books.forgotten.insert(key);
+            state.removed.insert(key);
         }
-        if self.says_something_of(key) {
-            let noted = self.note(&Arc::new(identity.clone()), Fact::Forgotten);
-            noted.inspect_err(|_| self.remember(identity))?;
+        if self.has_frames_for(key) {
+            let recorded = self.record(&Arc::new(identity.clone()), LogEvent::Removed);
+            recorded.inspect_err(|_| self.undo_removal(identity))?;
         }
         // Drop the file handles, because they would keep the removed files' space allocated.
-        let folder = self.folder.join(identity.folder_name());
-        for vouched in self.books.lock().vouched.iter_mut() {
-            vouched.files.retain(|path, _| !path.starts_with(&folder));
-            vouched.folders.remove(&folder);
+        let dir = self.log_dir.join(identity.dir_name());
+        for covered in self.state.lock().covered.iter_mut() {
+            covered.files.retain(|path, _| !path.starts_with(&dir));
+            covered.dirs.remove(&dir);
         }
         Ok(())
     }
@@ -334,82 +337,89 @@ impl Journal {
     ///
     /// # Errors
     /// When the journal fails.
-    pub fn note_recovered(
+    pub fn record_recovered(
         self: &Arc<Self>,
         identity: &LogIdentity,
         end: EndOffset,
     ) -> Result<(), DiskError> {
-        let fact = Fact::Known { end, recovery_point: EndOffset(0) };
-        match self.note(&Arc::new(identity.clone()), fact) {
-            Err(error) if error.lacks_only_room() => Ok(()),
-            noted => noted,
+        let event = LogEvent::Durable { end, recovery_point: EndOffset(0) };
+        match self.record(&Arc::new(identity.clone()), event) {
+            Err(error) if error.is_retriable_full() => Ok(()),
+            recorded => recorded,
         }
     }
 
-    /// Undoes `forget`, because the replica has moved back here or was not removed after all.
-    pub fn remember(&self, identity: &LogIdentity) {
-        self.books.lock().forgotten.remove(&key_of(identity));
+    /// Undoes `record_removal`, because the replica has moved back here or was not removed after all.
+    pub fn undo_removal(&self, identity: &LogIdentity) {
+        self.state.lock().removed.remove(&key_of(identity));
     }
 
     /// Syncs the files in a partition directory that so far only the journal covers.
     ///
     /// # Errors
     /// A sync failed, which takes the log directory offline.
-    pub fn settle(&self, folder: &Path) -> Result<(), DiskError> {
-        let pending = self.vouched_within(folder);
-        self.sync(pending.files.clone(), &pending.folders)?;
-        self.note_synced(&pending);
+    pub fn sync_partition(&self, dir: &Path) -> Result<(), DiskError> {
+        let pending = self.pending_syncs_in(dir);
+        self.sync(pending.files.clone(), &pending.dirs)?;
+        self.mark_synced(&pending);
         Ok(())
     }
 
-    fn says_something_of(&self, key: Key) -> bool {
-        self.books.lock().vouched.iter().any(|vouched| vouched.mentioned.contains(&key))
+    fn has_frames_for(&self, key: Key) -> bool {
+        self.state.lock().covered.iter().any(|covered| covered.logs.contains(&key))
     }
 
     /// The files and directories of a log that still need a sync. Even its directory entries may be durable only
     /// through the journal.
-    fn vouched_within(&self, folder: &Path) -> Pending {
-        let books = self.books.lock();
-        let mut pending = Pending { latest: books.additions, ..Pending::default() };
-        for vouched in books.vouched.iter() {
-            let files = vouched.files.range(folder.to_owned()..);
-            let within = files.take_while(|(path, _)| path.starts_with(folder));
+    fn pending_syncs_in(&self, dir: &Path) -> PendingSyncs {
+        let state = self.state.lock();
+        let mut pending = PendingSyncs { latest: state.additions, ..PendingSyncs::default() };
+        for covered in state.covered.iter() {
+            let files = covered.files.range(dir.to_owned()..);
+            let within = files.take_while(|(path, _)| path.starts_with(dir));
             pending.files.extend(within.map(|(_, (_, file))| Arc::clone(file)));
-            if vouched.folders.contains_key(folder) {
-                pending.folders.extend([folder.to_owned(), self.folder.clone()]);
+            if covered.dirs.contains_key(dir) {
+                pending.dirs.extend([dir.to_owned(), self.log_dir.clone()]);
             }
         }
         pending
     }
 
-    /// Records that the files and directories from [`vouched_within`](Self::vouched_within) were synced.
-    fn note_synced(&self, pending: &Pending) {
-        let mut books = self.books.lock();
-        for vouched in books.vouched.iter_mut() {
+    /// Records that the files and directories from [`pending_syncs_in`](Self::pending_syncs_in) were synced.
+    fn mark_synced(&self, pending: &PendingSyncs) {
+        let mut state = self.state.lock();
+        for covered in state.covered.iter_mut() {
             for file in &pending.files {
                 // The other journal file may cover a newer file with the same name.
-                let known = vouched.files.get(file.path());
+                let known = covered.files.get(file.path());
                 if known.is_some_and(|(at, one)| *at <= pending.latest && Arc::ptr_eq(one, file)) {
-                    vouched.files.remove(file.path());
+                    covered.files.remove(file.path());
                 }
             }
-            for folder in &pending.folders {
-                if vouched.folders.get(folder).is_some_and(|at| *at <= pending.latest) {
-                    vouched.folders.remove(folder);
+            for dir in &pending.dirs {
+                if covered.dirs.get(dir).is_some_and(|at| *at <= pending.latest) {
+                    covered.dirs.remove(dir);
                 }
             }
         }
     }
 
-    fn note(self: &Arc<Self>, identity: &Arc<LogIdentity>, fact: Fact) -> Result<(), DiskError> {
-        self.note_all(&[(identity, fact)])
+    fn record(
+        self: &Arc<Self>,
+        identity: &Arc<LogIdentity>,
+        event: LogEvent,
+    ) -> Result<(), DiskError> {
+        self.record_all(&[(identity, event)])
     }
 
-    fn note_all(self: &Arc<Self>, facts: &[(&Arc<LogIdentity>, Fact)]) -> Result<(), DiskError> {
-        let entries = facts.iter().map(|&(identity, fact)| Entry { identity, fact, data: &[] });
-        let entries: Vec<_> = entries.map(|entry| (entry, Vouch::default())).collect();
+    fn record_all(
+        self: &Arc<Self>,
+        events: &[(&Arc<LogIdentity>, LogEvent)],
+    ) -> Result<(), DiskError> {
+        let entries = events.iter().map(|&(identity, event)| Entry { identity, event, data: &[] });
+        let entries: Vec<_> = entries.map(|entry| (entry, DeferredSyncs::default())).collect();
         let mut writer = self.writer.lock();
-        let began = self.write(&mut writer, &entries, Sync::Now)?;
+        let began = self.write(&mut writer, &entries, SyncMode::Now)?;
         drop(writer);
         self.after_write(began);
         Ok(())
@@ -418,7 +428,7 @@ impl Journal {
     /// Rejects all further writes if a sync in the log directory has failed, because a retried sync could report
     /// success for lost data.
     pub fn fail(&self, error: &DiskError) {
-        if error.is_of_sync() {
+        if error.is_sync_failure() {
             self.failure.get_or_init(|| error.clone());
         }
     }
@@ -427,18 +437,18 @@ impl Journal {
         self.failure.get().map_or(Ok(()), |failure| Err(failure.clone()))
     }
 
-    fn sync(&self, files: Vec<Arc<dyn DiskFile>>, folders: &[PathBuf]) -> Result<(), DiskError> {
+    fn sync(&self, files: Vec<Arc<dyn DiskFile>>, dirs: &[PathBuf]) -> Result<(), DiskError> {
         self.check_not_failed()?;
         let synced = self.disk.run(&DiskTask::Sync { files, folders: Vec::new() });
-        let synced = synced.and_then(|()| sync_folders(&*self.disk, folders));
+        let synced = synced.and_then(|()| sync_dirs(&*self.disk, dirs));
         synced.inspect_err(|error| self.fail(error))
     }
 
     /// Records a sync of the whole file system, which covered all additions up to `latest`.
-    fn note_all_synced(&self, latest: u64) {
-        for vouched in self.books.lock().vouched.iter_mut() {
-            vouched.files.retain(|_, (asked, _)| *asked > latest);
-            vouched.folders.retain(|_, asked| *asked > latest);
+    fn mark_all_synced(&self, latest: u64) {
+        for covered in self.state.lock().covered.iter_mut() {
+            covered.files.retain(|_, (asked, _)| *asked > latest);
+            covered.dirs.retain(|_, asked| *asked > latest);
         }
     }
 
@@ -447,8 +457,8 @@ impl Journal {
     fn write(
         &self,
         writer: &mut Writer,
-        entries: &[(Entry<'_>, Vouch<'_>)],
-        sync: Sync,
+        entries: &[(Entry<'_>, DeferredSyncs<'_>)],
+        sync: SyncMode,
     ) -> Result<bool, DiskError> {
         self.check_not_failed()?;
         let bytes: usize = entries
@@ -458,18 +468,18 @@ impl Journal {
                 frame_bytes(entry.identity, data_bytes)
             })
             .sum();
-        let result = self.make_room(writer, (MARK_BYTES + bytes) as u64).and_then(|began| {
+        let result = self.ensure_capacity(writer, (MARK_BYTES + bytes) as u64).and_then(|began| {
             // The opening lists what was known before these frames. If it listed them too, a torn write
             // could bring the list to the disk without the frames.
-            let opening = if began { self.opening(writer) } else { Vec::new() };
-            self.enter(entries);
+            let opening = if began { self.preamble(writer) } else { Vec::new() };
+            self.register_covered(entries);
             self.write_frames(writer, opening, entries, sync)?;
-            self.learn(entries);
+            self.apply_entries(entries);
             Ok(began)
         });
         if let Err(error) = &result {
             // A lack of space loses nothing, because the next write overwrites the partial one.
-            if !error.lacks_only_room() {
+            if !error.is_retriable_full() {
                 self.failure.get_or_init(|| error.clone());
             } else if entries.len() == 1 {
                 // The file stops growing, so that a deletion can use the other one's space. A longer write may have left
@@ -481,136 +491,136 @@ impl Journal {
     }
 
     /// Ensures that `bytes` fit into the current file, or switches to the other file. Returns whether it switched.
-    fn make_room(&self, writer: &mut Writer, bytes: u64) -> Result<bool, DiskError> {
-        let mut books = self.books.lock();
-        books.pacing.note_write(writer.position);
-        let files_count = books.vouched.of(writer.current).files.len();
-        let bytes_max = if books.syncs_left() > 0 { writer.bytes_max } else { self.file_bytes };
-        drop(books);
+    fn ensure_capacity(&self, writer: &mut Writer, bytes: u64) -> Result<bool, DiskError> {
+        let mut state = self.state.lock();
+        state.pacing.record_write(writer.position);
+        let files_count = state.covered.get(writer.current).files.len();
+        let bytes_max = if state.syncs_left() > 0 { writer.bytes_max } else { self.file_bytes };
+        drop(state);
         let fits = writer.position.saturating_add(bytes) <= bytes_max.max(self.file_bytes)
             && !buggify::fires("journal: a file is full");
         // An empty file accepts even a write that exceeds the file size.
         let empty = writer.position <= HEADER_BYTES as u64;
-        let too_many_files = files_count > FILES_FEW && self.disk.handles_are_scarce();
+        let too_many_files = files_count > COVERED_FILES_SOFT_MAX && self.disk.handles_are_scarce();
         if writer.generation > 0 && (fits || empty) && !too_many_files {
             return Ok(false);
         }
-        self.begin_file(writer)?;
+        self.switch_file(writer)?;
         Ok(true)
     }
 
     /// Switches to the other file.
-    fn begin_file(&self, writer: &mut Writer) -> Result<(), DiskError> {
+    fn switch_file(&self, writer: &mut Writer) -> Result<(), DiskError> {
         let next = if writer.generation == 0 { writer.current } else { writer.current.other() };
-        let is_synced = self.books.lock().vouched.of(next).is_synced();
+        let is_synced = self.state.lock().covered.get(next).is_synced();
         if !is_synced {
-            self.sync_vouched(next)?;
+            self.sync_covered(next)?;
         }
         self.open_file(writer, next)?;
         self.invalidate(writer, next)?;
-        let mut books = self.books.lock();
-        let vouched = books.vouched.of_mut(next);
-        vouched.segments.clear();
-        vouched.mentioned.clear();
-        books.current = next;
+        let mut state = self.state.lock();
+        let covered = state.covered.get_mut(next);
+        covered.segments.clear();
+        covered.logs.clear();
+        state.current = next;
         // Each file that waits for its sync keeps a handle.
-        let spread = if self.disk.handles_are_scarce() { 0 } else { books.syncs_left() };
-        books.pacing.begin_file(self.file_bytes, spread);
-        writer.bytes_max = books.pacing.bytes_max();
-        drop(books);
+        let spread = if self.disk.handles_are_scarce() { 0 } else { state.syncs_left() };
+        state.pacing.begin_file(self.file_bytes, spread);
+        writer.bytes_max = state.pacing.bytes_max();
+        drop(state);
         writer.current = next;
         writer.generation += 1;
         writer.seed = self.salt.wrapping_add(writer.generation);
         writer.position = 0;
         writer.reserved = 0;
         writer.zeroed = 0;
-        writer.blocks.forget();
+        writer.blocks.invalidate();
         Ok(())
     }
 
     /// Durably clears a file's header before its frames are overwritten, because replaying only some of them could be
     /// wrong. By then the other file holds the known offsets.
     fn invalidate(&self, writer: &Writer, next: Half) -> Result<(), DiskError> {
-        let old = self.open_one(writer, next)?;
+        let old = self.opened_file(writer, next)?;
         if old.length()? == 0 {
             return Ok(());
         }
         if writer.generation > 0 {
-            self.open_one(writer, writer.current)?.sync()?;
+            self.opened_file(writer, writer.current)?.sync()?;
         }
         old.write_at(&[&[0; HEADER_BYTES]], 0)?;
         old.sync()
     }
 
     fn open_file(&self, writer: &mut Writer, half: Half) -> Result<(), DiskError> {
-        let slot = writer.files.of_mut(half);
+        let slot = writer.files.get_mut(half);
         if slot.is_none() {
-            let file = self.disk.open(&self.folder.join(half.file_name()), OpenMode::Create)?;
-            self.disk.run(&DiskTask::SyncFolder(self.folder.clone()))?;
+            let file = self.disk.open(&self.log_dir.join(half.file_name()), OpenMode::Create)?;
+            self.disk.run(&DiskTask::SyncFolder(self.log_dir.clone()))?;
             *slot = Some(file);
         }
         Ok(())
     }
 
     /// Returns a file that is already open. A missing one is an error, because skipped writes would count as durable.
-    fn open_one(&self, writer: &Writer, half: Half) -> Result<Arc<dyn DiskFile>, DiskError> {
-        writer.files.of(half).clone().ok_or_else(|| {
-            let path = self.folder.join(half.file_name());
+    fn opened_file(&self, writer: &Writer, half: Half) -> Result<Arc<dyn DiskFile>, DiskError> {
+        writer.files.get(half).clone().ok_or_else(|| {
+            let path = self.log_dir.join(half.file_name());
             DiskError::new("use", &path, io::Error::other("the journal has not opened it"))
         })
     }
 
     /// Registers the files that the frames will cover, before the frames are written.
-    fn enter(&self, entries: &[(Entry<'_>, Vouch<'_>)]) {
-        let mut books = self.books.lock();
-        books.additions += 1;
-        let Books { vouched, additions, current, .. } = &mut *books;
-        let vouched = vouched.of_mut(*current);
-        for (entry, vouch) in entries {
-            for file in vouch.files {
+    fn register_covered(&self, entries: &[(Entry<'_>, DeferredSyncs<'_>)]) {
+        let mut state = self.state.lock();
+        state.additions += 1;
+        let JournalState { covered, additions, current, .. } = &mut *state;
+        let covered = covered.get_mut(*current);
+        for (entry, deferred) in entries {
+            for file in deferred.files {
                 let asked = (*additions, Arc::clone(file));
-                match vouched.files.get_mut(file.path()) {
+                match covered.files.get_mut(file.path()) {
                     Some(known) => *known = asked,
-                    None => drop(vouched.files.insert(file.path().to_owned(), asked)),
+                    None => drop(covered.files.insert(file.path().to_owned(), asked)),
                 }
             }
-            for folder in vouch.folders {
-                vouched.folders.insert(folder.clone(), *additions);
+            for dir in deferred.dirs {
+                covered.dirs.insert(dir.clone(), *additions);
             }
-            vouched.mentioned.insert(key_of(entry.identity));
-            if let Fact::Appended { base, .. } = entry.fact {
-                vouched.segments.insert((key_of(entry.identity), base));
+            covered.logs.insert(key_of(entry.identity));
+            if let LogEvent::Appended { base, .. } = entry.event {
+                covered.segments.insert((key_of(entry.identity), base));
             }
         }
     }
 
     /// Applies written frames to the known offsets.
-    fn learn(&self, entries: &[(Entry<'_>, Vouch<'_>)]) {
-        let mut books = self.books.lock();
+    fn apply_entries(&self, entries: &[(Entry<'_>, DeferredSyncs<'_>)]) {
+        let mut state = self.state.lock();
         for (entry, _) in entries {
-            note_known(&mut books.known, entry.identity, entry.fact);
+            apply_event(&mut state.durable_offsets, entry.identity, entry.event);
         }
     }
 
     /// The first bytes of a file: its header and the known offsets of all logs.
-    fn opening(&self, writer: &Writer) -> Vec<u8> {
+    fn preamble(&self, writer: &Writer) -> Vec<u8> {
         let seed = writer.seed;
         let mut out = header(writer.generation, seed);
-        let mut books = self.books.lock();
-        let Books { vouched, known, current, .. } = &mut *books;
-        vouched.of_mut(*current).mentioned.extend(known.keys());
+        let mut state = self.state.lock();
+        let JournalState { covered, durable_offsets: known, current, .. } = &mut *state;
+        covered.get_mut(*current).logs.extend(known.keys());
         for known in known.values() {
             if known.truncated {
                 let end = known.end;
-                let fact = Fact::Truncated { base: i64::MAX, position: 0, end };
-                put_frame(&mut out, seed, &known.identity, fact, &[]);
+                let event = LogEvent::Truncated { base: i64::MAX, position: 0, end };
+                put_frame(&mut out, seed, &known.identity, event, &[]);
             }
             if known.start > 0 {
-                let fact = Fact::Starts { base: known.start };
-                put_frame(&mut out, seed, &known.identity, fact, &[]);
+                let event = LogEvent::StartMoved { base: known.start };
+                put_frame(&mut out, seed, &known.identity, event, &[]);
             }
-            let fact = Fact::Known { end: known.end, recovery_point: known.recovery_point };
-            put_frame(&mut out, seed, &known.identity, fact, &[]);
+            let event = LogEvent::Durable { end: known.end, recovery_point: known.recovery_point };
+            put_frame(&mut out, seed, &known.identity, event, &[]);
         }
         out
     }
@@ -618,16 +628,16 @@ impl Journal {
 
 /// Whether frames must be durable when they are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Sync {
+enum SyncMode {
     Now,
     /// The frames only save recovery work, so they can wait for the next sync.
     Later,
 }
 
 /// Syncs directories. Skips a missing one, because it was removed together with its content.
-fn sync_folders(disk: &dyn Disk, folders: &[PathBuf]) -> Result<(), DiskError> {
-    for folder in folders {
-        match disk.run(&DiskTask::SyncFolder(folder.clone())) {
+fn sync_dirs(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<(), DiskError> {
+    for dir in dirs {
+        match disk.run(&DiskTask::SyncFolder(dir.clone())) {
             Err(error) if !error.is_not_found() => return Err(error),
             _ => {}
         }
@@ -636,38 +646,42 @@ fn sync_folders(disk: &dyn Disk, folders: &[PathBuf]) -> Result<(), DiskError> {
 }
 
 /// Applies an event to a log's known offsets.
-fn note_known(known: &mut BTreeMap<Key, Known>, identity: &Arc<LogIdentity>, fact: Fact) {
+fn apply_event(
+    known: &mut BTreeMap<Key, DurableOffsets>,
+    identity: &Arc<LogIdentity>,
+    event: LogEvent,
+) {
     let key = key_of(identity);
-    let entry = || Known {
+    let entry = || DurableOffsets {
         identity: Arc::clone(identity),
         end: EndOffset(0),
         recovery_point: EndOffset(0),
         truncated: false,
         start: 0,
     };
-    match fact {
-        Fact::Appended { end, .. } => {
+    match event {
+        LogEvent::Appended { end, .. } => {
             let known = known.entry(key).or_insert_with(entry);
             known.end = known.end.max(end);
         }
-        Fact::Known { end, recovery_point } => {
+        LogEvent::Durable { end, recovery_point } => {
             let known = known.entry(key).or_insert_with(entry);
             known.recovery_point = known.recovery_point.max(recovery_point);
             known.end = known.end.max(end).max(recovery_point);
         }
-        Fact::Truncated { end, .. } => {
+        LogEvent::Truncated { end, .. } => {
             let known = known.entry(key).or_insert_with(entry);
             known.end = known.end.min(end);
             known.recovery_point = known.recovery_point.min(end);
             known.truncated = true;
             known.start = known.start.min(end.0);
         }
-        Fact::Starts { base } => {
+        LogEvent::StartMoved { base } => {
             let known = known.entry(key).or_insert_with(entry);
             known.start = known.start.max(base);
         }
-        Fact::Settled { .. } => {}
-        Fact::Forgotten => {
+        LogEvent::SegmentsSynced { .. } => {}
+        LogEvent::Removed => {
             known.remove(&key);
         }
     }
@@ -675,22 +689,22 @@ fn note_known(known: &mut BTreeMap<Key, Known>, identity: &Arc<LogIdentity>, fac
 
 /// A reservation of memory for unsynced appends, released on drop.
 #[derive(Debug)]
-pub(crate) struct Retained {
+pub(crate) struct MemoryReservation {
     bytes: usize,
-    of: Arc<AtomicUsize>,
+    counter: Arc<AtomicUsize>,
 }
 
-impl Retained {
+impl MemoryReservation {
     /// `None` when too much is retained already.
-    pub fn take(bytes: usize, of: &Arc<AtomicUsize>) -> Option<Self> {
+    pub fn try_acquire(bytes: usize, of: &Arc<AtomicUsize>) -> Option<Self> {
         let before = of.fetch_add(bytes, Ordering::Relaxed);
-        let taken = Self { bytes, of: Arc::clone(of) };
+        let taken = Self { bytes, counter: Arc::clone(of) };
         (before.saturating_add(bytes) <= RETAINED_BYTES_MAX).then_some(taken)
     }
 }
 
-impl Drop for Retained {
+impl Drop for MemoryReservation {
     fn drop(&mut self) {
-        self.of.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.counter.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }

@@ -42,7 +42,7 @@ impl Pacing {
     }
 
     /// Records a write to the current file at `position`.
-    pub fn note_write(&mut self, position: u64) {
+    pub fn record_write(&mut self, position: u64) {
         self.position = position;
         self.writes = self.writes.saturating_add(1);
     }
@@ -82,7 +82,7 @@ mod tests {
         let (mut pacing, mut left, mut position, mut most) = (Pacing::default(), syncs, 0, 0);
         pacing.begin_file(FILE_BYTES, syncs);
         while left > 0 {
-            pacing.note_write(position);
+            pacing.record_write(position);
             position += write_bytes;
             if pacing.begin_task(left) {
                 assert!(!pacing.begin_task(left), "one task runs at a time");

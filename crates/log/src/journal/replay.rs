@@ -5,17 +5,20 @@
 //! never reached the disk. Then everything is synced and the journal is restarted, so that no frame is replayed after
 //! the logs have moved on.
 
-use super::frame::{Frame, Frames, has_damaged_header};
+use super::frame::{Frame, FrameReader, has_damaged_header};
 use super::halves::{Half, Halves};
-use super::{Books, Fact, Journal, Key, Known, Sync, Writer, key_of, note_known, sync_folders};
+use super::{
+    DurableOffsets, Journal, JournalState, Key, LogEvent, SyncMode, Writer, apply_event, key_of,
+    sync_dirs,
+};
 use crate::disk::{
     Disk, DiskError, DiskFile, DiskTask, OpenMode, read_whole, write_whole_unsynced,
 };
-use crate::folder::{parse_partition_metadata, topic_of};
 use crate::log::{
     FileKind, FileName, LogIdentity, METADATA, deleted_path, file_path, metadata_text,
-    note_lost_frames, rewrite_in_place,
+    record_lost_frames, rewrite_in_place,
 };
+use crate::log_dir::{parse_partition_metadata, read_topic_id};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
@@ -51,19 +54,19 @@ struct Extent {
 struct Segments {
     by_base: BTreeMap<i64, Vec<Extent>>,
     /// Segments with a smaller base were being removed.
-    starts: Option<i64>,
+    first_base: Option<i64>,
     /// The segment in which the last truncation ended.
-    last_cut: Option<i64>,
+    last_truncated: Option<i64>,
 }
 
 impl Segments {
     fn add(&mut self, base: i64, extent: Extent) {
-        self.cut(base, extent.position);
+        self.truncate(base, extent.position);
         self.by_base.entry(base).or_default().extend(Some(extent).filter(|one| one.bytes > 0));
     }
 
     /// Drops a segment's data from `position` on, and all later segments.
-    fn cut(&mut self, base: i64, position: u64) {
+    fn truncate(&mut self, base: i64, position: u64) {
         self.by_base.retain(|at, _| *at <= base);
         let Some(extents) = self.by_base.get_mut(&base) else { return };
         // Check only the last extents, because they ascend without overlap and this runs for every frame.
@@ -76,44 +79,44 @@ impl Segments {
 
 /// The state that results from all frames.
 #[derive(Debug, Default)]
-struct Story {
-    known: BTreeMap<Key, Known>,
+struct ReplayState {
+    durable_offsets: BTreeMap<Key, DurableOffsets>,
     segments: BTreeMap<Key, Segments>,
     summary: ReplaySummary,
     /// The files that have lost synced frames.
     damaged: Vec<Half>,
 }
 
-impl Story {
-    fn take(&mut self, frame: Frame, file: Half) {
+impl ReplayState {
+    fn apply(&mut self, frame: Frame, file: Half) {
         let identity = Arc::new(frame.identity);
         let key = key_of(&identity);
-        note_known(&mut self.known, &identity, frame.fact);
+        apply_event(&mut self.durable_offsets, &identity, frame.event);
         self.summary.frames += 1;
         let segments = self.segments.entry(key).or_default();
-        match frame.fact {
-            Fact::Appended { base, position, .. } => {
+        match frame.event {
+            LogEvent::Appended { base, position, .. } => {
                 let bytes = frame.data_bytes as u64;
                 segments.add(base, Extent { position, file, at: frame.data_at, bytes });
             }
-            Fact::Truncated { base, position, .. } => {
-                segments.cut(base, position);
+            LogEvent::Truncated { base, position, .. } => {
+                segments.truncate(base, position);
                 // The first frames of a file repeat a truncation without its segment.
                 if base != i64::MAX {
-                    segments.last_cut = Some(base);
+                    segments.last_truncated = Some(base);
                 }
                 // A negative base removes the whole log, which may then restart at any offset.
-                segments.starts = segments.starts.filter(|_| base >= 0);
+                segments.first_base = segments.first_base.filter(|_| base >= 0);
             }
-            Fact::Starts { base } => {
+            LogEvent::StartMoved { base } => {
                 segments.by_base.retain(|at, _| *at >= base);
-                segments.starts = Some(base);
+                segments.first_base = Some(base);
             }
-            Fact::Forgotten => *segments = Segments::default(),
-            Fact::Settled { base, end } => {
+            LogEvent::Removed => *segments = Segments::default(),
+            LogEvent::SegmentsSynced { base, end } => {
                 segments.by_base.retain(|at, _| !(base..end).contains(at));
             }
-            Fact::Known { .. } => {}
+            LogEvent::Durable { .. } => {}
         }
     }
 }
@@ -127,16 +130,16 @@ struct Source<'a> {
 
 /// Files and directories to sync at the end of a replay.
 #[derive(Debug, Default)]
-struct Touched {
+struct RestoredFiles {
     files: Vec<Arc<dyn DiskFile>>,
-    folders: Vec<PathBuf>,
+    dirs: Vec<PathBuf>,
     restored_bytes: u64,
 }
 
 /// A journal that was read. Nothing has changed yet.
 pub(crate) struct Replay {
     files: Halves<Option<Arc<dyn DiskFile>>>,
-    story: Story,
+    state: ReplayState,
     writer: Writer,
 }
 
@@ -145,21 +148,21 @@ impl Replay {
     ///
     /// # Errors
     /// When a file cannot be read.
-    pub fn read(disk: &dyn Disk, folder: &Path, mode: OpenMode) -> Result<Self, DiskError> {
-        let files = open_files(disk, folder, mode)?;
-        let mut story = Story::default();
-        let writer = read_frames(&files, &mut story)?;
-        Ok(Self { files, story, writer })
+    pub fn read(disk: &dyn Disk, dir: &Path, mode: OpenMode) -> Result<Self, DiskError> {
+        let files = open_files(disk, dir, mode)?;
+        let mut state = ReplayState::default();
+        let writer = read_frames(&files, &mut state)?;
+        Ok(Self { files, state, writer })
     }
 
     /// The names of the files that have lost synced frames.
     pub fn damaged_files(&self) -> impl Iterator<Item = &'static str> {
-        self.story.damaged.iter().map(|half| half.file_name())
+        self.state.damaged.iter().map(|half| half.file_name())
     }
 
     /// The known offsets of each log, and whether the journal holds records of it.
-    pub fn into_known(self) -> BTreeMap<Key, (Known, bool)> {
-        let Story { known, segments, .. } = self.story;
+    pub fn into_durable_offsets(self) -> BTreeMap<Key, (DurableOffsets, bool)> {
+        let ReplayState { durable_offsets: known, segments, .. } = self.state;
         let has_records = |key: &Key| {
             segments.get(key).is_some_and(|one| one.by_base.values().any(|found| !found.is_empty()))
         };
@@ -173,33 +176,37 @@ impl Replay {
     pub fn run(
         self,
         disk: Arc<dyn Disk>,
-        folder: &Path,
+        dir: &Path,
         file_bytes: u64,
         salt: u64,
     ) -> Result<(Arc<Journal>, ReplaySummary), DiskError> {
-        let Self { files, story, mut writer } = self;
-        let mut touched = Touched::default();
+        let Self { files, state: story, mut writer } = self;
+        let mut touched = RestoredFiles::default();
         let source = Source { files: &files, is_damaged: !story.damaged.is_empty() };
         for (key, segments) in &story.segments {
-            let Some(known) = story.known.get(key) else { continue };
-            restore(&*disk, folder, &known.identity, segments, source, &mut touched)?;
+            let Some(known) = story.durable_offsets.get(key) else { continue };
+            restore(&*disk, dir, &known.identity, segments, source, &mut touched)?;
         }
         let mut summary = story.summary;
-        summary.partitions = story.known.len() as u64;
+        summary.partitions = story.durable_offsets.len() as u64;
         summary.restored_bytes = touched.restored_bytes;
-        sync_touched(&*disk, folder, touched)?;
+        sync_restored(&*disk, dir, touched)?;
         writer.files = files;
         let current = writer.current;
-        let mut journal = Journal::new(disk, folder, file_bytes, salt);
-        let mut books = Books { known: story.known, current, ..Books::default() };
-        for vouched in books.vouched.iter_mut() {
-            vouched.mentioned.extend(story.segments.keys());
+        let mut journal = Journal::new(disk, dir, file_bytes, salt);
+        let mut state = JournalState {
+            durable_offsets: story.durable_offsets,
+            current,
+            ..JournalState::default()
+        };
+        for covered in state.covered.iter_mut() {
+            covered.logs.extend(story.segments.keys());
         }
-        journal.books = Mutex::new(books);
+        journal.state = Mutex::new(state);
         journal.writer = Mutex::new(writer);
         // Restart even if nothing was restored, because valid frames may follow a torn one.
         if journal.writer.get_mut().generation > 0 || !story.damaged.is_empty() {
-            journal.begin_anew()?;
+            journal.reset_files()?;
         }
         Ok((Arc::new(journal), summary))
     }
@@ -211,25 +218,25 @@ impl Journal {
     /// # Errors
     /// When a file cannot be synced or written.
     pub fn close(&self) -> Result<(), DiskError> {
-        self.sync_vouched(Half::First)?;
-        self.sync_vouched(Half::Second)?;
+        self.sync_covered(Half::First)?;
+        self.sync_covered(Half::Second)?;
         if self.writer.lock().generation == 0 {
             return Ok(());
         }
-        self.begin_anew()?;
+        self.reset_files()?;
         // Otherwise the next start would search the bytes of an earlier use for marks.
         let writer = self.writer.lock();
-        self.open_one(&writer, writer.current)?.set_length(writer.position)
+        self.opened_file(&writer, writer.current)?.set_length(writer.position)
     }
 
     /// Starts a new file with the known offsets, and empties the other one.
-    fn begin_anew(&self) -> Result<(), DiskError> {
+    fn reset_files(&self) -> Result<(), DiskError> {
         let mut writer = self.writer.lock();
         self.check_not_failed()?;
-        self.begin_file(&mut writer)?;
-        let opening = self.opening(&writer);
-        self.write_frames(&mut writer, opening, &[], Sync::Now)?;
-        if let Some(other) = writer.files.of(writer.current.other()) {
+        self.switch_file(&mut writer)?;
+        let opening = self.preamble(&writer);
+        self.write_frames(&mut writer, opening, &[], SyncMode::Now)?;
+        if let Some(other) = writer.files.get(writer.current.other()) {
             other.set_length(0)?;
             other.sync()?;
         }
@@ -238,7 +245,7 @@ impl Journal {
 }
 
 /// Above this number of files and directories, one sync of the file system is faster.
-pub(crate) const SYNCS_FEW: usize = 64;
+pub(crate) const SEPARATE_SYNCS_MAX: usize = 64;
 
 /// Syncs the whole file system of a log directory. Returns false if the system does not support that.
 pub(crate) fn sync_file_system(disk: &dyn Disk, root: &Path) -> Result<bool, DiskError> {
@@ -248,28 +255,28 @@ pub(crate) fn sync_file_system(disk: &dyn Disk, root: &Path) -> Result<bool, Dis
     }
 }
 
-fn sync_touched(disk: &dyn Disk, root: &Path, touched: Touched) -> Result<(), DiskError> {
-    let Touched { files, mut folders, .. } = touched;
-    folders.sort();
-    folders.dedup();
-    if files.is_empty() && folders.is_empty() {
+fn sync_restored(disk: &dyn Disk, root: &Path, touched: RestoredFiles) -> Result<(), DiskError> {
+    let RestoredFiles { files, mut dirs, .. } = touched;
+    dirs.sort();
+    dirs.dedup();
+    if files.is_empty() && dirs.is_empty() {
         return Ok(());
     }
-    if files.len() + folders.len() > SYNCS_FEW && sync_file_system(disk, root)? {
+    if files.len() + dirs.len() > SEPARATE_SYNCS_MAX && sync_file_system(disk, root)? {
         return Ok(());
     }
     disk.run(&DiskTask::Sync { files, folders: Vec::new() })?;
-    sync_folders(disk, &folders)
+    sync_dirs(disk, &dirs)
 }
 
 fn open_files(
     disk: &dyn Disk,
-    folder: &Path,
+    dir: &Path,
     mode: OpenMode,
 ) -> Result<Halves<Option<Arc<dyn DiskFile>>>, DiskError> {
     let mut files = Halves::default();
     for half in Half::BOTH {
-        *files.of_mut(half) = match disk.open(&folder.join(half.file_name()), mode) {
+        *files.get_mut(half) = match disk.open(&dir.join(half.file_name()), mode) {
             Ok(file) => Some(file),
             Err(error) if error.is_not_found() => None,
             Err(error) => return Err(error),
@@ -281,14 +288,14 @@ fn open_files(
 /// Reads both files, the older first. Returns a writer positioned after the last frame.
 fn read_frames(
     files: &Halves<Option<Arc<dyn DiskFile>>>,
-    story: &mut Story,
+    state: &mut ReplayState,
 ) -> Result<Writer, DiskError> {
     let mut used = Vec::new();
     for half in Half::BOTH {
-        let Some(file) = files.of(half) else { continue };
-        match Frames::open(&**file)? {
+        let Some(file) = files.get(half) else { continue };
+        match FrameReader::open(&**file)? {
             Some(frames) => used.push((half, frames)),
-            None if has_damaged_header(&**file)? => story.damaged.push(half),
+            None if has_damaged_header(&**file)? => state.damaged.push(half),
             None => {}
         }
     }
@@ -296,9 +303,9 @@ fn read_frames(
     let mut writer = Writer::default();
     for (half, mut frames) in used {
         while let Some(frame) = frames.next()? {
-            story.take(frame, half);
+            state.apply(frame, half);
         }
-        story.damaged.extend(frames.is_damaged.then_some(half));
+        state.damaged.extend(frames.is_damaged.then_some(half));
         writer.current = half;
         writer.generation = frames.generation;
         writer.seed = frames.seed;
@@ -314,21 +321,21 @@ fn restore(
     identity: &LogIdentity,
     segments: &Segments,
     journal: Source<'_>,
-    touched: &mut Touched,
+    touched: &mut RestoredFiles,
 ) -> Result<(), DiskError> {
     if identity.topic.contains(['/', '\0']) {
         return Ok(());
     }
-    let folder = root.join(identity.folder_name());
-    if let Some(starts) = segments.starts {
-        finish_removal(disk, &folder, identity, starts, touched)?;
+    let dir = root.join(identity.dir_name());
+    if let Some(starts) = segments.first_base {
+        finish_removal(disk, &dir, identity, starts, touched)?;
     }
     // A killed process may have truncated the log without syncing it. The old tail would overlap the next segment.
     let is_restored =
         |base: &i64| segments.by_base.get(base).is_some_and(|extents| !extents.is_empty());
-    if let Some(base) = segments.last_cut.filter(|base| !is_restored(base)) {
-        touched.folders.push(folder.clone());
-        match disk.open(&file_path(&folder, base, FileKind::Log), OpenMode::ReadWrite) {
+    if let Some(base) = segments.last_truncated.filter(|base| !is_restored(base)) {
+        touched.dirs.push(dir.clone());
+        match disk.open(&file_path(&dir, base, FileKind::Log), OpenMode::ReadWrite) {
             // Sync right away, because thousands of logs may have been truncated and file handles are limited.
             Ok(file) => file.sync()?,
             Err(error) if error.is_not_found() => {}
@@ -342,15 +349,15 @@ fn restore(
     // If the journal holds the start of a segment, the log's directory entries may never have been synced.
     let begins = |extents: &Vec<Extent>| extents.first().is_some_and(|one| one.position == 0);
     let is_young = segments.by_base.values().any(begins);
-    if !claim_folder(disk, root, &folder, identity, is_young, touched)? {
+    if !claim_dir(disk, root, &dir, identity, is_young, touched)? {
         return Ok(());
     }
-    touched.folders.extend([folder.clone(), root.to_owned()]);
+    touched.dirs.extend([dir.clone(), root.to_owned()]);
     if journal.is_damaged {
-        touched.files.push(note_lost_frames(disk, &folder)?);
+        touched.files.push(record_lost_frames(disk, &dir)?);
     }
     for (base, extents) in &segments.by_base {
-        let path = file_path(&folder, *base, FileKind::Log);
+        let path = file_path(&dir, *base, FileKind::Log);
         let starts = extents.first().is_some_and(|extent| extent.position == 0);
         let mode = if starts { OpenMode::Create } else { OpenMode::ReadWrite };
         let file = match disk.open(&path, mode) {
@@ -366,7 +373,7 @@ fn restore(
                 break;
             }
             // This journal file must be open, because the extent's frame was read from it.
-            let Some(source) = journal.files.of(extent.file) else {
+            let Some(source) = journal.files.get(extent.file) else {
                 let path = root.join(extent.file.file_name());
                 return Err(DiskError::new("read", &path, io::Error::other("it was not opened")));
             };
@@ -386,16 +393,16 @@ fn restore(
 /// would remain.
 fn finish_removal(
     disk: &dyn Disk,
-    folder: &Path,
+    dir: &Path,
     identity: &LogIdentity,
     starts: i64,
-    touched: &mut Touched,
+    touched: &mut RestoredFiles,
 ) -> Result<(), DiskError> {
     // Accept a missing topic id, because a new directory's `partition.metadata` may not be durable yet.
-    if topic_of(disk, folder)?.is_some_and(|found| found != identity.topic_id) {
+    if read_topic_id(disk, dir)?.is_some_and(|found| found != identity.topic_id) {
         return Ok(());
     }
-    let entries = match disk.list(folder) {
+    let entries = match disk.list(dir) {
         Err(error) if error.is_not_found() => return Ok(()),
         entries => entries?,
     };
@@ -404,9 +411,9 @@ fn finish_removal(
             && base < starts
             && FileKind::OF_SEGMENT.contains(&kind)
         {
-            let path = file_path(folder, base, kind);
+            let path = file_path(dir, base, kind);
             disk.rename(&path, &deleted_path(&path))?;
-            touched.folders.push(folder.to_owned());
+            touched.dirs.push(dir.to_owned());
         }
     }
     Ok(())
@@ -414,15 +421,15 @@ fn finish_removal(
 
 /// Ensures that a log's directory exists with a readable topic id. Returns false if it was removed or belongs to
 /// another topic.
-fn claim_folder(
+fn claim_dir(
     disk: &dyn Disk,
     root: &Path,
-    folder: &Path,
+    dir: &Path,
     identity: &LogIdentity,
     is_young: bool,
-    touched: &mut Touched,
+    touched: &mut RestoredFiles,
 ) -> Result<bool, DiskError> {
-    let metadata = folder.join(METADATA);
+    let metadata = dir.join(METADATA);
     let found = read_whole(disk, &metadata, 4096)?;
     if let Some(Ok(topic)) = found.as_deref().map(parse_partition_metadata) {
         if is_young && topic == identity.topic_id {
@@ -434,11 +441,11 @@ fn claim_folder(
         // Its directory entries were durable, so the log must have been removed.
         return Ok(false);
     }
-    disk.create_folder(folder)?;
+    disk.create_folder(dir)?;
     let text = metadata_text(identity.topic_id);
     let file = write_whole_unsynced(disk, &metadata, text.as_bytes())?;
     touched.files.push(file);
-    touched.folders.push(root.to_owned());
+    touched.dirs.push(root.to_owned());
     Ok(true)
 }
 
@@ -490,7 +497,7 @@ mod tests {
         for position in (0..10_000_000).step_by(10) {
             segments.add(0, Extent { position, file: Half::First, at: 0, bytes: 10 });
         }
-        segments.cut(0, 24);
+        segments.truncate(0, 24);
         let left = segments.by_base[&0].iter().map(|extent| (extent.position, extent.bytes));
         assert_eq!(left.collect::<Vec<_>>(), [(0, 10), (10, 10), (20, 4)]);
     }

@@ -1,6 +1,6 @@
 //! The appends to one log since its last sync began, as long as they are small enough to journal.
 
-use super::{JOURNALED_BYTES_MAX, Journal, Retained};
+use super::{JOURNALED_BYTES_MAX, Journal, MemoryReservation};
 use crate::log::LogIdentity;
 use bytes::Bytes;
 use headwater_types::EndOffset;
@@ -23,15 +23,15 @@ pub(crate) struct Extent {
 
 /// A log's unsynced appends.
 #[derive(Debug, Default)]
-pub(crate) struct Unsynced {
+pub(crate) struct UnsyncedAppends {
     extents: Vec<Extent>,
-    retained: Vec<Retained>,
+    reservations: Vec<MemoryReservation>,
     bytes: usize,
     /// Some data was not kept, so the log's own files must be synced.
     incomplete: bool,
 }
 
-impl Unsynced {
+impl UnsyncedAppends {
     /// Notes an append; `pieces` are kept until [`take`](Self::take).
     pub fn push(
         &mut self,
@@ -43,11 +43,12 @@ impl Unsynced {
         budget: &Arc<AtomicUsize>,
     ) {
         let fits = !self.incomplete && self.bytes.saturating_add(bytes) <= JOURNALED_BYTES_MAX;
-        let Some(retained) = fits.then(|| Retained::take(bytes, budget)).flatten() else {
-            return self.give_up();
+        let Some(retained) = fits.then(|| MemoryReservation::try_acquire(bytes, budget)).flatten()
+        else {
+            return self.discard();
         };
         self.bytes += bytes;
-        self.retained.push(retained);
+        self.reservations.push(retained);
         match self.extents.last_mut() {
             Some(last) if last.base == segment => {
                 last.pieces.extend(pieces);
@@ -62,30 +63,30 @@ impl Unsynced {
     }
 
     /// Drops the kept data, so that the next sync uses the log's own files.
-    pub fn give_up(&mut self) {
+    pub fn discard(&mut self) {
         *self = Self { incomplete: true, ..Self::default() };
     }
 
     /// Takes the data to journal; `None` if the log's own files must be synced.
-    pub fn take(&mut self) -> Option<(Vec<Extent>, Vec<Retained>)> {
+    pub fn take(&mut self) -> Option<(Vec<Extent>, Vec<MemoryReservation>)> {
         let taken = std::mem::take(self);
-        (!taken.incomplete).then_some((taken.extents, taken.retained))
+        (!taken.incomplete).then_some((taken.extents, taken.reservations))
     }
 }
 
 /// The part of a sync plan that the journal needs.
 #[derive(Debug)]
-pub(crate) struct Journalable {
+pub(crate) struct JournalPlan {
     pub journal: Arc<Journal>,
     pub identity: Arc<LogIdentity>,
     /// The log's directory.
-    pub folder: PathBuf,
+    pub dir: PathBuf,
     /// Counts the log's truncations.
     pub truncations: Arc<AtomicU64>,
     /// The appended data; `None` if the log's own files must be synced.
     pub extents: Option<Vec<Extent>>,
     /// Whether the journal must hold the new durable end before the sync counts.
-    pub needs_proof: bool,
+    pub must_journal_end: bool,
     /// The memory reservations for `extents`.
-    pub _retained: Vec<Retained>,
+    pub _reservations: Vec<MemoryReservation>,
 }

@@ -1,7 +1,7 @@
 //! Writes frames to the journal's current file.
 
 use super::frame::{mark, put_frame};
-use super::{Entry, Journal, Sync, Vouch, Writer};
+use super::{DeferredSyncs, Entry, Journal, SyncMode, Writer};
 use crate::disk::DiskError;
 use headwater_types::buggify;
 
@@ -18,16 +18,16 @@ impl Journal {
         &self,
         writer: &mut Writer,
         opening: Vec<u8>,
-        entries: &[(Entry<'_>, Vouch<'_>)],
-        sync: Sync,
+        entries: &[(Entry<'_>, DeferredSyncs<'_>)],
+        sync: SyncMode,
     ) -> Result<(), DiskError> {
-        let file = self.open_one(writer, writer.current)?;
+        let file = self.opened_file(writer, writer.current)?;
         let began = !opening.is_empty();
         let is_marked = writer.is_synced && !began;
         let mut heads = if is_marked { mark(writer.seed, writer.position) } else { opening };
         let mut ends = Vec::with_capacity(entries.len());
         for (entry, _) in entries {
-            put_frame(&mut heads, writer.seed, entry.identity, entry.fact, entry.data);
+            put_frame(&mut heads, writer.seed, entry.identity, entry.event, entry.data);
             ends.push(heads.len());
         }
         let mut pieces: Vec<&[u8]> = Vec::with_capacity(ends.len() * 2);
@@ -51,10 +51,10 @@ impl Journal {
         let written = if file.fd().is_some() || buggify::fires("journal: whole blocks are written")
         {
             // A direct write would first have to wait until the unsynced bytes in the page cache are written.
-            let is_direct = sync == Sync::Now && writer.is_synced;
+            let is_direct = sync == SyncMode::Now && writer.is_synced;
             match writer.blocks.append(&*file, &pieces, writer.position, is_direct) {
                 // Perhaps only the zeros lacked room. Complete frames would be replayed, so they must not count as failed.
-                Err(error) if error.lacks_only_room() => file.write_at(&pieces, writer.position),
+                Err(error) if error.is_retriable_full() => file.write_at(&pieces, writer.position),
                 written => written,
             }
         } else {
@@ -74,11 +74,11 @@ impl Journal {
             writer.zeroed = end.saturating_add(ahead).min(self.file_bytes);
             file.write_zeros(end, writer.zeroed);
         }
-        if sync == Sync::Now {
+        if sync == SyncMode::Now {
             file.sync()?;
         }
         writer.position = end;
-        writer.is_synced = sync == Sync::Now;
+        writer.is_synced = sync == SyncMode::Now;
         Ok(())
     }
 }
@@ -94,7 +94,7 @@ mod tests {
     fn frames_without_a_file_are_an_error() {
         let journal = Journal::new(Arc::new(MemoryDisk::new()), Path::new("/data"), 0, 0);
         let mut writer = Writer { generation: 1, ..Writer::default() };
-        let written = journal.write_frames(&mut writer, vec![0; 8], &[], Sync::Now);
+        let written = journal.write_frames(&mut writer, vec![0; 8], &[], SyncMode::Now);
         assert!(written.unwrap_err().to_string().contains("has not opened it"));
         assert_eq!(writer.position, 0);
     }

@@ -3,10 +3,10 @@
 
 use super::head::crc32c;
 use super::names::FileKind;
-use super::producer_state::Producers;
+use super::producer_state::ProducerStateManager;
 use super::read::Walk;
 use super::recovery::replay;
-use super::txn_outline::{BLOCK_ENTRIES, Outline};
+use super::txn_summary::{BLOCK_ENTRIES, TxnSummary};
 use super::types::AbortedTransaction;
 use super::{INDEX_BYTES_MAX, Log, txn_index};
 use crate::disk::{DiskError, read_whole};
@@ -21,16 +21,16 @@ const BLOCK_BYTES: usize = BLOCK_ENTRIES * txn_index::ENTRY_BYTES;
 
 /// The aborted transactions of a closed segment. The first reader checks the whole index, and later ones read single blocks.
 #[derive(Debug, Default)]
-pub(crate) struct Aborted {
+pub(crate) struct AbortedTxnCache {
     /// The checksum of each block of an intact index.
-    in_file: OnceLock<(Outline, Vec<u32>)>,
+    in_file: OnceLock<(TxnSummary, Vec<u32>)>,
     /// The entries themselves, if there are none or their index is damaged.
-    in_memory: OnceLock<(Outline, Vec<AbortedTransaction>)>,
+    in_memory: OnceLock<(TxnSummary, Vec<AbortedTransaction>)>,
 }
 
-impl Aborted {
-    fn keep(&self, entries: Vec<AbortedTransaction>) -> &(Outline, Vec<AbortedTransaction>) {
-        self.in_memory.get_or_init(|| (Outline::of(&entries), entries))
+impl AbortedTxnCache {
+    fn cache(&self, entries: Vec<AbortedTransaction>) -> &(TxnSummary, Vec<AbortedTransaction>) {
+        self.in_memory.get_or_init(|| (TxnSummary::of(&entries), entries))
     }
 }
 
@@ -64,18 +64,18 @@ impl Log {
             }
         }
         if let Some(active) = &self.active {
-            let mut outline = active.aborted_outline.lock();
-            outline.catch_up(&active.aborted);
-            outline.blocks_for(&range).for_each(|number| take(block(&active.aborted, number)));
+            let mut summary = active.aborted_summary.lock();
+            summary.catch_up(&active.aborted);
+            summary.blocks_for(&range).for_each(|number| take(block(&active.aborted, number)));
         }
         Ok(aborted)
     }
 
-    /// Gives `take` the blocks of a closed segment that a range needs. Returns [`Outline::last_stable`].
+    /// Gives `take` the blocks of a closed segment that a range needs. Returns [`TxnSummary::last_stable`].
     fn search_closed(
         &self,
         base: i64,
-        known: &Aborted,
+        known: &AbortedTxnCache,
         range: &Range<Offset>,
         take: &mut impl FnMut(&[AbortedTransaction]),
     ) -> Result<EndOffset, ReadError> {
@@ -85,23 +85,23 @@ impl Log {
         {
             let checksums =
                 entries.chunks(BLOCK_ENTRIES).map(|block| crc32c(&txn_index::to_bytes(block)));
-            known.in_file.get_or_init(|| (Outline::of(&entries), checksums.collect()));
+            known.in_file.get_or_init(|| (TxnSummary::of(&entries), checksums.collect()));
         }
-        if let (None, Some((outline, checksums))) = (known.in_memory.get(), known.in_file.get()) {
+        if let (None, Some((summary, checksums))) = (known.in_memory.get(), known.in_file.get()) {
             let blocks =
-                outline.blocks_for(range).map(|number| self.read_block(base, number, checksums));
+                summary.blocks_for(range).map(|number| self.read_block(base, number, checksums));
             if let Some(blocks) = blocks.collect::<Result<Option<Vec<_>>, _>>()? {
                 blocks.iter().for_each(|block| take(block));
-                return Ok(outline.last_stable);
+                return Ok(summary.last_stable);
             }
         }
-        let (outline, entries) = match known.in_memory.get() {
+        let (summary, entries) = match known.in_memory.get() {
             Some(in_memory) => in_memory,
             // The index has changed since it was checked.
-            None => known.keep(self.replay_aborted(base)?),
+            None => known.cache(self.replay_aborted(base)?),
         };
-        outline.blocks_for(range).for_each(|number| take(block(entries, number)));
-        Ok(outline.last_stable)
+        summary.blocks_for(range).for_each(|number| take(block(entries, number)));
+        Ok(summary.last_stable)
     }
 
     /// A block of a closed segment's index. `None` if it is gone or does not fit its checksum.
@@ -135,7 +135,7 @@ impl Log {
             Some(none) => none,
             None => self.replay_aborted(base)?,
         };
-        Ok(Cow::Borrowed(&segment.aborted.keep(entries).1))
+        Ok(Cow::Borrowed(&segment.aborted.cache(entries).1))
     }
 
     /// The bytes of a segment's index. `None` if they do not fit its checksum. The indexes of Apache Kafka and of earlier
@@ -143,18 +143,18 @@ impl Log {
     pub(super) fn read_txn_index(&self, base: i64) -> Result<Option<Bytes>, DiskError> {
         let read = |kind| read_whole(&*self.disk, &self.path(base, kind), INDEX_BYTES_MAX);
         let index = read(FileKind::TxnIndex)?.unwrap_or_default();
-        let fits =
-            read(FileKind::TxnChecksum)?.is_none_or(|stored| txn_index::fits(&index, &stored));
+        let fits = read(FileKind::TxnChecksum)?
+            .is_none_or(|stored| txn_index::matches_checksum(&index, &stored));
         Ok(fits.then_some(index))
     }
 
     /// Rebuilds a closed segment's aborted transactions by replaying from the newest producer snapshot before it.
     fn replay_aborted(&self, base: i64) -> Result<Vec<AbortedTransaction>, ReadError> {
-        let (mut producers, mut from) = (Producers::default(), base);
+        let (mut producers, mut from) = (ProducerStateManager::default(), base);
         for (&earlier, _) in self.sealed.range(..=base).rev() {
             from = earlier;
             if let Some(lines) = self.read_snapshot(earlier)? {
-                producers = Producers::from_lines(&lines);
+                producers = ProducerStateManager::from_snapshot(&lines);
                 break;
             }
         }
@@ -163,7 +163,7 @@ impl Log {
             aborted.clear();
             self.walk(segment, 0, |batch, scanner| {
                 aborted.extend(replay(&mut producers, batch, scanner)?);
-                Ok(Walk::On)
+                Ok(Walk::Continue)
             })?;
         }
         // The scan skips damaged data, which may have held a marker.

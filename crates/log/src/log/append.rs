@@ -5,12 +5,12 @@
 //! are not touched: a batch is written as its patched header followed by the bytes from the network.
 
 use super::Log;
-use super::append_rules::PlacedBatch;
+use super::append_rules::AssignedBatch;
 use super::head::HEAD_BYTES;
 use super::marker::Marker;
 use super::names::FileKind;
-use super::producer_state::{KnownBatch, Staged, Verdict};
-use super::segment::{Incoming, relative};
+use super::producer_state::{BatchMetadata, StagedUpdates, Verdict};
+use super::segment::{RollParams, relative};
 use super::tail::COPIED_BYTES_MAX;
 use super::types::{AppendOptions, Appended, Origin};
 use crate::batch::ValidBatch;
@@ -24,8 +24,8 @@ use std::sync::Arc;
 
 /// The result of checking a set of batches against the producer state.
 enum SetVerdict {
-    New(Staged),
-    Duplicate(KnownBatch),
+    New(StagedUpdates),
+    Duplicate(BatchMetadata),
 }
 
 impl Log {
@@ -45,13 +45,13 @@ impl Log {
         let mut next = self.log_end.0;
         let mut placed = Vec::with_capacity(checked.len());
         for batch in checked {
-            let batch = batch.place(next, epoch.0);
+            let batch = batch.assign_offsets(next, epoch.0);
             next = batch.head.last.saturating_add(1);
             placed.push(batch);
         }
         let log_append_time =
             (self.config.timestamp_type == TimestampType::LogAppendTime).then_some(now_ms);
-        self.append_placed(&placed, now_ms, Some(options.origin), log_append_time)
+        self.append_assigned(&placed, now_ms, Some(options.origin), log_append_time)
     }
 
     pub(super) fn check_online(&self) -> Result<(), AppendError> {
@@ -62,9 +62,9 @@ impl Log {
     }
 
     /// Writes batches that already have their offsets. `origin` is `None` for batches replicated from a leader.
-    pub(super) fn append_placed(
+    pub(super) fn append_assigned(
         &mut self,
-        batches: &[PlacedBatch],
+        batches: &[AssignedBatch],
         now_ms: i64,
         origin: Option<Origin>,
         log_append_time: Option<i64>,
@@ -81,7 +81,7 @@ impl Log {
             SetVerdict::New(staged) => staged,
             SetVerdict::Duplicate(known) => return Ok(self.duplicate(known, log_append_time)),
         };
-        let incoming = Incoming {
+        let incoming = RollParams {
             bytes,
             last: last.head.last,
             largest_timestamp: batches
@@ -94,11 +94,11 @@ impl Log {
             .prepare_segment(&incoming, first.head.base, now_ms)
             .and_then(|rolled| self.write(batches, bytes).map(|()| rolled));
         if let Err(AppendError::Full(_)) = &written {
-            self.refused.note(&first.head);
+            self.refused_sequences.record(&first.head);
         }
         let rolled = written?;
-        batches.iter().for_each(|batch| self.refused.appended(&batch.head));
-        let records = self.note_appended(batches, bytes, staged, now_ms);
+        batches.iter().for_each(|batch| self.refused_sequences.handle_append(&batch.head));
+        let records = self.apply_append(batches, bytes, staged, now_ms);
         Ok(Appended {
             first: Offset(first.head.base),
             last: Offset(last.head.last),
@@ -120,15 +120,15 @@ impl Log {
 
     fn stage_producers(
         &mut self,
-        batches: &[PlacedBatch],
+        batches: &[AssignedBatch],
         origin: Option<Origin>,
     ) -> Result<SetVerdict, AppendError> {
-        let mut staged = Staged::default();
+        let mut staged = StagedUpdates::default();
         for batch in batches {
             let head = &batch.head;
-            let marker = if head.is_control() { Marker::parse(&batch.joined()) } else { None };
+            let marker = if head.is_control() { Marker::parse(&batch.to_vec()) } else { None };
             if origin == Some(Origin::Client)
-                && let Some(missing) = self.refused.missing_before(head)
+                && let Some(missing) = self.refused_sequences.missing_before(head)
             {
                 return Err(AppendError::OutOfOrderSequence {
                     producer: ProducerId(head.producer),
@@ -139,7 +139,7 @@ impl Log {
             let mut verdict = self.producers.stage(&mut staged, head, marker.as_ref(), origin);
             if let Err(AppendError::OutOfOrderSequence { .. }) = verdict {
                 // It may be a retry of an older batch, which the snapshot loaded at startup did not include.
-                if self.learn_history(head.producer) {
+                if self.load_producer_history(head.producer) {
                     verdict = self.producers.stage(&mut staged, head, marker.as_ref(), origin);
                 }
             }
@@ -165,7 +165,7 @@ impl Log {
         }
     }
 
-    fn duplicate(&self, known: KnownBatch, log_append_time: Option<i64>) -> Appended {
+    fn duplicate(&self, known: BatchMetadata, log_append_time: Option<i64>) -> Appended {
         Appended {
             first: known.first,
             last: known.last,
@@ -180,7 +180,7 @@ impl Log {
     /// Ensures that there is an active segment. Returns whether the log rolled.
     fn prepare_segment(
         &mut self,
-        incoming: &Incoming,
+        incoming: &RollParams,
         base: i64,
         now_ms: i64,
     ) -> Result<bool, AppendError> {
@@ -199,14 +199,16 @@ impl Log {
             // between segments as lost data.
             let end = self.log_end.0;
             let base = if relative(end, incoming.last).is_some() { end } else { base };
-            self.begin_segment(base, now_ms).map_err(|error| self.write_failed(error, None))?;
+            self.begin_segment(base, now_ms)
+                .map_err(|error| self.handle_write_error(error, None))?;
         } else if let Some(active) = &mut self.active {
             // Recreate an empty segment at the batch's base offset if the relative offset would overflow.
             if active.relative(incoming.last).is_none() {
                 let old = active.base;
                 self.active = None;
                 self.remove_segment_files(old);
-                self.begin_segment(base, now_ms).map_err(|error| self.write_failed(error, None))?;
+                self.begin_segment(base, now_ms)
+                    .map_err(|error| self.handle_write_error(error, None))?;
             } else {
                 self.open_active()?;
             }
@@ -215,11 +217,11 @@ impl Log {
     }
 
     fn open_active(&mut self) -> Result<(), AppendError> {
-        let Some(active) = &self.active else { return Err(self.nowhere_to_write()) };
+        let Some(active) = &self.active else { return Err(self.fail_without_segment()) };
         if active.file.is_none() {
             let path = self.path(active.base, FileKind::Log);
             let opened = self.disk.open(&path, OpenMode::ReadWrite);
-            let file = opened.map_err(|error| self.write_failed(error, None))?;
+            let file = opened.map_err(|error| self.handle_write_error(error, None))?;
             if let Some(active) = &mut self.active {
                 active.file = Some(file);
             }
@@ -228,21 +230,21 @@ impl Log {
     }
 
     /// Fails the log because the prepared segment is not open. Otherwise unwritten records would be acknowledged.
-    fn nowhere_to_write(&mut self) -> AppendError {
+    fn fail_without_segment(&mut self) -> AppendError {
         let cause = io::Error::other("the log has no open segment to write to");
-        let error = DiskError::new("write", &self.folder, cause);
+        let error = DiskError::new("write", &self.dir, cause);
         AppendError::Offline(self.fail(error))
     }
 
-    fn write(&mut self, batches: &[PlacedBatch], bytes: usize) -> Result<(), AppendError> {
+    fn write(&mut self, batches: &[AssignedBatch], bytes: usize) -> Result<(), AppendError> {
         let open: Option<Arc<dyn DiskFile>> =
             self.active.as_ref().and_then(|active| active.file.clone());
         let (Some(active), Some(file)) = (&mut self.active, open) else {
-            return Err(self.nowhere_to_write());
+            return Err(self.fail_without_segment());
         };
         let mut position = active.size;
         let before = position;
-        let pieces = batches.iter().flat_map(PlacedBatch::pieces);
+        let pieces = batches.iter().flat_map(AssignedBatch::pieces);
         let written = if bytes < COPIED_BYTES_MAX {
             let copied = active.tail.copy(pieces, bytes);
             file.write_at(&[&copied], position).map(|()| Some(copied))
@@ -251,7 +253,7 @@ impl Log {
             file.write_at(&pieces, position).map(|()| None)
         };
         let mut copied: Option<Bytes> =
-            written.map_err(|error| self.write_failed(error, Some((&*file, before))))?;
+            written.map_err(|error| self.handle_write_error(error, Some((&*file, before))))?;
         self.keep_for_journal(batches, copied.as_ref(), before, bytes);
         if let Some(active) = &mut self.active {
             for batch in batches {
@@ -266,7 +268,7 @@ impl Log {
     /// Keeps the written bytes until the next sync, if that sync may use the journal.
     fn keep_for_journal(
         &mut self,
-        batches: &[PlacedBatch],
+        batches: &[AssignedBatch],
         copied: Option<&Bytes>,
         position: u64,
         bytes: usize,
@@ -276,7 +278,7 @@ impl Log {
             (&self.active, batches.last(), self.config.journaled)
         else {
             // Journaling may be enabled later, so record that this data was not kept.
-            return self.sync.unsynced.give_up();
+            return self.sync.unsynced.discard();
         };
         let end = EndOffset::after(Offset(last.head.last));
         let (base, budget) = (active.base, journal.retained_bytes());
@@ -296,19 +298,19 @@ impl Log {
     }
 
     /// Handles a failed write. If the disk is only full, the log stays online and unchanged.
-    fn write_failed(
+    fn handle_write_error(
         &mut self,
         error: DiskError,
         file: Option<(&dyn DiskFile, u64)>,
     ) -> AppendError {
-        if !error.lacks_only_room() {
+        if !error.is_retriable_full() {
             return AppendError::Offline(self.fail(error));
         }
         // A partial write lies beyond the log end, and the next write overwrites it. Truncate it anyway, so that a
         // crash leaves no torn batch.
         let cut = file.map_or(Ok(()), |(file, length)| file.set_length(length));
         // This truncation is not journaled, so it is durable only once the file itself is synced.
-        self.sync.unsynced.give_up();
+        self.sync.unsynced.discard();
         match cut {
             Ok(()) => AppendError::Full(error),
             Err(error) => AppendError::Offline(self.fail(error)),
@@ -316,17 +318,17 @@ impl Log {
     }
 
     /// Updates the in-memory state after a write. Returns the number of records.
-    fn note_appended(
+    fn apply_append(
         &mut self,
-        batches: &[PlacedBatch],
+        batches: &[AssignedBatch],
         bytes: usize,
-        staged: Staged,
+        staged: StagedUpdates,
         now_ms: i64,
     ) -> u64 {
         let heads = || batches.iter().map(|batch| &batch.head);
         let aborted = self.producers.commit(staged);
         if let Some(active) = &mut self.active {
-            heads().for_each(|head| active.note(head, &self.config));
+            heads().for_each(|head| active.index_batch(head, &self.config));
             active.aborted.extend(aborted);
             active.modified_ms = now_ms;
         }
@@ -335,18 +337,18 @@ impl Log {
             self.log_end = self.log_end.max(EndOffset::after(Offset(head.last)));
         }
         let records = heads().map(|head| u64::try_from(head.count).unwrap_or(0)).sum();
-        self.sync.note_written(records, bytes, now_ms);
+        self.sync.record_write(records, bytes, now_ms);
         records
     }
 }
 
-impl PlacedBatch {
+impl AssignedBatch {
     fn pieces(&self) -> [&[u8]; 2] {
         [&self.header, &self.records]
     }
 
     /// The whole batch in one piece: for control batches, which are small.
-    fn joined(&self) -> Vec<u8> {
+    fn to_vec(&self) -> Vec<u8> {
         debug_assert_eq!(self.header.len(), HEAD_BYTES);
         self.pieces().concat()
     }
@@ -357,7 +359,7 @@ mod tests {
     use super::*;
     use crate::config::LogConfig;
     use crate::disk::{Disk, MemoryDisk};
-    use crate::log::append_rules::Checked;
+    use crate::log::append_rules::ValidatedBatch;
     use crate::log::{LogIdentity, OpenKind};
     use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord};
     use headwater_types::{PartitionIndex, TopicId};
@@ -378,16 +380,16 @@ mod tests {
             partition: PartitionIndex(0),
         };
         let config = Arc::new(LogConfig::default());
-        let folder = Path::new("/data/t-0");
+        let dir = Path::new("/data/t-0");
         let mut log =
-            Log::open(Arc::new(disk), folder, identity, config, 0, OpenKind::UNKNOWN).unwrap();
+            Log::open(Arc::new(disk), dir, identity, config, 0, OpenKind::UNKNOWN).unwrap();
         log.append_as_leader(vec![batch()], LeaderEpoch(0), 0, AppendOptions::default()).unwrap();
         log
     }
 
     #[test]
     fn a_write_without_a_file_is_an_error() {
-        let placed = [Checked::new(batch()).unwrap().place(1, 0)];
+        let placed = [ValidatedBatch::new(batch()).unwrap().assign_offsets(1, 0)];
         let bytes = placed[0].head.size;
         let mut closed = log();
         closed.active.as_mut().unwrap().file = None;

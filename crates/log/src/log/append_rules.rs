@@ -1,7 +1,7 @@
 //! Validates the batches that a leader appends, and converts them as the topic's configuration requires.
 
 use super::Log;
-use super::head::{HEAD_BYTES, Head, NO_TIMESTAMP};
+use super::head::{HEAD_BYTES, NO_TIMESTAMP, ParsedHeader};
 use super::types::{AppendOptions, LogIdentity, Origin};
 use crate::batch::{
     BatchError, Codec, CompressionError, DECOMPRESSED_BYTES_MAX, RecordFacts, RecordsSummary,
@@ -16,31 +16,31 @@ use std::error::Error;
 const LOG_APPEND_TIME: i16 = 0x08;
 /// The most record errors reported for a rejected batch, which may have millions of records.
 const PROBLEMS_MAX: usize = 1000;
-/// The position of the CRC field. The CRC covers the bytes from `CHECKED_FROM` on.
+/// The position of the CRC field. The CRC covers the bytes from `CRC_COVERS_FROM` on.
 const CRC_AT: usize = 17;
-const CHECKED_FROM: usize = 21;
+const CRC_COVERS_FROM: usize = 21;
 
 /// A validated batch that has no offsets yet.
 #[derive(Clone, Debug)]
-pub(crate) struct Checked {
-    pub head: Head,
+pub(crate) struct ValidatedBatch {
+    pub head: ParsedHeader,
     header: [u8; HEAD_BYTES],
     records: Bytes,
 }
 
 /// A batch as it is written: a patched header, and record bytes as they came.
 #[derive(Clone, Debug)]
-pub(crate) struct PlacedBatch {
-    pub head: Head,
+pub(crate) struct AssignedBatch {
+    pub head: ParsedHeader,
     pub header: [u8; HEAD_BYTES],
     pub records: Bytes,
 }
 
-impl Checked {
+impl ValidatedBatch {
     pub fn new(batch: ValidBatch) -> Result<Self, AppendError> {
         let broken = || AppendError::Corrupt { problem: String::from("its header is broken") };
         let mut bytes = batch.into_bytes();
-        let head = Head::parse(&bytes).ok_or_else(broken)?;
+        let head = ParsedHeader::parse(&bytes).ok_or_else(broken)?;
         let header = *bytes.first_chunk::<HEAD_BYTES>().ok_or_else(broken)?;
         if head.magic != 2 || head.size != bytes.len() {
             return Err(broken());
@@ -49,18 +49,18 @@ impl Checked {
     }
 
     /// Gives the batch its offsets and epoch, which the checksum does not cover.
-    pub fn place(mut self, base: i64, epoch: i32) -> PlacedBatch {
+    pub fn assign_offsets(mut self, base: i64, epoch: i32) -> AssignedBatch {
         self.head.last = base.saturating_add(self.head.last - self.head.base);
         self.head.base = base;
         self.head.epoch = epoch;
         patch(&mut self.header, 0, &base.to_be_bytes());
         patch(&mut self.header, 12, &epoch.to_be_bytes());
-        self.keep_place()
+        self.keep_offsets()
     }
 
     /// Keeps the offsets and epoch that the leader assigned.
-    pub fn keep_place(self) -> PlacedBatch {
-        PlacedBatch { head: self.head, header: self.header, records: self.records }
+    pub fn keep_offsets(self) -> AssignedBatch {
+        AssignedBatch { head: self.head, header: self.header, records: self.records }
     }
 
     /// Sets the header's timestamp type and largest timestamp, and recomputes the checksum.
@@ -72,7 +72,7 @@ impl Checked {
         patch(&mut self.header, 21, &self.head.attributes.to_be_bytes());
         patch(&mut self.header, 35, &max_timestamp.to_be_bytes());
         let mut digest = crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32Iscsi);
-        digest.update(self.header.get(CHECKED_FROM..).unwrap_or_default());
+        digest.update(self.header.get(CRC_COVERS_FROM..).unwrap_or_default());
         digest.update(&self.records);
         self.head.crc = digest.finalize() as u32;
         patch(&mut self.header, CRC_AT, &self.head.crc.to_be_bytes());
@@ -92,26 +92,26 @@ impl Log {
         batches: Vec<ValidBatch>,
         now_ms: i64,
         options: AppendOptions,
-    ) -> Result<Vec<Checked>, AppendError> {
+    ) -> Result<Vec<ValidatedBatch>, AppendError> {
         if options.origin == Origin::Client && batches.len() != 1 {
             return Err(invalid("Compressed outer record has more than one batch"));
         }
-        let rules = Rules { config: &self.config, now_ms, partition: &self.identity };
+        let rules = LogValidator { config: &self.config, now_ms, partition: &self.identity };
         batches.into_iter().map(|batch| rules.check(batch, options.origin)).collect()
     }
 }
 
 /// The context for validating a batch.
-struct Rules<'a> {
+struct LogValidator<'a> {
     config: &'a LogConfig,
     now_ms: i64,
     partition: &'a LogIdentity,
 }
 
-impl Rules<'_> {
-    fn check(&self, mut batch: ValidBatch, origin: Origin) -> Result<Checked, AppendError> {
+impl LogValidator<'_> {
+    fn check(&self, mut batch: ValidBatch, origin: Origin) -> Result<ValidatedBatch, AppendError> {
         self.check_size(&batch)?;
-        let mut head = Checked::new(batch.clone())?.head;
+        let mut head = ValidatedBatch::new(batch.clone())?.head;
         if origin == Origin::Client {
             self.check_client_header(&head)?;
         }
@@ -127,7 +127,7 @@ impl Rules<'_> {
                 return Err(append_time_set_by_producer());
             }
             batch = batch.with_create_time().map_err(corrupt)?;
-            head = Checked::new(batch.clone())?.head;
+            head = ValidatedBatch::new(batch.clone())?.head;
         }
         let compression = wanted_compression(self.config.compression)
             .filter(|wanted| wanted.codec != batch.codec() && !head.is_control());
@@ -144,20 +144,20 @@ impl Rules<'_> {
                 })?;
             let mut check = RecordCheck::new(self, &head);
             let summary = records.scan(|record| check.visit(record));
-            max_timestamp = check.end(summary)?;
+            max_timestamp = check.finish(summary)?;
             batch = records.compressed(compression).map_err(corrupt)?;
             self.check_size(&batch)?;
         } else if self.must_scan(&head) {
             let mut check = RecordCheck::new(self, &head);
-            max_timestamp = match check.pass_at_once(&batch) {
+            max_timestamp = match check.check_by_bounds(&batch) {
                 Some(latest) => latest,
                 None => {
                     let summary = batch.scan(DECOMPRESSED_BYTES_MAX, |record| check.visit(record));
-                    check.end(summary)?
+                    check.finish(summary)?
                 }
             };
         }
-        let mut checked = Checked::new(batch)?;
+        let mut checked = ValidatedBatch::new(batch)?;
         match timestamp_type {
             TimestampType::LogAppendTime => checked.set_max_timestamp(timestamp_type, self.now_ms),
             TimestampType::CreateTime if max_timestamp != head.max_timestamp => {
@@ -190,7 +190,7 @@ impl Rules<'_> {
     }
 
     /// Whether the records must be scanned because the header is not enough.
-    fn must_scan(&self, head: &Head) -> bool {
+    fn must_scan(&self, head: &ParsedHeader) -> bool {
         let config = self.config;
         config.record_validation == RecordValidation::Full
             || config.cleanup_compact
@@ -202,7 +202,7 @@ impl Rules<'_> {
             || self.is_out_of_range(head.base_timestamp)
     }
 
-    fn check_client_header(&self, head: &Head) -> Result<(), AppendError> {
+    fn check_client_header(&self, head: &ParsedHeader) -> Result<(), AppendError> {
         let well_formed = head.base == 0
             && head.count > 0
             && i64::from(head.count) == head.last + 1
@@ -211,7 +211,7 @@ impl Rules<'_> {
         if well_formed {
             return Ok(());
         }
-        let name = self.partition.folder_name();
+        let name = self.partition.dir_name();
         if head.base != 0 {
             return Err(invalid(format!(
                 "The baseOffset of the record batch in the append to {name} should be 0, but it is \
@@ -258,7 +258,7 @@ impl Rules<'_> {
     fn key_missing(&self) -> String {
         format!(
             "Compacted topic cannot accept message without key in topic partition {}",
-            self.partition.folder_name()
+            self.partition.dir_name()
         )
     }
 
@@ -292,24 +292,24 @@ impl Rules<'_> {
 
 /// Checks each record of one batch.
 struct RecordCheck<'a> {
-    rules: &'a Rules<'a>,
+    validator: &'a LogValidator<'a>,
     needs_keys: bool,
     allowed_times: (i64, i64),
-    refused: Refused,
+    errors: RecordErrors,
 }
 
 impl<'a> RecordCheck<'a> {
-    fn new(rules: &'a Rules<'a>, head: &Head) -> Self {
+    fn new(rules: &'a LogValidator<'a>, head: &ParsedHeader) -> Self {
         Self {
-            rules,
+            validator: rules,
             needs_keys: rules.config.cleanup_compact && !head.is_control(),
             allowed_times: rules.allowed_times(),
-            refused: Refused::default(),
+            errors: RecordErrors::default(),
         }
     }
 
     /// The largest timestamp, if the bounds of the batch show that all records are good.
-    fn pass_at_once(&self, batch: &ValidBatch) -> Option<i64> {
+    fn check_by_bounds(&self, batch: &ValidBatch) -> Option<i64> {
         let ((times, have_keys), (earliest, latest)) = (batch.plain_bounds()?, self.allowed_times);
         let is_good = earliest <= *times.start() && *times.end() <= latest;
         (is_good && (have_keys || !self.needs_keys)).then(|| NO_TIMESTAMP.max(*times.end()))
@@ -319,30 +319,30 @@ impl<'a> RecordCheck<'a> {
     fn visit(&mut self, record: RecordFacts) {
         let (earliest, latest) = self.allowed_times;
         if self.needs_keys && !record.has_key || !(earliest..=latest).contains(&record.timestamp) {
-            self.look_closer(record);
+            self.check_record(record);
         }
     }
 
     #[cold]
-    fn look_closer(&mut self, record: RecordFacts) {
+    fn check_record(&mut self, record: RecordFacts) {
         if self.needs_keys && !record.has_key {
-            self.refused.add(record.index, || self.rules.key_missing());
-        } else if self.rules.is_out_of_range(record.timestamp) {
-            self.refused.has_invalid_timestamp = true;
-            self.refused.add(record.index, || self.rules.out_of_range(&record));
+            self.errors.add(record.index, || self.validator.key_missing());
+        } else if self.validator.is_out_of_range(record.timestamp) {
+            self.errors.has_invalid_timestamp = true;
+            self.errors.add(record.index, || self.validator.out_of_range(&record));
         }
     }
 
     /// Gives the largest timestamp of the records, if all are good.
-    fn end(self, summary: Result<RecordsSummary, BatchError>) -> Result<i64, AppendError> {
+    fn finish(self, summary: Result<RecordsSummary, BatchError>) -> Result<i64, AppendError> {
         let summary = summary.map_err(corrupt)?;
-        self.refused.into_result().map(|()| summary.max_timestamp)
+        self.errors.into_result().map(|()| summary.max_timestamp)
     }
 }
 
 /// The records of a batch that break a rule.
 #[derive(Default)]
-struct Refused {
+struct RecordErrors {
     /// The first `PROBLEMS_MAX` of them.
     records: Vec<RecordProblem>,
     /// How many there are.
@@ -350,7 +350,7 @@ struct Refused {
     has_invalid_timestamp: bool,
 }
 
-impl Refused {
+impl RecordErrors {
     fn add(&mut self, index: usize, message: impl FnOnce() -> String) {
         self.count += 1;
         if self.records.len() < PROBLEMS_MAX {
@@ -397,17 +397,17 @@ fn corrupt(error: BatchError) -> AppendError {
         | BatchError::RecordsCount { .. }
         | BatchError::RecordOffset { .. }
         | BatchError::Compression { source: CompressionError::TooLarge { .. }, .. } => {
-            invalid(text_of(&error))
+            invalid(error_message(&error))
         }
         BatchError::Compression { source: CompressionError::NotBuilt(_), .. } => {
-            AppendError::UnsupportedCompression { problem: text_of(&error) }
+            AppendError::UnsupportedCompression { problem: error_message(&error) }
         }
-        other => AppendError::Corrupt { problem: text_of(&other) },
+        other => AppendError::Corrupt { problem: error_message(&other) },
     }
 }
 
 /// Formats an error with its cause, because the client sees only this text.
-fn text_of(error: &BatchError) -> String {
+fn error_message(error: &BatchError) -> String {
     match error.source() {
         Some(cause) => format!("{error}: {cause}"),
         None => error.to_string(),

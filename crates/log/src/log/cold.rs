@@ -28,7 +28,7 @@ pub struct ColdChunk {
     /// The positions at which the chunk's batches start.
     part: Range<u64>,
     /// The byte range whose batches have valid checksums. It begins at a batch before the chunk.
-    summed: Range<u64>,
+    checksummed: Range<u64>,
     /// The log, and how often its segments had changed.
     origin: (Arc<super::LogIdentity>, u64),
 }
@@ -37,12 +37,12 @@ impl ColdChunk {
     /// Reads the chunk and verifies its checksums, without the log's lock. It stops at the first problem, which
     /// [`Log::take_checked`] then finds again and reports.
     pub fn check(&mut self) {
-        let mut scanner = Scanner::new(&*self.file, self.summed.end, self.size, WINDOW_WHOLE);
-        while self.summed.end < self.part.end
+        let mut scanner = Scanner::new(&*self.file, self.checksummed.end, self.size, WINDOW_WHOLE);
+        while self.checksummed.end < self.part.end
             && let Ok(Step::Batch(batch)) = scanner.step()
-            && let Ok(true) = scanner.checksum_is_right(&batch)
+            && let Ok(true) = scanner.has_valid_checksum(&batch)
         {
-            self.summed.end = batch.end();
+            self.checksummed.end = batch.end();
         }
     }
 }
@@ -74,7 +74,7 @@ impl Log {
             segment,
             size,
             part,
-            summed: first..first,
+            checksummed: first..first,
             origin,
         })
     }
@@ -84,11 +84,11 @@ impl Log {
     /// # Errors
     /// When a file cannot be read.
     pub fn take_checked(&self, chunk: ColdChunk) -> Result<(), ReadError> {
-        let ColdChunk { segment, part, summed, origin: (identity, changes), .. } = chunk;
+        let ColdChunk { segment, part, checksummed, origin: (identity, changes), .. } = chunk;
         let is_current =
             Arc::ptr_eq(&identity, &self.identity) && changes == self.segment_changes();
         match self.verified(segment).filter(|verified| is_current && !verified.is_checked(&part)) {
-            Some(verified) => self.check_chunk(segment, verified, &part, summed),
+            Some(verified) => self.check_chunk(segment, verified, &part, checksummed),
             None => Ok(()),
         }
     }
@@ -96,7 +96,7 @@ impl Log {
     /// Roughly the file range that a read of `bytes` bytes from an offset would send. It is unchecked, and only useful
     /// for filling the page cache. `None` near the end of the log, and if the files cannot be read.
     #[doc(hidden)]
-    pub fn old_range(&self, from: Offset, bytes: usize) -> Option<FileSlice> {
+    pub fn prefetch_range(&self, from: Offset, bytes: usize) -> Option<FileSlice> {
         let segment = self.segment_before_tail(from).filter(|_| self.log_end.covers(from))?;
         let position = self.position_near(segment, from)?;
         let length = self.segment_size(segment).saturating_sub(position).min(bytes as u64);
@@ -107,7 +107,7 @@ impl Log {
     /// The segment that holds an offset, unless its batch is in the tail cache.
     fn segment_before_tail(&self, from: Offset) -> Option<i64> {
         match self.active.as_ref().filter(|active| active.base <= from.0) {
-            Some(active) => active.tail.from(from.0).is_none().then_some(active.base),
+            Some(active) => active.tail.batches_from(from.0).is_none().then_some(active.base),
             None => Some(*self.sealed.range(..=from.0).next_back()?.0),
         }
     }

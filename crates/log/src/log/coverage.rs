@@ -15,16 +15,14 @@
 //! index say which entries it must have.
 
 use super::Log;
-use super::damage::Noted;
+use super::damage::RecordedDamage;
 use super::names::FileKind;
 use super::open::Inventory;
 use super::segment::relative;
 use super::types::Checkpointed;
 use crate::checkpoint::FILE_BYTES_MAX;
-use crate::disk::{
-    Disk, DiskError, DiskTask, FolderEntry, OpenMode, read_whole, write_whole_durably,
-};
-use crate::folder::METADATA_TOPIC;
+use crate::disk::{DirEntry, Disk, DiskError, DiskTask, OpenMode, read_whole, write_whole_durably};
+use crate::log_dir::METADATA_TOPIC;
 use headwater_types::EndOffset;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -45,8 +43,8 @@ impl Coverage {
     /// Finds the file among a directory's entries and reads it. `None` if it is missing or malformed.
     pub fn read(
         disk: &dyn Disk,
-        folder: &Path,
-        entries: &[FolderEntry],
+        dir: &Path,
+        entries: &[DirEntry],
     ) -> Result<Option<Self>, DiskError> {
         let named = entries.iter().filter_map(|entry| Some((first_in(entry)?, entry.length)));
         let Some((first, length)) = named.max() else { return Ok(None) };
@@ -57,14 +55,14 @@ impl Coverage {
             let (from, to) = line.split_once(' ')?;
             Some(from.parse().ok()?..to.parse().ok()?)
         };
-        let gaps = read_whole(disk, &path(folder, first), FILE_BYTES_MAX)?
+        let gaps = read_whole(disk, &path(dir, first), FILE_BYTES_MAX)?
             .and_then(|bytes| str::from_utf8(&bytes).ok()?.lines().map(parse).collect());
         Ok(gaps.map(|gaps| Self { first, gaps }))
     }
 
     /// Writes the file. The caller syncs the directory.
-    pub fn write(&self, disk: &dyn Disk, folder: &Path) -> Result<(), DiskError> {
-        let path = path(folder, self.first);
+    pub fn write(&self, disk: &dyn Disk, dir: &Path) -> Result<(), DiskError> {
+        let path = path(dir, self.first);
         if self.gaps.is_empty() {
             return disk.open(&path, OpenMode::Create).map(drop);
         }
@@ -74,9 +72,9 @@ impl Coverage {
     }
 
     /// Renames the file for a new first segment. The caller syncs the directory.
-    pub fn move_to(&mut self, disk: &dyn Disk, folder: &Path, first: i64) -> Result<(), DiskError> {
+    pub fn move_to(&mut self, disk: &dyn Disk, dir: &Path, first: i64) -> Result<(), DiskError> {
         if first != self.first {
-            match disk.rename(&path(folder, self.first), &path(folder, first)) {
+            match disk.rename(&path(dir, self.first), &path(dir, first)) {
                 Err(error) if !error.is_not_found() => return Err(error),
                 // If the file is lost, the next start writes it again.
                 _ => self.first = first,
@@ -94,23 +92,23 @@ impl Coverage {
     }
 }
 
-fn path(folder: &Path, first: i64) -> PathBuf {
-    folder.join(format!("{PREFIX}{first:020}"))
+fn path(dir: &Path, first: i64) -> PathBuf {
+    dir.join(format!("{PREFIX}{first:020}"))
 }
 
-fn first_in(entry: &FolderEntry) -> Option<i64> {
+fn first_in(entry: &DirEntry) -> Option<i64> {
     let digits = entry.name.strip_prefix(PREFIX).filter(|digits| digits.len() == 20)?;
     digits.parse().ok().filter(|first| *first >= 0)
 }
 
 impl Log {
     /// Reads the coverage file, and removes stale ones.
-    pub(super) fn load_coverage(&mut self, entries: &[FolderEntry]) -> Result<(), DiskError> {
-        self.coverage = Coverage::read(&*self.disk, &self.folder, entries)?;
+    pub(super) fn load_coverage(&mut self, entries: &[DirEntry]) -> Result<(), DiskError> {
+        self.coverage = Coverage::read(&*self.disk, &self.dir, entries)?;
         let counting = self.coverage.as_ref().map(|coverage| coverage.first);
         for stale in entries.iter().filter_map(first_in).filter(|first| Some(*first) != counting) {
-            self.disk.run(&DiskTask::Unlink(path(&self.folder, stale)))?;
-            self.sync.folders.insert(self.folder.clone());
+            self.disk.run(&DiskTask::Unlink(path(&self.dir, stale)))?;
+            self.sync.dirs.insert(self.dir.clone());
         }
         Ok(())
     }
@@ -122,12 +120,12 @@ impl Log {
         &self,
         inventory: &mut Inventory,
         checkpointed: Checkpointed,
-        noted: Option<&Noted>,
+        recorded: Option<&RecordedDamage>,
         now_ms: i64,
     ) -> Result<Option<EndOffset>, DiskError> {
         let Some(Coverage { first, .. }) = self.coverage else { return Ok(None) };
         let was_replaced = inventory.logs.get(&first).is_some_and(|(size, _)| *size == 0)
-            && noted.is_some_and(|noted| noted.names(first));
+            && recorded.is_some_and(|recorded| recorded.includes(first));
         let found = inventory.logs.keys().copied().find(|base| *base != first || !was_replaced);
         let start = first.max(checkpointed.log_start.0);
         let Some(found) = found.filter(|found| relative(start, *found) > Some(0)) else {
@@ -149,7 +147,7 @@ impl Log {
     }
 
     /// Brings the file in line with the segments of a log that was just opened.
-    pub(super) fn settle_coverage(&mut self) -> Result<(), DiskError> {
+    pub(super) fn reconcile_coverage(&mut self) -> Result<(), DiskError> {
         let first = self.segments().next();
         let Some((first, _)) = first else { return self.remove_coverage() };
         let settled = match self.coverage {
@@ -158,7 +156,7 @@ impl Log {
             None => self.find_gaps()?.map_or(Ok(()), |gaps| self.begin_coverage(first, gaps)),
         };
         // On a full disk the log opens all the same. The next start tries again.
-        settled.or_else(|error| if error.lacks_only_room() { Ok(()) } else { Err(error) })
+        settled.or_else(|error| if error.is_retriable_full() { Ok(()) } else { Err(error) })
     }
 
     /// The gaps between the segments. `None` if one of them may be a loss.
@@ -168,7 +166,7 @@ impl Log {
             let next = self.segment_end(base).0;
             match self.end_of_batches(base, segment.size)? {
                 Some(EndOffset(end)) if end == next || relative(end, next).is_none() => {}
-                Some(EndOffset(end)) if self.may_lack(end) => gaps.push(end..next),
+                Some(EndOffset(end)) if self.may_have_gap_at(end) => gaps.push(end..next),
                 _ => return Ok(None),
             }
         }
@@ -187,9 +185,9 @@ impl Log {
     fn begin_coverage(&mut self, first: i64, gaps: Vec<Range<i64>>) -> Result<(), DiskError> {
         if self.identity.topic != METADATA_TOPIC {
             let coverage = Coverage { first, gaps };
-            coverage.write(&*self.disk, &self.folder)?;
+            coverage.write(&*self.disk, &self.dir)?;
             self.coverage = Some(coverage);
-            self.sync.folders.insert(self.folder.clone());
+            self.sync.dirs.insert(self.dir.clone());
         }
         Ok(())
     }
@@ -197,8 +195,8 @@ impl Log {
     /// Allows the removal of the segments before `first`, once the directory is synced.
     pub(super) fn cover_from(&mut self, first: i64) -> Result<(), DiskError> {
         if let Some(coverage) = self.coverage.as_mut().filter(|known| known.first != first) {
-            coverage.move_to(&*self.disk, &self.folder, first)?;
-            self.sync.folders.insert(self.folder.clone());
+            coverage.move_to(&*self.disk, &self.dir, first)?;
+            self.sync.dirs.insert(self.dir.clone());
         }
         Ok(())
     }
@@ -206,8 +204,8 @@ impl Log {
     /// Lets a log without segments restart at any offset, once the directory is synced.
     pub(super) fn remove_coverage(&mut self) -> Result<(), DiskError> {
         if let Some(coverage) = self.coverage.take() {
-            self.disk.run(&DiskTask::Unlink(path(&self.folder, coverage.first)))?;
-            self.sync.folders.insert(self.folder.clone());
+            self.disk.run(&DiskTask::Unlink(path(&self.dir, coverage.first)))?;
+            self.sync.dirs.insert(self.dir.clone());
         }
         Ok(())
     }

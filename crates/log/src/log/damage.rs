@@ -18,7 +18,7 @@
 
 use super::Log;
 use super::names::{FileKind, Name};
-use super::verified::Flaw;
+use super::verified::Corruption;
 use crate::disk::{
     Disk, DiskError, DiskFile, DiskTask, read_whole, write_whole_durably, write_whole_unsynced,
 };
@@ -32,9 +32,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 /// The file that records damage in a partition directory.
-pub(super) const NOTE: &str = "headwater-damage";
+pub(super) const DAMAGE_FILE: &str = "headwater-damage";
 /// The size limit for reading the damage file.
-const NOTE_BYTES_MAX: u64 = 64 * 1024;
+const DAMAGE_FILE_BYTES_MAX: u64 = 64 * 1024;
 /// Begins a line about damage in a segment that was removed.
 const REMOVED: &str = "removed: ";
 /// A line of the damage file. Compaction and retention leave gaps too, so without it lost segments could be mistaken
@@ -43,14 +43,14 @@ const LOST_FRAMES: &str = "the journal has lost frames, so a gap counts as damag
 
 /// Records in a log's directory that the journal could not restore all of the log. The caller syncs the file and the
 /// directory.
-pub(crate) fn note_lost_frames(
+pub(crate) fn record_lost_frames(
     disk: &dyn Disk,
-    folder: &Path,
+    dir: &Path,
 ) -> Result<Arc<dyn DiskFile>, DiskError> {
-    let path = folder.join(NOTE);
-    let before = read_whole(disk, &path, NOTE_BYTES_MAX)?.unwrap_or_default();
+    let path = dir.join(DAMAGE_FILE);
+    let before = read_whole(disk, &path, DAMAGE_FILE_BYTES_MAX)?.unwrap_or_default();
     let mut text = [LOST_FRAMES.as_bytes(), &before].concat();
-    text.truncate(NOTE_BYTES_MAX as usize);
+    text.truncate(DAMAGE_FILE_BYTES_MAX as usize);
     write_whole_unsynced(disk, &path, &text)
 }
 
@@ -86,45 +86,45 @@ pub(crate) struct Quarantine {
     /// The first unreadable offset, or `i64::MAX`. Every read and append checks it.
     from: AtomicI64,
     /// The number of damaged parts found so far.
-    found: AtomicU64,
+    found_count: AtomicU64,
     /// The damaged parts, sorted by first offset.
-    parts: Mutex<Vec<Part>>,
+    parts: Mutex<Vec<DamagedPart>>,
     /// Damage that has not been reported yet.
-    news: Mutex<Vec<Arc<Damage>>>,
+    unreported: Mutex<Vec<Arc<Damage>>>,
     /// The size of the segments after the damage that were skipped when the log was opened.
     pub unopened_bytes: u64,
     /// The damage prevented opening the whole log.
-    pub met_at_open: bool,
+    pub found_at_open: bool,
     /// Whether the damage file has the line [`LOST_FRAMES`].
     pub has_lost_frames: bool,
 }
 
 /// A part of a segment that is out of service.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Part {
+struct DamagedPart {
     damage: Arc<Damage>,
     segment: i64,
     /// Where intact data resumes.
-    behind: Behind,
+    resync_point: ResyncPoint,
 }
 
 /// Where a segment's intact data resumes after damage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Behind {
+pub(super) struct ResyncPoint {
     /// The file position, or the file's size if nothing follows.
     pub position: u64,
     /// The first offset that can be read; `i64::MAX` where none is known to be there.
     pub offset: i64,
 }
 
-impl Behind {
+impl ResyncPoint {
     /// No intact data follows.
-    pub const NOTHING: Self = Self { position: u64::MAX, offset: i64::MAX };
+    pub const NONE: Self = Self { position: u64::MAX, offset: i64::MAX };
 }
 
-impl Part {
+impl DamagedPart {
     fn holds(&self, offset: i64) -> bool {
-        (self.damage.offset.0..self.behind.offset).contains(&offset)
+        (self.damage.offset.0..self.resync_point.offset).contains(&offset)
     }
 
     /// Whether this part contains `other`.
@@ -132,8 +132,8 @@ impl Part {
         self.segment == other.segment
             && self.damage.position <= other.damage.position
             && self.damage.offset <= other.damage.offset
-            && self.behind.position >= other.behind.position
-            && self.behind.offset >= other.behind.offset
+            && self.resync_point.position >= other.resync_point.position
+            && self.resync_point.offset >= other.resync_point.offset
     }
 }
 
@@ -141,11 +141,11 @@ impl Default for Quarantine {
     fn default() -> Self {
         Self {
             from: AtomicI64::new(i64::MAX),
-            found: AtomicU64::new(0),
+            found_count: AtomicU64::new(0),
             parts: Mutex::default(),
-            news: Mutex::default(),
+            unreported: Mutex::default(),
             unopened_bytes: 0,
-            met_at_open: false,
+            found_at_open: false,
             has_lost_frames: false,
         }
     }
@@ -158,11 +158,11 @@ impl Quarantine {
     }
 
     /// Changes whenever damage is found.
-    pub fn found(&self) -> u64 {
-        self.found.load(Ordering::Acquire)
+    pub fn found_count(&self) -> u64 {
+        self.found_count.load(Ordering::Acquire)
     }
 
-    fn set(&self, parts: &[Part]) {
+    fn set(&self, parts: &[DamagedPart]) {
         let first = parts.first().map_or(i64::MAX, |part| part.damage.offset.0);
         self.from.store(first, Ordering::Release);
     }
@@ -176,22 +176,22 @@ impl Log {
         }
         let parts = self.quarantine.parts.lock();
         // Ignore damage that affects only deleted records.
-        let is_left = |part: &&Part| {
-            part.behind.offset > self.log_start.0 || self.log_end <= self.log_start.as_end()
+        let is_left = |part: &&DamagedPart| {
+            part.resync_point.offset > self.log_start.0 || self.log_end <= self.log_start.as_end()
         };
         parts.iter().find(is_left).map(|part| Arc::clone(&part.damage))
     }
 
     /// Takes the damage found since the last call, for the caller to report.
     pub fn take_new_damage(&self) -> Vec<Arc<Damage>> {
-        if self.quarantine.found() == 0 {
+        if self.quarantine.found_count() == 0 {
             return Vec::new();
         }
-        std::mem::take(&mut *self.quarantine.news.lock())
+        std::mem::take(&mut *self.quarantine.unreported.lock())
     }
 
     /// Fails if the log has any damage. Guards operations that rewrite records.
-    pub(super) fn check_sound(&self) -> Result<(), Arc<Damage>> {
+    pub(super) fn check_intact(&self) -> Result<(), Arc<Damage>> {
         self.damage().map_or(Ok(()), Err)
     }
 
@@ -201,7 +201,7 @@ impl Log {
             return Ok(());
         }
         let parts = self.quarantine.parts.lock();
-        let open = parts.iter().find(|part| part.behind.offset == i64::MAX);
+        let open = parts.iter().find(|part| part.resync_point.offset == i64::MAX);
         open.map_or(Ok(()), |part| Err(Arc::clone(&part.damage)))
     }
 
@@ -209,7 +209,7 @@ impl Log {
     ///
     /// # Errors
     /// When the offset itself is damaged.
-    pub(super) fn sound_until(&self, from: Offset) -> Result<EndOffset, ReadError> {
+    pub(super) fn intact_until(&self, from: Offset) -> Result<EndOffset, ReadError> {
         let first = self.quarantine.from.load(Ordering::Acquire);
         if from.0 < first {
             return Ok(self.log_end.min(EndOffset(first)));
@@ -223,26 +223,31 @@ impl Log {
     }
 
     /// Where intact data resumes after the damage that contains `position`.
-    pub(super) fn behind_damage(&self, segment: i64, position: u64) -> Option<Behind> {
+    pub(super) fn resync_point_after(&self, segment: i64, position: u64) -> Option<ResyncPoint> {
         if self.quarantine.is_empty() {
             return None;
         }
         let parts = self.quarantine.parts.lock();
-        let holds = |part: &&Part| {
+        let holds = |part: &&DamagedPart| {
             part.segment == segment
-                && (part.damage.position..part.behind.position).contains(&position)
+                && (part.damage.position..part.resync_point.position).contains(&position)
         };
-        parts.iter().filter(holds).map(|part| part.behind).max_by_key(|behind| behind.position)
+        parts
+            .iter()
+            .filter(holds)
+            .map(|part| part.resync_point)
+            .max_by_key(|resync_point| resync_point.position)
     }
 
     /// The end of the intact bytes that start at `position` in a segment.
-    pub(super) fn sound_size(&self, segment: i64, position: u64) -> u64 {
+    pub(super) fn intact_size(&self, segment: i64, position: u64) -> u64 {
         let size = self.segment_size(segment);
         if self.quarantine.is_empty() {
             return size;
         }
         let parts = self.quarantine.parts.lock();
-        let ahead = |part: &&Part| part.segment == segment && part.damage.position >= position;
+        let ahead =
+            |part: &&DamagedPart| part.segment == segment && part.damage.position >= position;
         parts.iter().filter(ahead).fold(size, |size, part| size.min(part.damage.position))
     }
 
@@ -250,21 +255,21 @@ impl Log {
     pub(super) fn quarantine(
         &self,
         segment: i64,
-        flaw: &Flaw,
-        mut behind: Behind,
+        corruption: &Corruption,
+        mut resync_point: ResyncPoint,
     ) -> (Arc<Damage>, bool) {
         let damage = Arc::new(Damage {
             file: self.path(segment, FileKind::Log),
-            position: flaw.at.position,
-            offset: Offset(flaw.at.end),
-            problem: flaw.problem.clone(),
+            position: corruption.at.position,
+            offset: Offset(corruption.at.end),
+            problem: corruption.problem.clone(),
         });
         let mut parts = self.quarantine.parts.lock();
-        if parts.len() >= PARTS_MAX && behind != Behind::NOTHING {
+        if parts.len() >= PARTS_MAX && resync_point != ResyncPoint::NONE {
             let offset = self.next_segment(segment).unwrap_or(i64::MAX);
-            behind = Behind { position: u64::MAX, offset };
+            resync_point = ResyncPoint { position: u64::MAX, offset };
         }
-        let part = Part { damage: Arc::clone(&damage), segment, behind };
+        let part = DamagedPart { damage: Arc::clone(&damage), segment, resync_point };
         if let Some(known) = parts.iter().find(|known| known.covers(&part)) {
             return (Arc::clone(&known.damage), false);
         }
@@ -272,22 +277,22 @@ impl Log {
         let at = parts.partition_point(|known| known.damage.offset <= part.damage.offset);
         parts.insert(at, part);
         self.quarantine.set(&parts);
-        self.quarantine.found.fetch_add(1, Ordering::AcqRel);
-        if behind.offset > self.log_start.0 {
-            self.quarantine.news.lock().push(Arc::clone(&damage));
+        self.quarantine.found_count.fetch_add(1, Ordering::AcqRel);
+        if resync_point.offset > self.log_start.0 {
+            self.quarantine.unreported.lock().push(Arc::clone(&damage));
         }
         // Ignore errors, because the damage file is only a hint.
-        let _ = self.write_note(&parts, "");
+        let _ = self.write_damage_file(&parts, "");
         (damage, true)
     }
 
     /// Durably records a segment's damage before the segment is removed, so that the removal does not hide it.
-    pub(super) fn note_removal(&self, segment: i64) -> Result<(), DiskError> {
+    pub(super) fn record_removed_damage(&self, segment: i64) -> Result<(), DiskError> {
         if self.quarantine.is_empty() {
             return Ok(());
         }
         let parts = self.quarantine.parts.lock();
-        let (gone, left): (Vec<Part>, Vec<Part>) =
+        let (gone, left): (Vec<DamagedPart>, Vec<DamagedPart>) =
             parts.iter().cloned().partition(|part| part.segment == segment);
         if gone.is_empty() {
             return Ok(());
@@ -295,11 +300,11 @@ impl Log {
         let mut removed = String::new();
         for part in gone {
             // If a segment has very many damaged parts, the first ones are enough.
-            if removed.len() < NOTE_BYTES_MAX as usize / 4 {
+            if removed.len() < DAMAGE_FILE_BYTES_MAX as usize / 4 {
                 let _ = writeln!(removed, "{REMOVED}{}", part.damage);
             }
         }
-        self.write_note(&left, &removed)
+        self.write_damage_file(&left, &removed)
     }
 
     /// Forgets the damage of a removed or replaced segment. It must be remembered while the segment exists, because
@@ -314,16 +319,16 @@ impl Log {
 
     /// Writes the damage file: the segments to check again, then the damage in removed segments, newest first. The file
     /// is synced if it lists removed segments, because it is their only record.
-    fn write_note(&self, parts: &[Part], removed: &str) -> Result<(), DiskError> {
-        let path = self.folder.join(NOTE);
-        let before = read_whole(&*self.disk, &path, NOTE_BYTES_MAX).ok().flatten();
+    fn write_damage_file(&self, parts: &[DamagedPart], removed: &str) -> Result<(), DiskError> {
+        let path = self.dir.join(DAMAGE_FILE);
+        let before = read_whole(&*self.disk, &path, DAMAGE_FILE_BYTES_MAX).ok().flatten();
         let before = String::from_utf8_lossy(before.as_deref().unwrap_or_default()).into_owned();
         let has_lost_frames = self.quarantine.has_lost_frames;
         let mut text = String::from(if has_lost_frames { LOST_FRAMES } else { "" });
         let mut segments = BTreeSet::new();
         // Damage that does not fit into the file will be detected again in the usual ways.
         for part in parts {
-            if text.len() < NOTE_BYTES_MAX as usize / 2 && segments.insert(part.segment) {
+            if text.len() < DAMAGE_FILE_BYTES_MAX as usize / 2 && segments.insert(part.segment) {
                 let _ = writeln!(text, "{}\n{}", self.file_name(part.segment), part.damage);
             }
         }
@@ -332,7 +337,7 @@ impl Log {
         let is_new = |line: &&str| line.starts_with(REMOVED) && !removed.contains(*line);
         let history = before.lines().filter(is_new);
         for line in history {
-            if text.len() + line.len() >= NOTE_BYTES_MAX as usize {
+            if text.len() + line.len() >= DAMAGE_FILE_BYTES_MAX as usize {
                 break;
             }
             text.push_str(line);
@@ -351,9 +356,11 @@ impl Log {
     }
 
     /// Reads the damage file of an earlier run, if there is one.
-    pub(super) fn read_note(&mut self) -> Result<Option<Noted>, DiskError> {
-        let path = self.folder.join(NOTE);
-        let Some(note) = read_whole(&*self.disk, &path, NOTE_BYTES_MAX)? else { return Ok(None) };
+    pub(super) fn read_damage_file(&mut self) -> Result<Option<RecordedDamage>, DiskError> {
+        let path = self.dir.join(DAMAGE_FILE);
+        let Some(note) = read_whole(&*self.disk, &path, DAMAGE_FILE_BYTES_MAX)? else {
+            return Ok(None);
+        };
         let note = String::from_utf8_lossy(&note);
         let segments = note.lines().filter_map(|line| match Name::parse(line) {
             Name::Live { base, kind: FileKind::Log } => Some(base),
@@ -363,26 +370,26 @@ impl Log {
         let has_history = note.lines().any(|line| line.starts_with(REMOVED));
         self.quarantine.has_lost_frames = note.starts_with(LOST_FRAMES);
         Ok(Some(match segments.is_empty() && !has_history && !self.quarantine.has_lost_frames {
-            true => Noted::Somewhere,
-            false => Noted::Segments { segments, has_history },
+            true => RecordedDamage::UnknownLocation,
+            false => RecordedDamage::Segments { segments, has_history },
         }))
     }
 
     /// Rechecks the segments that were damaged when the log was last open.
-    pub(super) fn look_again(&mut self, noted: &Noted) -> Result<(), OpenError> {
+    pub(super) fn recheck_damage(&mut self, recorded: &RecordedDamage) -> Result<(), OpenError> {
         let bases: Vec<i64> = self.segments().map(|(base, _)| base).collect();
         for base in bases {
-            if noted.names(base) {
-                self.examine(base)?;
+            if recorded.includes(base) {
+                self.verify_segment(base)?;
             }
         }
-        let has_history = matches!(noted, Noted::Segments { has_history: true, .. });
+        let has_history = matches!(recorded, RecordedDamage::Segments { has_history: true, .. });
         if self.quarantine.is_empty() {
             let had_lost_frames = std::mem::take(&mut self.quarantine.has_lost_frames);
             if !has_history {
-                self.disk.run(&DiskTask::Unlink(self.folder.join(NOTE)))?;
+                self.disk.run(&DiskTask::Unlink(self.dir.join(DAMAGE_FILE)))?;
             } else if had_lost_frames {
-                self.write_note(&[], "")?;
+                self.write_damage_file(&[], "")?;
             }
         }
         Ok(())
@@ -391,20 +398,20 @@ impl Log {
 
 /// Where an earlier run found damage.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Noted {
+pub(super) enum RecordedDamage {
     Segments {
         segments: BTreeSet<i64>,
         /// The file also lists damage in removed segments.
         has_history: bool,
     },
-    Somewhere,
+    UnknownLocation,
 }
 
-impl Noted {
-    pub fn names(&self, segment: i64) -> bool {
+impl RecordedDamage {
+    pub fn includes(&self, segment: i64) -> bool {
         match self {
             Self::Segments { segments, .. } => segments.contains(&segment),
-            Self::Somewhere => true,
+            Self::UnknownLocation => true,
         }
     }
 }

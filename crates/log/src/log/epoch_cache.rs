@@ -54,7 +54,7 @@ impl EpochCache {
 
     /// Drops epochs that begin after `end`. One that begins at `end` is kept, because it just has no records yet.
     /// Returns whether anything changed.
-    pub fn truncate_behind_end(&mut self, end: EndOffset) -> bool {
+    pub fn truncate_after_end(&mut self, end: EndOffset) -> bool {
         self.truncate_from_end(EndOffset(end.0.saturating_add(1)))
     }
 
@@ -93,7 +93,7 @@ impl EpochCache {
 
     /// The largest epoch at or below the requested one, and the start of the next epoch. Below the first epoch, returns
     /// the requested epoch and the start of the first. `None` above the latest epoch.
-    pub fn end_of(&self, epoch: LeaderEpoch, log_end: EndOffset) -> Option<EpochEnd> {
+    pub fn end_offset_for(&self, epoch: LeaderEpoch, log_end: EndOffset) -> Option<EpochEnd> {
         if epoch.0 < 0 {
             return None;
         }
@@ -119,7 +119,7 @@ mod tests {
     }
 
     fn end(cache: &EpochCache, epoch: i32) -> Option<(i32, i64)> {
-        cache.end_of(LeaderEpoch(epoch), EndOffset(100)).map(|end| (end.epoch.0, end.end.0))
+        cache.end_offset_for(LeaderEpoch(epoch), EndOffset(100)).map(|end| (end.epoch.0, end.end.0))
     }
 
     #[test]

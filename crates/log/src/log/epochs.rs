@@ -4,14 +4,14 @@
 //! start, the batches win, because a wrong file would make intact batches look damaged. An epoch that appears only in
 //! the log's last batch is left to [`verified`](super::verified).
 
-use super::damage::Behind;
+use super::damage::ResyncPoint;
 use super::epoch_cache::EpochCache;
-use super::head::Head;
+use super::head::ParsedHeader;
 use super::names::{EPOCHS, FileKind};
 use super::read::Walk;
 use super::scan::{Scanner, Step, WINDOW_LOOKUP};
 use super::segment::relative;
-use super::verified::Flaw;
+use super::verified::Corruption;
 use super::{Log, offset_index};
 use crate::checkpoint;
 use crate::disk::{DiskError, read_whole};
@@ -35,13 +35,14 @@ impl Log {
         let Some(wrong) = wrong.filter(|_| self.check_tail().is_ok()) else { return };
         let holding = self.segments().take_while(|(base, _)| *base <= wrong.start).last();
         let Some((base, size)) = holding else { return };
-        let batch = self.find(base, Offset(wrong.start)).ok().flatten();
+        let batch = self.find_batch(base, Offset(wrong.start)).ok().flatten();
         let problem = format!(
             "its leader epoch is {}, and the newest one of the partition is {newest}",
             wrong.epoch
         );
-        let flaw = Flaw::new(batch.map_or(size, |batch| batch.position), wrong.start, problem);
-        self.quarantine(base, &flaw, Behind::NOTHING);
+        let corruption =
+            Corruption::new(batch.map_or(size, |batch| batch.position), wrong.start, problem);
+        self.quarantine(base, &corruption, ResyncPoint::NONE);
     }
 
     /// Checks that [`Log::epoch_end`] can be trusted for an epoch. If all batches of the epoch are damaged, the log may
@@ -53,12 +54,12 @@ impl Log {
         let Some(known) = self.epoch_end(epoch).filter(|known| known.epoch != epoch) else {
             return Ok(());
         };
-        self.sound_until(Offset(known.end.0.saturating_sub(1))).map(drop)
+        self.intact_until(Offset(known.end.0.saturating_sub(1))).map(drop)
     }
 
     /// Reads the epoch checkpoint, and returns a copy. `None` if the file is missing or malformed.
     pub(super) fn load_epochs(&mut self) -> Result<Option<EpochCache>, OpenError> {
-        let path = self.folder.join(EPOCHS);
+        let path = self.dir.join(EPOCHS);
         let Some(bytes) = read_whole(&*self.disk, &path, checkpoint::FILE_BYTES_MAX)? else {
             return Ok(None);
         };
@@ -80,7 +81,7 @@ impl Log {
                     return Ok(Walk::Stop);
                 }
                 epochs.assign(batch.head.epoch, batch.head.base);
-                Ok(Walk::On)
+                Ok(Walk::Continue)
             });
         }
         for entry in self.epochs.entries() {
@@ -91,7 +92,7 @@ impl Log {
     }
 
     /// Brings the epochs in line with the log's batches. `stored` are those of the file.
-    pub(super) fn settle_epochs(&mut self, stored: Option<EpochCache>) -> Result<(), OpenError> {
+    pub(super) fn reconcile_epochs(&mut self, stored: Option<EpochCache>) -> Result<(), OpenError> {
         // The file may start after the log start, if it was written after a deletion of records that a crash then
         // undid.
         let first = self.epochs.entries().first().map(|first| first.start);
@@ -100,10 +101,10 @@ impl Log {
         if is_anew {
             self.rebuild_epochs(first.unwrap_or(i64::MAX));
         }
-        self.epochs_dirty |= self.epochs.truncate_behind_end(self.log_end);
+        self.epochs_dirty |= self.epochs.truncate_after_end(self.log_end);
         self.epochs_dirty |= self.epochs.truncate_from_start(self.log_start);
         // A later read reports a file that cannot be read.
-        if self.damage().is_none() && !self.epochs_fit().unwrap_or(true) {
+        if self.damage().is_none() && !self.epochs_match_batches().unwrap_or(true) {
             let by_file = std::mem::take(&mut self.epochs);
             self.rebuild_epochs(i64::MAX);
             if self.damage().is_some() {
@@ -125,19 +126,19 @@ impl Log {
     /// Writes the epochs that so far only the batches record. Otherwise later damage to a batch would lose its epoch
     /// too, and an idle log would never write them.
     fn complete_epochs_file(&mut self, mut stored: EpochCache) -> Result<(), DiskError> {
-        stored.truncate_behind_end(self.log_end);
+        stored.truncate_after_end(self.log_end);
         stored.truncate_from_start(self.log_start);
-        if stored == self.epochs || self.quarantine.met_at_open {
+        if stored == self.epochs || self.quarantine.found_at_open {
             return Ok(());
         }
         // On a full disk the log opens all the same. Its next sync tries again.
         self.write_epochs()
-            .or_else(|error| if error.lacks_only_room() { Ok(()) } else { Err(error) })
+            .or_else(|error| if error.is_retriable_full() { Ok(()) } else { Err(error) })
     }
 
     /// Whether each epoch starts at its first batch, and the last two batches belong to the last epoch that has
     /// records.
-    fn epochs_fit(&self) -> Result<bool, DiskError> {
+    fn epochs_match_batches(&self) -> Result<bool, DiskError> {
         let mut ends = self.epochs.entries().iter().skip(1).map(|next| next.start);
         for entry in self.epochs.entries() {
             let end = ends.next().unwrap_or(self.log_end.0);
@@ -155,12 +156,15 @@ impl Log {
             let fits = first.epoch == entry.epoch && begins_there && is_first;
             // If a batch's epoch conflicts with its neighbours, the batch is wrong rather than the file, and is
             // detected as damage later.
-            if !fits && self.is_in_order(&first)? && self.is_in_order(&before.unwrap_or(first))? {
+            if !fits
+                && self.is_epoch_in_order(&first)?
+                && self.is_epoch_in_order(&before.unwrap_or(first))?
+            {
                 return Ok(false);
             }
         }
         let Some(last) = self.head_before(self.log_end.0)? else { return Ok(true) };
-        let of_last = |head: Head| {
+        let of_last = |head: ParsedHeader| {
             self.epochs.epoch_of(Offset(head.base)).is_some_and(|known| known.0 == head.epoch)
         };
         let before = self.head_before(last.base)?;
@@ -169,9 +173,9 @@ impl Log {
 
     /// Whether a batch's epoch lies between those of its neighbours. For the last batch, the file's latest epoch is the
     /// upper bound.
-    fn is_in_order(&self, head: &Head) -> Result<bool, DiskError> {
+    fn is_epoch_in_order(&self, head: &ParsedHeader) -> Result<bool, DiskError> {
         let epoch_of =
-            |head: Option<Head>| head.filter(|head| head.magic == 2).map(|head| head.epoch);
+            |head: Option<ParsedHeader>| head.filter(|head| head.magic == 2).map(|head| head.epoch);
         let before = epoch_of(self.head_before(head.base)?);
         let latest = self.epochs.latest().map(|latest| latest.0);
         let next = match head.last.saturating_add(1) {
@@ -183,13 +187,13 @@ impl Log {
     }
 
     /// The batch that holds the last record before an offset.
-    pub(super) fn head_before(&self, offset: i64) -> Result<Option<Head>, DiskError> {
+    pub(super) fn head_before(&self, offset: i64) -> Result<Option<ParsedHeader>, DiskError> {
         let head = self.head_at(offset.saturating_sub(1))?;
         Ok(head.filter(|head| head.last < offset))
     }
 
     /// The batch that holds an offset or, where it is missing, the next one of its segment.
-    fn head_at(&self, offset: i64) -> Result<Option<Head>, DiskError> {
+    fn head_at(&self, offset: i64) -> Result<Option<ParsedHeader>, DiskError> {
         let holding = self.segments().take_while(|(base, _)| *base <= offset).last();
         let Some((base, size)) = holding else { return Ok(None) };
         let wanted = relative(base, offset).unwrap_or(u32::MAX);
@@ -207,7 +211,7 @@ impl Log {
             match scanner.step()? {
                 Step::Batch(batch) if batch.head.last >= offset => return Ok(Some(batch.head)),
                 Step::Batch(_) => {}
-                Step::End | Step::Broken { .. } => return Ok(None),
+                Step::End | Step::Corrupt { .. } => return Ok(None),
             }
         }
     }

@@ -4,7 +4,7 @@
 //! and later truncations depend on both, so they are checked here.
 
 use super::Log;
-use super::append_rules::{Checked, PlacedBatch};
+use super::append_rules::{AssignedBatch, ValidatedBatch};
 use super::types::Appended;
 use crate::batch::ValidBatch;
 use crate::error::{AppendError, FollowError, OpenError};
@@ -30,14 +30,16 @@ impl Log {
         now_ms: i64,
     ) -> Result<Appended, FollowError> {
         self.check_online()?;
-        let placed = self.place_fetched(batches, epoch)?;
+        let placed = self.validate_fetched(batches, epoch)?;
         let start = self.log_start;
         if let Some(first) = placed.first().filter(|first| first.head.base < self.log_end.0) {
             // Only an empty log is given such a batch.
             let restarted = self.restart_at(Offset(first.head.base), now_ms);
             restarted.map_err(|error| match error {
-                OpenError::Disk(error) if self.survives(&error) => AppendError::Full(error),
-                error => AppendError::Offline(self.change_failed(error)),
+                OpenError::Disk(error) if self.stays_online_after(&error) => {
+                    AppendError::Full(error)
+                }
+                error => AppendError::Offline(self.handle_change_error(error)),
             })?;
         }
         let appended = self.append_set(&placed, now_ms);
@@ -49,14 +51,18 @@ impl Log {
     }
 
     /// Appends batches that already have offsets, across as many segments as needed.
-    fn append_set(&mut self, placed: &[PlacedBatch], now_ms: i64) -> Result<Appended, FollowError> {
+    fn append_set(
+        &mut self,
+        placed: &[AssignedBatch],
+        now_ms: i64,
+    ) -> Result<Appended, FollowError> {
         let mut appended = self.nothing_appended();
         let mut rest = placed;
-        while let Some((set, behind)) = rest.split_at_checked(self.segment_takes(rest)) {
+        while let Some((set, behind)) = rest.split_at_checked(self.batches_fitting_segment(rest)) {
             if set.is_empty() {
                 break;
             }
-            let done = self.append_placed(set, now_ms, None, None)?;
+            let done = self.append_assigned(set, now_ms, None, None)?;
             appended = Appended {
                 first: if appended.bytes == 0 { done.first } else { appended.first },
                 bytes: appended.bytes + done.bytes,
@@ -83,17 +89,17 @@ impl Log {
     }
 
     /// Checks that batches continue the log.
-    fn place_fetched(
+    fn validate_fetched(
         &self,
         batches: Vec<ValidBatch>,
         epoch: LeaderEpoch,
-    ) -> Result<Vec<PlacedBatch>, FollowError> {
+    ) -> Result<Vec<AssignedBatch>, FollowError> {
         let is_empty = self.segments().all(|(_, size)| size == 0);
         let mut latest = self.epochs.latest().unwrap_or(LeaderEpoch::NONE);
         let mut end = self.log_end;
         let mut placed = Vec::with_capacity(batches.len());
         for batch in batches {
-            let mut batch = Checked::new(batch)?.keep_place();
+            let mut batch = ValidatedBatch::new(batch)?.keep_offsets();
             if batch.head.epoch > epoch.0 {
                 break;
             }
@@ -103,7 +109,7 @@ impl Log {
             }
             let begins_log = is_empty && placed.is_empty() && end.0 <= batch.head.last;
             if batch.head.base < end.0 && !begins_log {
-                batch = rest_of(&batch, end)?;
+                batch = trim_placeholder(&batch, end)?;
             }
             latest = LeaderEpoch(batch.head.epoch);
             end = EndOffset::after(Offset(batch.head.last));
@@ -113,7 +119,7 @@ impl Log {
     }
 
     /// How many of the batches fit into one segment: at least one, however large it is.
-    fn segment_takes(&self, batches: &[PlacedBatch]) -> usize {
+    fn batches_fitting_segment(&self, batches: &[AssignedBatch]) -> usize {
         let mut left = self.config.segment_bytes as usize;
         let fitting = batches.iter().take_while(|batch| {
             let fits = batch.head.size <= left;
@@ -125,12 +131,12 @@ impl Log {
 }
 
 /// The part of an empty placeholder batch from `end` on. Replicas compact independently, so their placeholders differ.
-fn rest_of(batch: &PlacedBatch, end: EndOffset) -> Result<PlacedBatch, AppendError> {
+fn trim_placeholder(batch: &AssignedBatch, end: EndOffset) -> Result<AssignedBatch, AppendError> {
     let head = &batch.head;
     let gap = || AppendError::OffsetGap { expected: end, found: Offset(head.base) };
     if head.count > 0 || head.producer >= 0 || head.last < end.0 {
         return Err(gap());
     }
     let rest = ValidBatch::placeholder(end.next(), Offset(head.last), LeaderEpoch(head.epoch));
-    Ok(Checked::new(rest.map_err(|_| gap())?)?.keep_place())
+    Ok(ValidatedBatch::new(rest.map_err(|_| gap())?)?.keep_offsets())
 }

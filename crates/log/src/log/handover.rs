@@ -16,7 +16,7 @@ impl Log {
         }
         if self.log_end != from.log_end {
             let problem = format!("the copy ends at {}, not at {}", self.log_end, from.log_end);
-            return Err(OpenError::Damaged { file: self.folder.clone(), problem });
+            return Err(OpenError::Damaged { file: self.dir.clone(), problem });
         }
         if self.active.is_none() {
             // Create a segment, because its name records the offset at which the log continues.

@@ -7,7 +7,7 @@ pub(crate) const HEAD_BYTES: usize = 61;
 /// The bytes that the length field does not count: the base offset and the length itself.
 pub(crate) const PREFIX_BYTES: usize = 12;
 /// The position of the magic byte, where the bytes that the leader leaves unchanged begin.
-pub(crate) const PLACED_BYTES: usize = 16;
+pub(crate) const MAGIC_POSITION: usize = 16;
 /// The number of leading bytes that a v2 batch's CRC does not cover.
 const UNCHECKED_BYTES: usize = 21;
 /// The smallest message of the old formats.
@@ -25,7 +25,7 @@ const DELETE_HORIZON: i16 = 0x40;
 
 /// A parsed batch header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Head {
+pub(crate) struct ParsedHeader {
     /// Offset of the first record (old formats: of the last).
     pub base: i64,
     /// Offset of the last record; `>= base`.
@@ -54,7 +54,7 @@ pub(crate) struct Head {
     pub count: i32,
 }
 
-impl Head {
+impl ParsedHeader {
     /// Parses a header; `None` if the bytes are invalid or too short.
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         let base = i64_at(bytes, 0)?;
@@ -157,7 +157,7 @@ impl Head {
 
     /// Where the checksummed bytes begin.
     pub fn crc_from(&self) -> usize {
-        if self.magic == 2 { UNCHECKED_BYTES } else { PLACED_BYTES }
+        if self.magic == 2 { UNCHECKED_BYTES } else { MAGIC_POSITION }
     }
 }
 
@@ -171,7 +171,7 @@ pub(crate) enum Checksum {
 }
 
 impl Checksum {
-    pub fn of(head: &Head) -> Self {
+    pub fn of(head: &ParsedHeader) -> Self {
         match head.magic {
             2 => Self::Castagnoli(Digest::new(CrcAlgorithm::Crc32Iscsi)),
             _ => Self::Ieee(crc32fast::Hasher::new()),

@@ -5,7 +5,7 @@
 //! a snapshot, the log is searched, once per producer.
 
 use super::Log;
-use super::producer_state::{BATCHES_MAX, KnownBatch};
+use super::producer_state::{BATCHES_MAX, BatchMetadata};
 use super::read::Walk;
 use crate::error::ReadError;
 use std::collections::VecDeque;
@@ -15,7 +15,7 @@ const SEARCHED_BYTES_MAX: u64 = 64 << 20;
 
 impl Log {
     /// Loads a producer's earlier batches from the log. Returns whether any were found.
-    pub(super) fn learn_history(&mut self, producer: i64) -> bool {
+    pub(super) fn load_producer_history(&mut self, producer: i64) -> bool {
         let Some(entry) = self.producers.get(producer).filter(|entry| entry.history_unknown) else {
             return false;
         };
@@ -34,8 +34,8 @@ impl Log {
         &self,
         producer: i64,
         epoch: i16,
-        before: &KnownBatch,
-    ) -> Result<VecDeque<KnownBatch>, ReadError> {
+        before: &BatchMetadata,
+    ) -> Result<VecDeque<BatchMetadata>, ReadError> {
         let mut found = VecDeque::new();
         let mut left = SEARCHED_BYTES_MAX;
         let older = self.segments().filter(|(base, _)| *base < before.first.0);
@@ -62,8 +62,8 @@ impl Log {
         bytes_max: u64,
         producer: i64,
         epoch: i16,
-        before: &KnownBatch,
-    ) -> Result<VecDeque<KnownBatch>, ReadError> {
+        before: &BatchMetadata,
+    ) -> Result<VecDeque<BatchMetadata>, ReadError> {
         let from = match size.checked_sub(bytes_max) {
             Some(skipped) if skipped > 0 => self.boundary_before(base, skipped)?,
             _ => 0,
@@ -80,9 +80,9 @@ impl Log {
                 if found.len() == BATCHES_MAX - 1 {
                     found.pop_front();
                 }
-                found.push_back(KnownBatch::of(head));
+                found.push_back(BatchMetadata::of(head));
             }
-            Ok(Walk::On)
+            Ok(Walk::Continue)
         })?;
         Ok(found)
     }

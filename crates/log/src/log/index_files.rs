@@ -6,7 +6,7 @@
 //! - Entries before such a snapshot never change in place.
 
 use super::names::FileKind;
-use super::segment::Written;
+use super::segment::IndexEntryCounts;
 use super::{Log, offset_index, time_index, txn_index};
 use crate::disk::{DiskError, DiskFile, DiskTask, OpenMode, write_whole_durably};
 use std::sync::Arc;
@@ -27,7 +27,7 @@ impl Log {
         if !self.needs_indexes_first()? {
             return Ok(());
         }
-        let synced = self.disk.run(&DiskTask::Sync { files, folders: vec![self.folder.clone()] });
+        let synced = self.disk.run(&DiskTask::Sync { files, folders: vec![self.dir.clone()] });
         self.fail_if_unsynced(synced)
     }
 
@@ -47,10 +47,10 @@ impl Log {
     ) -> Result<Vec<Arc<dyn DiskFile>>, DiskError> {
         let Some(active) = &mut self.active else { return Ok(Vec::new()) };
         if end == IndexEnd::Closed {
-            active.note_largest_timestamp();
+            active.index_largest_timestamp();
         }
         let (base, before) = (active.base, active.written);
-        let written = Written {
+        let written = IndexEntryCounts {
             offsets: active.offsets.len(),
             times: active.times.len(),
             aborted: active.aborted.len(),
@@ -94,7 +94,7 @@ impl Log {
         let file = self.disk.open(&self.path(base, FileKind::TxnChecksum), OpenMode::Create)?;
         file.write_at(&[checksum], 0)?;
         file.set_length(checksum.len() as u64)?;
-        self.note_to_sync(file);
+        self.queue_for_sync(file);
         Ok(())
     }
 
@@ -120,7 +120,7 @@ impl Log {
             file.set_length(length)?;
         }
         file.write_at(&[bytes], at as u64)?;
-        self.note_to_sync(Arc::clone(&file));
+        self.queue_for_sync(Arc::clone(&file));
         Ok(file)
     }
 }

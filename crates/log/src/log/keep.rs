@@ -5,15 +5,15 @@ use super::names::{FileKind, file_path};
 use super::types::{ReadLimit, ReadSlice};
 use crate::disk::{DiskError, DiskFile, DiskTask, OpenMode, Space};
 use crate::error::ReadError;
-use crate::folder::parts::cut_name;
+use crate::log_dir::parts::truncated_name;
 use headwater_types::{EndOffset, Offset};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 /// The maximum size of one copy. The partition is blocked while it is written.
 const KEPT_BYTES_MAX: u64 = 256 << 20;
-/// A copy leaves 1/`ROOM_LEFT` of the disk free.
-const ROOM_LEFT: u64 = 50;
+/// A copy leaves 1/`FREE_SPACE_DIVISOR` of the disk free.
+const FREE_SPACE_DIVISOR: u64 = 50;
 /// Bytes that are copied at once.
 const PIECE_BYTES: u64 = 1 << 20;
 
@@ -38,34 +38,35 @@ impl KeptRecords {
 impl Log {
     /// Durably copies the batches from an offset on into a new directory `topic-partition.id-cut` next to the log. It
     /// copies at most 256 MiB, and does not fill the disk.
-    /// [`LogFolder::remove_deleted_after`](crate::LogFolder::remove_deleted_after) removes the directory after seven
+    /// [`LogDir::remove_deleted_after`](crate::LogDir::remove_deleted_after) removes the directory after seven
     /// days.
     ///
     /// # Errors
     /// No batch can be read or has room, or the copy cannot be written.
     pub fn keep_aside(&self, from: Offset, now_ms: i64) -> Result<KeptRecords, ReadError> {
-        let folder = self.folder.with_file_name(cut_name(&self.identity, from, now_ms));
-        self.keep_in(&folder, from).inspect_err(|error| {
+        let dir = self.dir.with_file_name(truncated_name(&self.identity, from, now_ms));
+        self.copy_records_to(&dir, from).inspect_err(|error| {
             if let ReadError::Disk(error) = error {
                 self.report_failed_sync(error);
             }
             // If this fails too, the directory expires like any other copy.
-            let _ = self.disk.run(&DiskTask::RemoveFolder(folder.clone()));
+            let _ = self.disk.run(&DiskTask::RemoveFolder(dir.clone()));
         })
     }
 
-    fn keep_in(&self, folder: &Path, from: Offset) -> Result<KeptRecords, ReadError> {
-        let Space { total_bytes, usable_bytes } = self.disk.space(&self.folder)?;
-        let room = usable_bytes.saturating_sub(total_bytes / ROOM_LEFT).min(KEPT_BYTES_MAX);
-        self.disk.create_folder(folder)?;
-        let path = file_path(folder, from.0, FileKind::Log);
+    fn copy_records_to(&self, dir: &Path, from: Offset) -> Result<KeptRecords, ReadError> {
+        let Space { total_bytes, usable_bytes } = self.disk.space(&self.dir)?;
+        let capacity =
+            usable_bytes.saturating_sub(total_bytes / FREE_SPACE_DIVISOR).min(KEPT_BYTES_MAX);
+        self.disk.create_folder(dir)?;
+        let path = file_path(dir, from.0, FileKind::Log);
         let file = self.disk.open(&path, OpenMode::Truncate)?;
-        let end = self.copy_batches(from, &*file, room)?;
+        let end = self.copy_batches(from, &*file, capacity)?;
         if !end.covers(from) {
             return Err(DiskError::new("write", &path, ErrorKind::StorageFull).into());
         }
-        let folders = folder.ancestors().take(2).map(Path::to_owned).collect();
-        self.disk.run(&DiskTask::Sync { files: vec![file], folders })?;
+        let dirs = dir.ancestors().take(2).map(Path::to_owned).collect();
+        self.disk.run(&DiskTask::Sync { files: vec![file], folders: dirs })?;
         Ok(KeptRecords { file: path, end })
     }
 
@@ -74,18 +75,18 @@ impl Log {
         &self,
         mut from: Offset,
         to: &dyn DiskFile,
-        room: u64,
+        capacity: u64,
     ) -> Result<EndOffset, ReadError> {
         let mut position = 0;
         loop {
-            let max_bytes = (room - position).min(PIECE_BYTES) as usize;
+            let max_bytes = (capacity - position).min(PIECE_BYTES) as usize;
             let read = match self
                 .read(from, ReadLimit { max_bytes, at_least_one: true, upper: self.log_end })
             {
                 Err(ReadError::Damaged(_)) if position > 0 => return Ok(from.as_end()),
                 read => read?,
             };
-            if read.bytes == 0 || position + read.bytes as u64 > room {
+            if read.bytes == 0 || position + read.bytes as u64 > capacity {
                 return Ok(from.as_end());
             }
             for slice in read.slices {

@@ -5,7 +5,7 @@ use super::names::FileKind;
 use super::offset_index::last_chunk_before;
 use super::read::Walk;
 use super::records::record_times;
-use super::scan::{Found, Scanner};
+use super::scan::{ScannedBatch, Scanner};
 use super::time_index::{self, Entry};
 use super::types::TimestampedOffset;
 use crate::error::ReadError;
@@ -110,7 +110,7 @@ impl Log {
                     if batch.head.count > 0 {
                         largest = largest.max(batch.head.largest_timestamp());
                     }
-                    Ok(Walk::On)
+                    Ok(Walk::Continue)
                 })?;
                 largest
             }
@@ -123,7 +123,8 @@ impl Log {
     /// much newer.
     fn unindexed_timestamp(&self, base: i64) -> Result<i64, ReadError> {
         let last = Offset(self.segment_end(base).0.saturating_sub(1));
-        let unindexed = self.find(base, last)?.and_then(|batch| batch.head.unindexed_timestamp());
+        let unindexed =
+            self.find_batch(base, last)?.and_then(|batch| batch.head.unindexed_timestamp());
         Ok(unindexed.unwrap_or(-1))
     }
 
@@ -134,8 +135,8 @@ impl Log {
         if !self.segment_end(base).covers(offset) {
             return Ok(None);
         }
-        let batch = self.find(base, offset)?;
-        let is_its = |batch: &Found| batch.head.max_timestamp == entry.timestamp;
+        let batch = self.find_batch(base, offset)?;
+        let is_its = |batch: &ScannedBatch| batch.head.max_timestamp == entry.timestamp;
         Ok(batch.filter(is_its).map(|_| entry))
     }
 
@@ -149,7 +150,7 @@ impl Log {
         let from = match self.time_entry_before(base, &wanted) {
             Some(entry) => {
                 let offset = Offset(base.saturating_add(i64::from(entry.relative)));
-                self.find(base, offset)?.map_or(0, |batch| batch.position)
+                self.find_batch(base, offset)?.map_or(0, |batch| batch.position)
             }
             None => 0,
         };
@@ -161,7 +162,7 @@ impl Log {
             if head.count > 0 && head.last >= self.log_start.0 && may_have {
                 found = self.find_in_batch(batch, scanner, &wanted)?;
             }
-            Ok(if found.is_some() { Walk::Stop } else { Walk::On })
+            Ok(if found.is_some() { Walk::Stop } else { Walk::Continue })
         })?;
         Ok(found)
     }
@@ -169,14 +170,14 @@ impl Log {
     /// The last entry of a segment's time index whose timestamp is not wanted.
     fn time_entry_before(&self, base: i64, wanted: impl Fn(i64) -> bool) -> Option<Entry> {
         match &self.active {
-            Some(active) if active.base == base => active.times.before_where(&wanted),
+            Some(active) if active.base == base => active.times.last_before(&wanted),
             _ => self.time_entry(base, |entry| !wanted(entry.timestamp)),
         }
     }
 
     fn find_in_batch(
         &self,
-        batch: &Found,
+        batch: &ScannedBatch,
         scanner: &Scanner<'_>,
         wanted: &impl Fn(i64) -> bool,
     ) -> Result<Option<TimestampedOffset>, ReadError> {

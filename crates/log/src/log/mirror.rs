@@ -41,11 +41,11 @@ impl Log {
         let mut only = from >= self.log_start;
         for (segment, _) in self.segments().filter(|(base, _)| self.segment_end(*base).covers(from))
         {
-            if only && let Some(first) = self.find(segment, from)? {
+            if only && let Some(first) = self.find_batch(segment, from)? {
                 self.walk(segment, first.position, |batch, _| {
                     let head = &batch.head;
                     only = head.magic == 2 && head.count == 0 && head.producer < 0;
-                    Ok(if only { Walk::On } else { Walk::Stop })
+                    Ok(if only { Walk::Continue } else { Walk::Stop })
                 })?;
             }
         }

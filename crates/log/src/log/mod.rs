@@ -1,7 +1,7 @@
 //! The log of one partition.
 //!
-//! [`Log`] holds all state, and each operation has its own file: [`open`], [`recovery`], [`resume`] and [`epochs`],
-//! [`append`], [`follow`], [`lead`], [`mirror`], [`read`], [`lookup`], [`verified`], [`damage`], [`resync`] and
+//! [`Log`] holds all state, and each operation has its own file: [`open`], [`recovery`], [`find_recovery_start`] and [`epochs`],
+//! [`append`], [`follow_chain`], [`lead`], [`mirror`], [`read`], [`lookup`], [`verified`], [`damage`], [`resync`] and
 //! [`scrub`], [`sync`], [`roll`], [`retention`], [`truncate`], [`clean`], [`tiering`]. The file formats are in
 //! [`offset_index`], [`time_index`], [`txn_index`], [`producer_state`], [`epoch_cache`] and [`coverage`].
 
@@ -46,7 +46,7 @@ mod time_index;
 mod truncate;
 mod truncations;
 mod txn_index;
-mod txn_outline;
+mod txn_summary;
 mod types;
 mod varint;
 mod verification;
@@ -56,7 +56,7 @@ pub(crate) use clean::finish_swaps;
 pub use clean::{CleanError, Cleanable, Cleaning, CleaningStats, CleaningStep, KeyMap, Taken};
 pub use cold::ColdChunk;
 pub use damage::Damage;
-pub(crate) use damage::note_lost_frames;
+pub(crate) use damage::record_lost_frames;
 pub(crate) use epoch_cache::Entry as EpochEntry;
 pub use keep::KeptRecords;
 pub(crate) use lookup::INDEX_BYTES_MAX;
@@ -69,14 +69,14 @@ pub(crate) use producer_state::{
 pub(crate) use recovery::rewrite_in_place;
 pub use retention::Removal;
 pub(crate) use roll::metadata_text;
-pub(crate) use scan::{Found, Scanner, Step, WINDOW_WHOLE};
+pub(crate) use scan::{ScannedBatch, Scanner, Step, WINDOW_WHOLE};
 pub use scrub::{ScrubCursor, ScrubStep};
 pub(crate) use tail::TailBudget;
 pub use tiering::{ClosedSegment, SegmentReader};
 pub(crate) use time_index::Entry as TimeEntry;
 pub use truncate::TruncationWatch;
 pub(crate) use txn_index::{
-    checksum as aborted_checksum, fits as fits_checksum, parse as parse_aborted,
+    checksum as aborted_checksum, matches_checksum as fits_checksum, parse as parse_aborted,
 };
 pub use types::{
     AbortedTransaction, ActiveProducer, AppendOptions, Appended, Checkpointed, LogIdentity,
@@ -93,10 +93,10 @@ use coverage::Coverage;
 use damage::Quarantine;
 use epoch_cache::EpochCache;
 use headwater_types::{EndOffset, LeaderEpoch, Offset};
-use producer_state::Producers;
+use producer_state::ProducerStateManager;
 use read::Cursors;
-use refused::Refused;
-use segment::{Active, Segment};
+use refused::RefusedSequences;
+use segment::{ActiveSegment, Segment};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
@@ -108,20 +108,20 @@ use sync::SyncState;
 #[derive(Debug)]
 pub struct Log {
     disk: Arc<dyn Disk>,
-    folder: PathBuf,
+    dir: PathBuf,
     identity: Arc<LogIdentity>,
     config: Arc<LogConfig>,
     /// Closed segments by their base offset, all before the active one.
     sealed: BTreeMap<i64, Segment>,
     /// `None` as long as there are no files.
-    active: Option<Active>,
+    active: Option<ActiveSegment>,
     /// `log_start <= log_end`.
     log_start: Offset,
     log_end: EndOffset,
     /// The log end when the log was opened, lowered by later truncations. It is never above `log_end`.
     end_at_open: EndOffset,
-    producers: Producers,
-    refused: Refused,
+    producers: ProducerStateManager,
+    refused_sequences: RefusedSequences,
     epochs: EpochCache,
     /// The epochs in memory are not those in the file.
     epochs_dirty: bool,
@@ -155,22 +155,22 @@ pub struct Log {
     cursors: Cursors,
     /// Shared by all logs of a log directory.
     tail_budget: Arc<TailBudget>,
-    /// The log directory's journal, if the log belongs to a `LogFolder`.
+    /// The log directory's journal, if the log belongs to a `LogDir`.
     journal: Option<Arc<Journal>>,
     /// For a future replica, the journal of its log directory. It gets no records, but is notified of failed syncs.
-    journal_beside: Option<Arc<Journal>>,
+    future_journal: Option<Arc<Journal>>,
 }
 
 /// Internals that the `check` module needs.
 pub(crate) mod parts {
     pub(crate) use super::coverage::Coverage;
     pub(crate) use super::epoch_cache::EpochCache;
-    pub(crate) use super::head::{HEAD_BYTES, Head};
+    pub(crate) use super::head::{HEAD_BYTES, ParsedHeader};
     pub(crate) use super::names::{EPOCHS, METADATA, file_path};
-    pub(crate) use super::producer_state::Producers;
-    pub(crate) use super::recovery::write_again;
+    pub(crate) use super::producer_state::ProducerStateManager;
+    pub(crate) use super::recovery::rewrite_range;
     pub(crate) use super::scan::WINDOW_LOOKUP;
-    pub(crate) use super::segment::{Active, relative};
+    pub(crate) use super::segment::{ActiveSegment, relative};
     pub(crate) use super::txn_index::to_bytes as aborted_to_bytes;
 }
 
@@ -210,7 +210,7 @@ impl Log {
     /// Where an epoch ends: the answer to OffsetForLeaderEpoch. `None` when the epoch is above the
     /// latest one, or the log has none.
     pub fn epoch_end(&self, epoch: LeaderEpoch) -> Option<EpochEnd> {
-        self.epochs.end_of(epoch, self.log_end)
+        self.epochs.end_offset_for(epoch, self.log_end)
     }
 
     /// The latest epoch: that of the last batch, or of the last
@@ -244,7 +244,7 @@ impl Log {
     /// Reports the high watermark, so that the log can drop the completed transactions that [`Log::last_stable`] no
     /// longer needs.
     pub fn note_committed(&self, high_watermark: EndOffset) {
-        self.producers.note_committed(high_watermark);
+        self.producers.update_high_watermark(high_watermark);
     }
 
     /// Takes a changed configuration.
@@ -263,21 +263,22 @@ impl Log {
     }
 
     /// Where its files are (or will be).
-    pub fn folder(&self) -> &Path {
-        &self.folder
+    #[doc(alias = "folder")]
+    pub fn dir(&self) -> &Path {
+        &self.dir
     }
 
     /// Makes a failed sync of this future replica take the journal's log directory offline.
-    pub(crate) fn lie_beside(&mut self, journal: &Arc<Journal>) {
-        self.journal_beside = Some(Arc::clone(journal));
+    pub(crate) fn set_future_journal(&mut self, journal: &Arc<Journal>) {
+        self.future_journal = Some(Arc::clone(journal));
     }
 
     /// Lets the log's syncs use the log directory's journal where possible.
     pub(crate) fn use_journal(&mut self, journal: &Arc<Journal>) {
-        journal.remember(&self.identity);
+        journal.undo_removal(&self.identity);
         self.journal = Some(Arc::clone(journal));
         if self.sync.is_dirty(self.log_end) {
-            self.sync.unsynced.give_up();
+            self.sync.unsynced.discard();
         }
     }
 
@@ -285,7 +286,7 @@ impl Log {
     pub(crate) fn share_tail_budget(&mut self, budget: &Arc<TailBudget>) {
         self.tail_budget = Arc::clone(budget);
         if let Some(active) = &mut self.active {
-            active.tail = tail::Tail::new(budget);
+            active.tail = tail::TailCache::new(budget);
         }
     }
 
@@ -329,7 +330,7 @@ impl Log {
     /// A segment's log file, for reading.
     fn log_file(&self, base: i64) -> Result<Arc<dyn DiskFile>, DiskError> {
         match &self.active {
-            Some(Active { base: active, file: Some(file), .. }) if *active == base => {
+            Some(ActiveSegment { base: active, file: Some(file), .. }) if *active == base => {
                 Ok(Arc::clone(file))
             }
             _ => self.disk.open_shared(&self.log_path(base)),
@@ -337,7 +338,7 @@ impl Log {
     }
 
     fn path(&self, base: i64, kind: FileKind) -> PathBuf {
-        file_path(&self.folder, base, kind)
+        file_path(&self.dir, base, kind)
     }
 
     /// Takes the log offline after a failure that leaves its files in an unknown state.
@@ -349,6 +350,6 @@ impl Log {
 
     /// A failed sync takes the whole log directory offline, because other files' directory entries may be lost too.
     fn report_failed_sync(&self, error: &DiskError) {
-        self.journal.iter().chain(&self.journal_beside).for_each(|journal| journal.fail(error));
+        self.journal.iter().chain(&self.future_journal).for_each(|journal| journal.fail(error));
     }
 }

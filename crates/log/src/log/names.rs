@@ -43,8 +43,8 @@ pub(crate) const EPOCHS: &str = "leader-epoch-checkpoint";
 pub(crate) const METADATA: &str = "partition.metadata";
 
 /// A file's path, e.g. `00000000000000000042.index`.
-pub(crate) fn file_path(folder: &Path, base: i64, kind: FileKind) -> PathBuf {
-    folder.join(format!("{base:020}.{}", kind.extension()))
+pub(crate) fn file_path(dir: &Path, base: i64, kind: FileKind) -> PathBuf {
+    dir.join(format!("{base:020}.{}", kind.extension()))
 }
 
 /// The path with the suffix `.deleted`.

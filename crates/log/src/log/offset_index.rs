@@ -47,7 +47,7 @@ impl OffsetIndex {
     }
 
     /// Reads the entries at the front of a file that ascend and for which `wanted` holds.
-    pub fn parse_front(bytes: &[u8], wanted: impl Fn(&Entry) -> bool) -> Self {
+    pub fn parse_prefix(bytes: &[u8], wanted: impl Fn(&Entry) -> bool) -> Self {
         let mut entries: Vec<Entry> = Vec::new();
         for entry in bytes.as_chunks::<ENTRY_BYTES>().0.iter().map(Entry::parse) {
             let ascends = entries.last().is_none_or(|last| {
@@ -62,7 +62,7 @@ impl OffsetIndex {
     }
 
     /// Drops the entries from the first one on for which `wanted` does not hold.
-    pub fn keep_front(&mut self, wanted: impl Fn(&Entry) -> bool) {
+    pub fn retain_prefix(&mut self, wanted: impl Fn(&Entry) -> bool) {
         self.entries.truncate(self.entries.partition_point(wanted));
     }
 

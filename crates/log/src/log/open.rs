@@ -6,25 +6,25 @@
 use super::clean::finish_swaps;
 use super::damage::Quarantine;
 use super::epoch_cache::EpochCache;
-use super::head::Head;
+use super::head::ParsedHeader;
 use super::lookup::INDEX_BYTES_MAX;
 use super::names::{FileKind, METADATA, Name};
 use super::offset_index::OffsetIndex;
-use super::producer_state::Producers;
+use super::producer_state::ProducerStateManager;
 use super::read::Cursors;
-use super::refused::Refused;
+use super::refused::RefusedSequences;
 use super::roll::metadata_text;
 use super::scan::{Scanner, Step, WINDOW_LOOKUP};
-use super::segment::{Active, Segment, Written};
+use super::segment::{ActiveSegment, IndexEntryCounts, Segment};
 use super::sync::SyncState;
 use super::time_index::TimeIndex;
 use super::types::{Checkpointed, LogIdentity, OpenKind};
-use super::verified::Verified;
+use super::verified::VerifiedRanges;
 use super::{Log, offset_index, time_index, txn_index};
 use crate::config::LogConfig;
-use crate::disk::{Disk, DiskError, DiskTask, FolderEntry, read_whole, write_whole_durably};
+use crate::disk::{DirEntry, Disk, DiskError, DiskTask, read_whole, write_whole_durably};
 use crate::error::{OpenError, ReadError};
-use crate::folder::parse_partition_metadata;
+use crate::log_dir::parse_partition_metadata;
 use headwater_types::{EndOffset, Offset};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,7 +47,7 @@ impl Log {
     /// The directory belongs to another topic, cannot be read or is damaged.
     pub fn open(
         disk: Arc<dyn Disk>,
-        folder: &Path,
+        dir: &Path,
         identity: LogIdentity,
         config: Arc<LogConfig>,
         now_ms: i64,
@@ -56,7 +56,7 @@ impl Log {
         let checkpointed = kind.checkpointed();
         let mut log = Self {
             disk,
-            folder: folder.to_owned(),
+            dir: dir.to_owned(),
             identity: Arc::new(identity),
             config,
             sealed: BTreeMap::new(),
@@ -64,8 +64,8 @@ impl Log {
             log_start: checkpointed.log_start,
             log_end: checkpointed.log_start.as_end(),
             end_at_open: EndOffset(0),
-            producers: Producers::default(),
-            refused: Refused::default(),
+            producers: ProducerStateManager::default(),
+            refused_sequences: RefusedSequences::default(),
             epochs: EpochCache::default(),
             epochs_dirty: false,
             epoch_before_start: None,
@@ -85,11 +85,11 @@ impl Log {
             cursors: Cursors::default(),
             tail_budget: Arc::default(),
             journal: None,
-            journal_beside: None,
+            future_journal: None,
         };
-        match log.disk.list(folder) {
-            Ok(entries) => log.open_folder(entries, checkpointed, kind, now_ms)?,
-            Err(error) if error.is_not_found() => log.open_without_folder(checkpointed, now_ms)?,
+        match log.disk.list(dir) {
+            Ok(entries) => log.open_dir(entries, checkpointed, kind, now_ms)?,
+            Err(error) if error.is_not_found() => log.open_without_dir(checkpointed, now_ms)?,
             Err(error) => return Err(error.into()),
         }
         log.sync.durable_end = log.log_end;
@@ -100,40 +100,40 @@ impl Log {
 
     /// A log without a directory is new, unless it had durable records. Then the directory was lost, and an empty one
     /// is created so that the next startup detects the loss too.
-    fn open_without_folder(
+    fn open_without_dir(
         &mut self,
         checkpointed: Checkpointed,
         now_ms: i64,
     ) -> Result<(), OpenError> {
-        if !checkpointed.promises_records() {
+        if !checkpointed.has_durable_records() {
             return Ok(());
         }
-        self.create_folder()?;
-        self.open_folder(Vec::new(), checkpointed, OpenKind::AfterCrash(checkpointed), now_ms)
+        self.create_dir()?;
+        self.open_dir(Vec::new(), checkpointed, OpenKind::AfterCrash(checkpointed), now_ms)
     }
 
-    fn open_folder(
+    fn open_dir(
         &mut self,
-        entries: Vec<FolderEntry>,
+        entries: Vec<DirEntry>,
         mut checkpointed: Checkpointed,
         kind: OpenKind,
         now_ms: i64,
     ) -> Result<(), OpenError> {
         self.check_metadata(kind)?;
-        let entries = match finish_swaps(&*self.disk, &self.folder, &entries)? {
-            true => self.disk.list(&self.folder)?,
+        let entries = match finish_swaps(&*self.disk, &self.dir, &entries)? {
+            true => self.disk.list(&self.dir)?,
             false => entries,
         };
         self.load_coverage(&entries)?;
         let mut inventory = self.take_inventory(entries, now_ms)?;
         let stored_epochs = self.load_epochs()?;
         // Read the damage file first, because newly found damage overwrites it.
-        let noted = self.read_note()?;
+        let recorded = self.read_damage_file()?;
         let lost_end =
-            self.replace_lost_first(&mut inventory, checkpointed, noted.as_ref(), now_ms)?;
+            self.replace_lost_first(&mut inventory, checkpointed, recorded.as_ref(), now_ms)?;
         checkpointed.known_end = checkpointed.known_end.max(lost_end.unwrap_or_default());
         if self.quarantine.has_lost_frames {
-            self.replace_lost_front(&mut inventory, checkpointed, now_ms)?;
+            self.replace_first_lost_in_journal(&mut inventory, checkpointed, now_ms)?;
             // A compaction does not sync a segment that it leaves as it is. So a gap there may be a loss too.
             self.cleaned_to = self.cleaned_to.min(checkpointed.recovery_point.next());
         }
@@ -148,19 +148,19 @@ impl Log {
             // The records that were compacted last are missing, so nothing is known of the rest.
             self.cleaned_to = Offset(0);
         }
-        self.settle_epochs(stored_epochs)?;
+        self.reconcile_epochs(stored_epochs)?;
         self.producers.expire(now_ms, self.config.producer_id_expiration_ms);
         self.check_ends(kind)?;
-        if let Some(noted) = noted {
-            self.look_again(&noted)?;
+        if let Some(recorded) = recorded {
+            self.recheck_damage(&recorded)?;
         }
-        if !self.quarantine.met_at_open {
+        if !self.quarantine.found_at_open {
             self.remove_late_snapshots(&mut inventory, checkpointed.recovery_point)?;
         }
         if self.damage().is_none() {
             self.remove_orphans(&inventory)?;
         }
-        self.settle_coverage()?;
+        self.reconcile_coverage()?;
         // The steps above have queued all files that may not be durable, and `sync_now` syncs them.
         self.sync.durable_end = self.log_end;
         self.sync.recovery_point = checkpointed.recovery_point.min(self.log_end);
@@ -168,7 +168,7 @@ impl Log {
         self.sync_now()?;
         if matches!(kind, OpenKind::AfterCrash(_)) || self.recovered.is_some() {
             // The killed process may have truncated a file without syncing it.
-            self.sync.unsynced.give_up();
+            self.sync.unsynced.discard();
         }
         // Until it is appended to, the log needs no file handle of its own.
         self.release_caches();
@@ -177,7 +177,7 @@ impl Log {
 
     /// If the first segment existed only in lost journal frames, replaces it with an empty one. The log then reports
     /// missing records instead of just starting later.
-    fn replace_lost_front(
+    fn replace_first_lost_in_journal(
         &self,
         inventory: &mut Inventory,
         checkpointed: Checkpointed,
@@ -193,17 +193,19 @@ impl Log {
     }
 
     fn check_metadata(&mut self, kind: OpenKind) -> Result<(), OpenError> {
-        let path = self.folder.join(METADATA);
+        let path = self.dir.join(METADATA);
         let bytes = read_whole(&*self.disk, &path, 4096)?;
         let parsed = bytes.as_deref().map(parse_partition_metadata);
         match (parsed, kind) {
             (Some(Ok(found)), _) if found == self.identity.topic_id => Ok(()),
             (Some(Ok(found)), _) => Err(OpenError::OtherTopic {
-                folder: self.folder.clone(),
+                folder: self.dir.clone(),
                 found,
                 expected: self.identity.topic_id,
             }),
-            (Some(Err(problem)), OpenKind::AfterCleanStop(known)) if known.promises_records() => {
+            (Some(Err(problem)), OpenKind::AfterCleanStop(known))
+                if known.has_durable_records() =>
+            {
                 Err(OpenError::Damaged { file: path, problem })
             }
             // The directory's creation was interrupted, perhaps before a previous run that never opened it. Write the
@@ -218,12 +220,12 @@ impl Log {
     /// Classifies the files, and removes leftovers from earlier runs.
     fn take_inventory(
         &mut self,
-        entries: Vec<FolderEntry>,
+        entries: Vec<DirEntry>,
         now_ms: i64,
     ) -> Result<Inventory, OpenError> {
         let mut inventory = Inventory::default();
         for entry in entries.into_iter().filter(|entry| !entry.is_folder) {
-            let path = self.folder.join(&entry.name);
+            let path = self.dir.join(&entry.name);
             match Name::parse(&entry.name) {
                 Name::Live { base, kind: FileKind::Log } => {
                     let modified_ms = entry.modified_ms.unwrap_or(now_ms);
@@ -242,13 +244,13 @@ impl Log {
 
     /// Loads a closed segment without checking its batches. Rebuilds indexes that are missing or have an impossible
     /// length.
-    pub(super) fn adopt_sealed(
+    pub(super) fn load_sealed(
         &mut self,
         base: i64,
         inventory: &Inventory,
     ) -> Result<(), OpenError> {
         let Some((size, modified_ms)) = inventory.logs.get(&base).copied() else { return Ok(()) };
-        let verified = Verified::from(size);
+        let verified = VerifiedRanges::unverified_before(size);
         let segment = Segment {
             size,
             modified_ms,
@@ -283,14 +285,14 @@ impl Log {
         };
         // A clean shutdown syncs everything, and writes the indexes and then a snapshot. If one of them is missing, the
         // shutdown did not cover this log, because it had not been opened since an earlier crash.
-        let was_closed = |active: &Active, end: EndOffset| {
+        let was_closed = |active: &ActiveSegment, end: EndOffset| {
             let has_snapshot = inventory.others.contains_key(&(end.0, FileKind::Snapshot));
             end == checkpointed.recovery_point && (has_snapshot || active.size == 0)
         };
         match self.load_active(last, inventory, now_ms)? {
             Some((active, end)) if was_closed(&active, end) => {
                 for &base in inventory.logs.keys().filter(|base| **base != last) {
-                    self.adopt_sealed(base, inventory)?;
+                    self.load_sealed(base, inventory)?;
                 }
                 self.active = Some(active);
                 self.log_end = end;
@@ -306,7 +308,7 @@ impl Log {
         base: i64,
         inventory: &Inventory,
         now_ms: i64,
-    ) -> Result<Option<(Active, EndOffset)>, OpenError> {
+    ) -> Result<Option<(ActiveSegment, EndOffset)>, OpenError> {
         let Some((size, modified_ms)) = inventory.logs.get(&base).copied() else { return Ok(None) };
         let read = |kind| read_whole(&*self.disk, &self.path(base, kind), INDEX_BYTES_MAX);
         let offsets = read(FileKind::OffsetIndex)?;
@@ -319,7 +321,7 @@ impl Log {
             return Ok(None);
         };
         let from = offsets.last().map_or(0, |entry| u64::from(entry.position));
-        let mut active = Active::new(base, now_ms, &self.tail_budget);
+        let mut active = ActiveSegment::new(base, now_ms, &self.tail_budget);
         let first = self.first_head(base, size)?;
         active.first_timestamp = first.map(|head| head.largest_timestamp());
         active.largest = times
@@ -327,7 +329,7 @@ impl Log {
             .map(|entry| (entry.timestamp, base.saturating_add(i64::from(entry.relative))));
         // If the log was not opened between a crash and the shutdown, the time index lacks the batches after its last
         // entry.
-        let end = self.find_clean_end(base, from, size, |head| active.note_timestamps(head))?;
+        let end = self.find_clean_end(base, from, size, |head| active.update_timestamps(head))?;
         let Some(end) = end else { return Ok(None) };
         // For the same reason an index may be torn, or still have entries from before a truncation.
         let is_stale = aborted.last().is_some_and(|entry| !end.covers(entry.last))
@@ -341,10 +343,10 @@ impl Log {
         }
         active.bytes_since_index = usize::try_from(size - from).unwrap_or(usize::MAX);
         active.size = size;
-        active.verified = Verified::from(size);
+        active.verified = VerifiedRanges::unverified_before(size);
         active.modified_ms = modified_ms;
         active.written =
-            Written { offsets: offsets.len(), times: times.len(), aborted: aborted.len() };
+            IndexEntryCounts { offsets: offsets.len(), times: times.len(), aborted: aborted.len() };
         active.offsets = offsets;
         active.times = times;
         active.aborted = aborted;
@@ -358,7 +360,7 @@ impl Log {
         base: i64,
         from: u64,
         size: u64,
-        mut visit: impl FnMut(&Head),
+        mut visit: impl FnMut(&ParsedHeader),
     ) -> Result<Option<EndOffset>, DiskError> {
         let file = self.disk.open_shared(&self.path(base, FileKind::Log))?;
         let mut scanner = Scanner::new(&*file, from, size, WINDOW_LOOKUP);
@@ -370,16 +372,20 @@ impl Log {
                     visit(&batch.head);
                 }
                 Step::End => return Ok(Some(end)),
-                Step::Batch(_) | Step::Broken { .. } => return Ok(None),
+                Step::Batch(_) | Step::Corrupt { .. } => return Ok(None),
             }
         }
     }
 
-    pub(super) fn first_head(&self, base: i64, size: u64) -> Result<Option<Head>, DiskError> {
+    pub(super) fn first_head(
+        &self,
+        base: i64,
+        size: u64,
+    ) -> Result<Option<ParsedHeader>, DiskError> {
         let file = self.disk.open_shared(&self.path(base, FileKind::Log))?;
         match Scanner::new(&*file, 0, size, WINDOW_LOOKUP).step()? {
             Step::Batch(batch) => Ok(Some(batch.head)),
-            Step::End | Step::Broken { .. } => Ok(None),
+            Step::End | Step::Corrupt { .. } => Ok(None),
         }
     }
 
@@ -405,7 +411,7 @@ impl Log {
         for at in inventory.snapshots() {
             if at > synced && !self.segments().any(|(base, _)| base == at) {
                 self.disk.run(&DiskTask::Unlink(self.path(at, FileKind::Snapshot)))?;
-                self.disk.run(&DiskTask::SyncFolder(self.folder.clone()))?;
+                self.disk.run(&DiskTask::SyncFolder(self.dir.clone()))?;
                 inventory.others.remove(&(at, FileKind::Snapshot));
             }
         }
@@ -423,7 +429,7 @@ impl Log {
                 if kind == FileKind::TxnIndex {
                     // Make the segment's removal durable first, so that a crash cannot restore it without its
                     // transaction index.
-                    self.disk.run(&DiskTask::SyncFolder(self.folder.clone()))?;
+                    self.disk.run(&DiskTask::SyncFolder(self.dir.clone()))?;
                 }
                 self.disk.run(&DiskTask::Unlink(self.path(at, kind)))?;
             }

@@ -1,15 +1,15 @@
 //! Reading whole batches.
 //!
-//! Reads near the log end are served from the [`Tail`](super::tail::Tail) cache, without a system call. For older
+//! Reads near the log end are served from the [`TailCache`](super::tail::TailCache) cache, without a system call. For older
 //! offsets, the offset index gives a nearby position, and headers are scanned from there. The end of each read is
 //! cached, so that a sequential reader needs no search. Batches and index entries that were on disk when the log was
 //! opened are checked once before they are trusted, see [`verified`](super::verified).
 
 use super::Log;
-use super::head::Head;
+use super::head::ParsedHeader;
 use super::names::FileKind;
 use super::offset_index::Entry;
-use super::scan::{Found, Scanner, Step, WINDOW_HEADER, WINDOW_LOOKUP, WINDOW_WHOLE};
+use super::scan::{ScannedBatch, Scanner, Step, WINDOW_HEADER, WINDOW_LOOKUP, WINDOW_WHOLE};
 use super::segment::relative;
 use super::tail::{COPIED_BYTES_MAX, TailBatch};
 use super::types::{Read, ReadLimit, ReadSlice};
@@ -72,7 +72,7 @@ impl Log {
     /// # Errors
     /// The offset is out of range or in a damaged part, or the files cannot be read.
     pub fn read(&self, from: Offset, limit: ReadLimit) -> Result<Read, ReadError> {
-        self.read_wanted(from, &limit, Wanted::Batches)
+        self.read_starting_at(from, &limit, StartAt::AnyBatch)
     }
 
     /// Reads for a consumer: like [`Log::read`], but skips the empty batches that compaction left in
@@ -85,16 +85,16 @@ impl Log {
     /// # Errors
     /// As [`Log::read`].
     pub fn read_records(&self, from: Offset, limit: ReadLimit) -> Result<Read, ReadError> {
-        if !self.config.cleanup_compact && !self.may_lack(from.0) {
+        if !self.config.cleanup_compact && !self.may_have_gap_at(from.0) {
             return self.read(from, limit);
         }
-        let mut read = self.read_wanted(from, &limit, Wanted::Records)?;
+        let mut read = self.read_starting_at(from, &limit, StartAt::FirstRecord)?;
         // Read on, because the result may be a single compacted batch whose remaining records all precede `from`.
         if read.bytes > 0 && read.first < from {
             let max_bytes = limit.max_bytes.saturating_sub(read.bytes);
             let limit = ReadLimit { max_bytes, ..limit };
             // Ignore an error here, because the next read from that offset reports it.
-            if let Ok(more) = self.read_wanted(read.next, &limit, Wanted::Records) {
+            if let Ok(more) = self.read_starting_at(read.next, &limit, StartAt::FirstRecord) {
                 read.bytes += more.bytes;
                 read.slices.extend(more.slices);
                 read.next = more.next;
@@ -114,16 +114,16 @@ impl Log {
             return Ok(true);
         }
         let aborted = self.aborted_transactions(range.clone())?;
-        let is_aborted = |head: &Head| {
+        let is_aborted = |head: &ParsedHeader| {
             let mut own = aborted.iter().filter(|it| it.producer.0 == head.producer);
             head.is_transactional() && own.any(|it| (it.first.0..it.last.0).contains(&head.base))
         };
-        let decides = |head: &Head| {
+        let decides = |head: &ParsedHeader| {
             head.base >= range.end.0 || (head.count > 0 && !head.is_control() && !is_aborted(head))
         };
         let holding = self.segments().map(|(base, _)| base).rfind(|base| *base <= range.start.0);
         for (segment, _) in self.segments().filter(|(base, _)| Some(*base) >= holding) {
-            let Some(first) = self.find(segment, range.start)? else { continue };
+            let Some(first) = self.find_batch(segment, range.start)? else { continue };
             if decides(&first.head) {
                 return Ok(first.head.base < range.end.0);
             }
@@ -150,34 +150,35 @@ impl Log {
     /// Whether the tail shows that the range ends in a batch of records. Then no file is read.
     fn ends_in_record(&self, range: &Range<Offset>) -> bool {
         let Some(active) = &self.active else { return false };
-        let last = active.tail.from(range.end.0.saturating_sub(1)).and_then(|mut it| it.next());
+        let last =
+            active.tail.batches_from(range.end.0.saturating_sub(1)).and_then(|mut it| it.next());
         let last = last.filter(|batch| batch.base < range.end.0 && batch.last >= range.start.0);
-        last.is_some_and(|batch| match batch.bytes.as_deref().and_then(Head::parse) {
+        last.is_some_and(|batch| match batch.bytes.as_deref().and_then(ParsedHeader::parse) {
             Some(head) => head.count > 0 && !head.is_control(),
             None => batch.size > MARKER_BYTES_MAX,
         })
     }
 
-    fn read_wanted(
+    fn read_starting_at(
         &self,
         from: Offset,
         limit: &ReadLimit,
-        wanted: Wanted,
+        wanted: StartAt,
     ) -> Result<Read, ReadError> {
         if from < self.log_start || from.0 > self.log_end.0 {
             let (start, end) = (self.log_start, self.log_end);
             return Err(ReadError::OutOfRange { offset: from, start, end });
         }
         if limit.max_bytes == 0 && !limit.at_least_one {
-            return Ok(nothing(from));
+            return Ok(empty_read(from));
         }
         loop {
-            let found = self.quarantine.found();
-            let upper = limit.upper.min(self.sound_until(from)?);
+            let found = self.quarantine.found_count();
+            let upper = limit.upper.min(self.intact_until(from)?);
             let read = self.read_below(from, upper, limit, wanted);
             // If this read found new damage, its result may include it. Retry, to return only the data before the
             // damage.
-            if self.quarantine.found() == found {
+            if self.quarantine.found_count() == found {
                 return read;
             }
             self.cursors.clear();
@@ -189,10 +190,10 @@ impl Log {
         from: Offset,
         upper: EndOffset,
         limit: &ReadLimit,
-        wanted: Wanted,
+        wanted: StartAt,
     ) -> Result<Read, ReadError> {
         if !upper.covers(from) {
-            return Ok(nothing(from));
+            return Ok(empty_read(from));
         }
         if let Some(read) = self.read_tail(from, upper, limit)? {
             return Ok(read);
@@ -201,7 +202,7 @@ impl Log {
         let active = self.active.as_ref().map(|active| active.base).filter(|base| *base <= from.0);
         // Retention may have left the start of the log before the first segment.
         let first = self.segments().map(|(base, _)| base).next();
-        let Some(mut segment) = active.max(holding).or(first) else { return Ok(nothing(from)) };
+        let Some(mut segment) = active.max(holding).or(first) else { return Ok(empty_read(from)) };
         let read = loop {
             if let Some(read) = self.read_segment(segment, from, upper, limit, wanted)? {
                 break read;
@@ -209,13 +210,13 @@ impl Log {
             // The segment holds nothing from the offset on (compaction leaves such gaps).
             match self.next_segment(segment) {
                 Some(next) if upper.covers(Offset(next)) => segment = next,
-                _ => break nothing(from),
+                _ => break empty_read(from),
             }
         };
         match wanted {
             // If there are no records, return the empty batches, so that the consumer can at least advance past them.
-            Wanted::Records if read.bytes == 0 => {
-                self.read_below(from, upper, limit, Wanted::Batches)
+            StartAt::FirstRecord if read.bytes == 0 => {
+                self.read_below(from, upper, limit, StartAt::AnyBatch)
             }
             _ => Ok(read),
         }
@@ -229,7 +230,7 @@ impl Log {
         limit: &ReadLimit,
     ) -> Result<Option<Read>, ReadError> {
         let Some(active) = &self.active else { return Ok(None) };
-        let Some(batches) = active.tail.from(from.0) else { return Ok(None) };
+        let Some(batches) = active.tail.batches_from(from.0) else { return Ok(None) };
         let mut bytes = 0;
         let mut taken: Vec<&TailBatch> = Vec::new();
         for batch in batches {
@@ -242,7 +243,7 @@ impl Log {
             taken.push(batch);
         }
         let (Some(first), Some(last)) = (taken.first(), taken.last()) else {
-            return Ok(Some(nothing(from)));
+            return Ok(Some(empty_read(from)));
         };
         let in_memory = bytes <= COPIED_BYTES_MAX && taken.len() <= MEMORY_SLICES_MAX;
         let copies = || taken.iter().map(|batch| batch.bytes.clone().map(ReadSlice::Memory));
@@ -269,10 +270,10 @@ impl Log {
         from: Offset,
         upper: EndOffset,
         limit: &ReadLimit,
-        wanted: Wanted,
+        wanted: StartAt,
     ) -> Result<Option<Read>, ReadError> {
-        let first = match self.find(segment, from)? {
-            Some(empty) if wanted == Wanted::Records && empty.head.count == 0 => {
+        let first = match self.find_batch(segment, from)? {
+            Some(empty) if wanted == StartAt::FirstRecord && empty.head.count == 0 => {
                 self.first_where(segment, empty.end(), WINDOW_LOOKUP, |head| head.count > 0)?
             }
             found => found,
@@ -280,7 +281,7 @@ impl Log {
         let Some(first) = first else { return Ok(None) };
         let too_much = first.head.size > limit.max_bytes && !limit.at_least_one;
         if !upper.covers(Offset(first.head.last)) || too_much {
-            return Ok(Some(nothing(from)));
+            return Ok(Some(empty_read(from)));
         }
         let find_end = || self.find_end(segment, &first, upper, limit.max_bytes);
         let (end, next) = match find_end() {
@@ -296,12 +297,16 @@ impl Log {
     }
 
     /// The batch of a segment that holds an offset, or else the next batch.
-    pub(super) fn find(&self, segment: i64, offset: Offset) -> Result<Option<Found>, ReadError> {
+    pub(super) fn find_batch(
+        &self,
+        segment: i64,
+        offset: Offset,
+    ) -> Result<Option<ScannedBatch>, ReadError> {
         let (from, window) = match self.cursors.find(segment, offset.0) {
             Some(position) => (position, WINDOW_HEADER),
             None => (self.position_before(segment, offset)?, WINDOW_LOOKUP),
         };
-        let is_reached = |head: &Head| head.last >= offset.0;
+        let is_reached = |head: &ParsedHeader| head.last >= offset.0;
         match self.first_where(segment, from, window, is_reached) {
             // The start position was wrong, and the index has been rebuilt, so retry.
             Err(ReadError::Disk(_)) if from > 0 => {
@@ -318,13 +323,13 @@ impl Log {
         segment: i64,
         from: u64,
         window: usize,
-        is_wanted: impl Fn(&Head) -> bool,
-    ) -> Result<Option<Found>, ReadError> {
+        is_wanted: impl Fn(&ParsedHeader) -> bool,
+    ) -> Result<Option<ScannedBatch>, ReadError> {
         let file = self.log_file(segment)?;
         let size = self.segment_size(segment);
         let mut scanner = Scanner::new(&*file, from, size, window);
         loop {
-            match self.checked_step(segment, &mut scanner)? {
+            match self.next_verified_batch(segment, &mut scanner)? {
                 Some(batch) if is_wanted(&batch.head) => return Ok(Some(batch)),
                 Some(_) => {}
                 None => return Ok(None),
@@ -333,37 +338,37 @@ impl Log {
     }
 
     /// The next verified batch of a segment scan. Skips damaged parts.
-    fn checked_step(
+    fn next_verified_batch(
         &self,
         segment: i64,
         scanner: &mut Scanner<'_>,
-    ) -> Result<Option<Found>, ReadError> {
+    ) -> Result<Option<ScannedBatch>, ReadError> {
         loop {
             let position = scanner.position();
             if scanner.is_at_end() {
                 return Ok(None);
             }
             self.ensure_checked(segment, position..position.saturating_add(1))?;
-            if let Some(behind) = self.behind_damage(segment, position) {
-                scanner.go_to(behind.position);
+            if let Some(behind) = self.resync_point_after(segment, position) {
+                scanner.seek(behind.position);
                 continue;
             }
             match scanner.step()? {
                 Step::Batch(batch) => return Ok(Some(batch)),
                 Step::End => return Ok(None),
-                Step::Broken { problem, .. } => self.look_into(segment, problem)?,
+                Step::Corrupt { problem, .. } => self.handle_invalid_bytes(segment, problem)?,
             }
         }
     }
 
     /// Handles invalid bytes in a range that was already verified. Either the data was damaged since, or the scan did
     /// not start at a batch boundary, which returns an error.
-    fn look_into(&self, segment: i64, problem: &str) -> Result<(), ReadError> {
+    fn handle_invalid_bytes(&self, segment: i64, problem: &str) -> Result<(), ReadError> {
         self.cursors.clear();
-        if self.examine(segment)?.is_some() {
+        if self.verify_segment(segment)?.is_some() {
             return Ok(());
         }
-        self.make_index_anew(segment)?;
+        self.rebuild_offset_index(segment)?;
         let path = self.path(segment, FileKind::Log);
         Err(DiskError::new("read", &path, io::Error::other(problem.to_owned())).into())
     }
@@ -373,11 +378,11 @@ impl Log {
     fn find_end(
         &self,
         segment: i64,
-        first: &Found,
+        first: &ScannedBatch,
         upper: EndOffset,
         bytes_max: usize,
     ) -> Result<(u64, Offset), ReadError> {
-        let size = self.sound_size(segment, first.position);
+        let size = self.intact_size(segment, first.position);
         let end_max = first.position.saturating_add(bytes_max as u64);
         let segment_end = self.segment_end(segment);
         let is_whole = size == self.segment_size(segment);
@@ -403,7 +408,7 @@ impl Log {
         // Batches of one log tend to be of one size.
         let window = if first.head.size >= WINDOW_LOOKUP { WINDOW_HEADER } else { WINDOW_LOOKUP };
         let mut scanner = Scanner::new(&*file, from, size, window);
-        while let Some(batch) = self.checked_step(segment, &mut scanner)? {
+        while let Some(batch) = self.next_verified_batch(segment, &mut scanner)? {
             if batch.end() <= end_max && upper.covers(Offset(batch.head.last)) {
                 end = (batch.end(), Offset(batch.head.last.saturating_add(1)));
             } else if batch.position == from && from > first.end() {
@@ -468,12 +473,12 @@ impl Log {
         &self,
         segment: i64,
         from: u64,
-        mut visit: impl FnMut(&Found, &Scanner<'_>) -> Result<Walk, ReadError>,
+        mut visit: impl FnMut(&ScannedBatch, &Scanner<'_>) -> Result<Walk, ReadError>,
     ) -> Result<(), ReadError> {
         let file = self.log_file(segment)?;
         let size = self.segment_size(segment);
         let mut scanner = Scanner::new(&*file, from, size, WINDOW_WHOLE);
-        while let Some(batch) = self.checked_step(segment, &mut scanner)? {
+        while let Some(batch) = self.next_verified_batch(segment, &mut scanner)? {
             if visit(&batch, &scanner)? == Walk::Stop {
                 break;
             }
@@ -484,19 +489,19 @@ impl Log {
 
 /// Whether a read starts with any batch, or with the first batch that has records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Wanted {
-    Batches,
-    Records,
+enum StartAt {
+    AnyBatch,
+    FirstRecord,
 }
 
 /// Whether a walk goes on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Walk {
-    On,
+    Continue,
     Stop,
 }
 
-fn nothing(from: Offset) -> Read {
+fn empty_read(from: Offset) -> Read {
     Read { slices: Vec::new(), bytes: 0, first: from, next: from }
 }
 

@@ -1,7 +1,7 @@
 //! Recovers a log after an unclean shutdown.
 //!
 //! Everything below the recovery point was synced in the log's own files, and is trusted up to the last checkpoint (see
-//! [`resume`](super::resume)). From there on, each batch must have a valid checksum and be in order. A bad batch below
+//! [`find_recovery_start`](super::find_recovery_start)). From there on, each batch must have a valid checksum and be in order. A bad batch below
 //! the known durable end is damage ([`damage`](super::damage)), and is never truncated. After that end it is a torn
 //! tail, and is truncated with everything that follows.
 //!
@@ -11,20 +11,20 @@
 //! Indexes, producer state and leader epochs are rebuilt from the scanned batches. For a damaged batch, the epochs come
 //! from the checkpoint file, and its producer keeps the state from the last snapshot or the earlier batches.
 
-use super::damage::Behind;
+use super::damage::ResyncPoint;
 use super::epoch_cache::EpochCache;
-use super::head::Head;
+use super::head::ParsedHeader;
 use super::index_files::IndexEnd;
 use super::marker::Marker;
 use super::names::{FileKind, METADATA};
 use super::open::Inventory;
-use super::producer_state::{Line as SnapshotLine, Producers, parse_snapshot};
+use super::producer_state::{Line as SnapshotLine, ProducerStateManager, parse_snapshot};
 use super::read::Walk;
 use super::resync::Search;
-use super::scan::{Found, Scanner, Step, WINDOW_WHOLE};
-use super::segment::{Active, relative};
+use super::scan::{ScannedBatch, Scanner, Step, WINDOW_WHOLE};
+use super::segment::{ActiveSegment, relative};
 use super::types::{AbortedTransaction, Checkpointed, OpenKind};
-use super::verified::{Flaw, Verified};
+use super::verified::{Corruption, VerifiedRanges};
 use super::{Log, offset_index};
 use crate::disk::{
     Disk, DiskError, DiskFile, OpenMode, read_whole, write_whole_durably, write_whole_unsynced,
@@ -54,7 +54,7 @@ struct Limits {
 }
 
 /// The state of a recovery scan through one segment.
-struct Walked {
+struct ScanState {
     /// Where it began, in bytes.
     from: u64,
     /// The latest epoch.
@@ -84,7 +84,7 @@ impl Log {
             // Indexes are synced with the first record of the next segment.
             let synced = bases.peek().is_some_and(|next| *next < recovery_point.0);
             if synced {
-                self.adopt_sealed(base, inventory)?;
+                self.load_sealed(base, inventory)?;
                 continue;
             }
             // A deleted segment that is not gone yet may hold anything, so it is not read.
@@ -100,7 +100,8 @@ impl Log {
             let replay_from = match replay_from {
                 Some(offset) => offset,
                 None => {
-                    let resumed = self.resume(base, inventory, recovery_point, now_ms)?;
+                    let resumed =
+                        self.find_recovery_start(base, inventory, recovery_point, now_ms)?;
                     let (start, begun_there) = match resumed {
                         Some(resumed) => (resumed.start, Some(resumed.active)),
                         None => (base, None),
@@ -121,11 +122,11 @@ impl Log {
                 let mut gap = self.log_end.0 < base && relative(self.log_end.0, base).is_some();
                 let is_allowed = self.allows_gap(before.base, self.log_end.0..base);
                 gap &= is_allowed != Some(true);
-                let may_lack = is_allowed.is_none() && self.may_lack(self.log_end.0);
+                let may_lack = is_allowed.is_none() && self.may_have_gap_at(self.log_end.0);
                 let overlap = base < self.log_end.0;
                 let is_lost = gap && self.log_end < known_end && !may_lack;
                 if is_lost && base <= known_end.0 {
-                    self.pass_missing(base, &epochs);
+                    self.skip_missing(base, &epochs);
                     gap = false;
                 } else if is_lost {
                     let rest = std::iter::once(base).chain(bases);
@@ -137,13 +138,14 @@ impl Log {
                 let compacted = self.log_end.0 < self.cleaned_to.0;
                 let lost = gap && known_end <= self.log_end && !compacted;
                 if overlap || lost {
-                    self.note_cut(inventory, base);
+                    self.count_removed_segment(inventory, base);
                     self.remove_segment_files(base);
                     continue;
                 }
                 self.seal_recovered()?;
             }
-            let mut active = begun.unwrap_or_else(|| Active::new(base, now_ms, &self.tail_budget));
+            let mut active =
+                begun.unwrap_or_else(|| ActiveSegment::new(base, now_ms, &self.tail_budget));
             // Later entries come from the batches.
             active.aborted.retain(|entry| entry.last.0 < replay_from);
             active.written.aborted = active.aborted.len();
@@ -151,15 +153,15 @@ impl Log {
             let limits =
                 Limits { recovery_point, known_end, replay_from, epoch_by_file, next_segment };
             match self.recover_segment(active, inventory, limits, &epochs)? {
-                Recovery::Whole => {}
-                Recovery::Cut => {
+                SegmentOutcome::Intact => {}
+                SegmentOutcome::Truncated => {
                     cut = true;
                     for torn in bases.by_ref() {
-                        self.note_cut(inventory, torn);
+                        self.count_removed_segment(inventory, torn);
                         self.remove_segment_files(torn);
                     }
                 }
-                Recovery::Damaged(problem) => {
+                SegmentOutcome::Damaged(problem) => {
                     let problem = Some(problem);
                     self.stop_at_damage(inventory, bases, &epochs, known_end, problem);
                     return Ok(());
@@ -179,7 +181,7 @@ impl Log {
         }
         // Everything up to the recovery point was synced, including directory entries and epochs. But an empty
         // segment's directory entry may be newer, and a truncation must be made durable.
-        let behind = |active: &Active| self.log_end != known_end || active.size == 0;
+        let behind = |active: &ActiveSegment| self.log_end != known_end || active.size == 0;
         if cut || self.active.as_ref().is_some_and(behind) {
             self.sync_recovered()?;
         }
@@ -202,8 +204,12 @@ impl Log {
             Some(active) => (active.base, active.size),
             None => (self.log_end.0, 0),
         };
-        self.quarantine(base, &Flaw::new(position, self.log_end.0, problem), Behind::NOTHING);
-        self.quarantine.met_at_open = true;
+        self.quarantine(
+            base,
+            &Corruption::new(position, self.log_end.0, problem),
+            ResyncPoint::NONE,
+        );
+        self.quarantine.found_at_open = true;
         let behind = |base: i64| inventory.logs.get(&base).map_or(0, |(size, _)| *size);
         let unread = behind(base).saturating_sub(position);
         self.quarantine.unopened_bytes = rest.map(behind).fold(unread, u64::saturating_add);
@@ -223,8 +229,8 @@ impl Log {
             if is_needed && (all || size == 0) && !self.ends_at(base, size, end)? {
                 // The cause is damage, a wrong index, or a gap from compaction. Scan the batches to find out, and
                 // rebuild the index, because both count as verified afterwards.
-                self.examine(base)?;
-                self.make_index_anew(base)?;
+                self.verify_segment(base)?;
+                self.rebuild_offset_index(base)?;
             }
         }
         Ok(())
@@ -252,7 +258,7 @@ impl Log {
     }
 
     /// Counts a segment that is removed whole.
-    fn note_cut(&mut self, inventory: &Inventory, base: i64) {
+    fn count_removed_segment(&mut self, inventory: &Inventory, base: i64) {
         let (size, _) = inventory.logs.get(&base).copied().unwrap_or_default();
         self.recovered.get_or_insert_default().cut_bytes += size;
     }
@@ -260,24 +266,24 @@ impl Log {
     /// Queues everything for another sync, because a killed process's data and directory entries may exist only in the
     /// page cache.
     fn sync_recovered(&mut self) -> Result<(), OpenError> {
-        self.note_to_sync(rewrite_in_place(&*self.disk, &self.folder.join(METADATA))?);
+        self.queue_for_sync(rewrite_in_place(&*self.disk, &self.dir.join(METADATA))?);
         self.epochs_dirty = true;
         self.write_epochs()?;
         self.sync.files.extend(self.active.as_ref().and_then(|active| active.file.clone()));
-        self.sync.folders.insert(self.folder.clone());
-        self.sync.folders.extend(self.folder.parent().map(Path::to_owned));
+        self.sync.dirs.insert(self.dir.clone());
+        self.sync.dirs.extend(self.dir.parent().map(Path::to_owned));
         Ok(())
     }
 
     /// Quarantines the missing records before the next segment, and continues there.
-    fn pass_missing(&mut self, next: i64, epochs: &EpochCache) {
+    fn skip_missing(&mut self, next: i64, epochs: &EpochCache) {
         let Some((base, position)) = self.active.as_ref().map(|active| (active.base, active.size))
         else {
             return;
         };
         let problem = format!("records up to offset {next} are missing");
-        let flaw = Flaw::new(position, self.log_end.0, problem);
-        self.quarantine(base, &flaw, Behind { position, offset: next });
+        let corruption = Corruption::new(position, self.log_end.0, problem);
+        self.quarantine(base, &corruption, ResyncPoint { position, offset: next });
         self.assign_stored_epochs(epochs, self.log_end.0..next);
         self.log_end = EndOffset(next);
     }
@@ -285,11 +291,11 @@ impl Log {
     /// Scans a segment, makes it the active one, and truncates a torn tail.
     fn recover_segment(
         &mut self,
-        mut active: Active,
+        mut active: ActiveSegment,
         inventory: &Inventory,
         limits: Limits,
         epochs: &EpochCache,
-    ) -> Result<Recovery, OpenError> {
+    ) -> Result<SegmentOutcome, OpenError> {
         let base = active.base;
         let path = self.path(base, FileKind::Log);
         let (size, modified_ms) = inventory.logs.get(&base).copied().unwrap_or_default();
@@ -304,35 +310,40 @@ impl Log {
             let before = self.head_before(self.log_end.0)?.filter(|head| head.magic == 2);
             epoch = before.map_or(epoch, |head| head.epoch);
         }
-        let mut walked =
-            Walked { from: active.size, epoch, checked_from: None, unknown_from: None };
+        let mut scan_state =
+            ScanState { from: active.size, epoch, checked_from: None, unknown_from: None };
         let problem = loop {
             let problem = match scanner.step()? {
                 Step::Batch(batch) => {
                     let problem =
-                        self.flaw_of(&batch, &active, &mut scanner, &mut walked, limits)?;
+                        self.batch_problem(&batch, &active, &mut scanner, &mut scan_state, limits)?;
                     if problem.is_none() {
-                        self.note_recovered(&mut active, &batch, &scanner, limits.replay_from)?;
+                        self.apply_recovered_batch(
+                            &mut active,
+                            &batch,
+                            &scanner,
+                            limits.replay_from,
+                        )?;
                         continue;
                     }
                     problem
                 }
                 Step::End => break None,
-                Step::Broken { problem, .. } => Some(problem),
+                Step::Corrupt { problem, .. } => Some(problem),
             };
             let Some(problem) = problem else { continue };
-            match self.pass_damage(&mut active, (&*file, size), limits, epochs, problem)? {
-                Some(position) => scanner.go_to(position),
+            match self.skip_damage(&mut active, (&*file, size), limits, epochs, problem)? {
+                Some(position) => scanner.seek(position),
                 None => break Some(problem),
             }
         };
-        let Walked { from: walked_from, checked_from, unknown_from, .. } = walked;
+        let ScanState { from: walked_from, checked_from, unknown_from, .. } = scan_state;
         let position = active.size;
         let cut = position < size;
-        active.verified = Verified::from(checked_from.unwrap_or(position));
+        active.verified = VerifiedRanges::unverified_before(checked_from.unwrap_or(position));
         if let Some(problem) = problem.filter(|_| self.log_end < limits.known_end) {
             self.active = Some(active);
-            return Ok(Recovery::Damaged(problem));
+            return Ok(SegmentOutcome::Damaged(problem));
         }
         let recovered = self.recovered.get_or_insert_default();
         recovered.walked_bytes += size.saturating_sub(walked_from);
@@ -341,20 +352,20 @@ impl Log {
             file.set_length(position)?;
         }
         if let Some(from) = unknown_from {
-            write_again(&*file, from, position)?;
+            rewrite_range(&*file, from, position)?;
         }
         active.file = Some(file);
         self.active = Some(active);
-        Ok(if cut { Recovery::Cut } else { Recovery::Whole })
+        Ok(if cut { SegmentOutcome::Truncated } else { SegmentOutcome::Intact })
     }
 
     /// The problem with the next scanned batch, if it has one.
-    fn flaw_of(
+    fn batch_problem(
         &self,
-        batch: &Found,
-        active: &Active,
+        batch: &ScannedBatch,
+        active: &ActiveSegment,
         scanner: &mut Scanner<'_>,
-        walked: &mut Walked,
+        scan_state: &mut ScanState,
         limits: Limits,
     ) -> Result<Option<&'static str>, OpenError> {
         // A segment that Kafka before 2.0 has compacted may exceed the range of relative offsets. The next compaction
@@ -366,22 +377,22 @@ impl Log {
         }
         // After the durable end, the next segment may be torn or stale.
         let next_segment = limits.next_segment.filter(|next| *next < limits.known_end.0);
-        let is_first = batch.position == walked.from && limits.epoch_by_file;
-        if batch.head.magic == 2 && batch.head.epoch < walked.epoch && is_first {
+        let is_first = batch.position == scan_state.from && limits.epoch_by_file;
+        if batch.head.magic == 2 && batch.head.epoch < scan_state.epoch && is_first {
             // If two batches contradict the epoch checkpoint, the checkpoint is wrong.
             let next = self.successor(scanner, next_segment)?;
-            if next.is_some_and(|next| next.magic == 2 && next.epoch < walked.epoch) {
-                walked.epoch = batch.head.epoch;
+            if next.is_some_and(|next| next.magic == 2 && next.epoch < scan_state.epoch) {
+                scan_state.epoch = batch.head.epoch;
             }
         }
-        if batch.head.magic == 2 && batch.head.epoch < walked.epoch {
+        if batch.head.magic == 2 && batch.head.epoch < scan_state.epoch {
             return Ok(Some("its leader epoch is older than that of the batch before"));
         }
         // A batch is also wrong if its offset or epoch jumps ahead and the next batch's does not.
         let gap = batch.head.base > self.log_end.0;
-        let rises = batch.head.epoch > walked.epoch;
+        let rises = batch.head.epoch > scan_state.epoch;
         let next = if gap || rises { self.successor(scanner, next_segment)? } else { None };
-        let is_older = |next: Head| next.magic == 2 && next.epoch < batch.head.epoch;
+        let is_older = |next: ParsedHeader| next.magic == 2 && next.epoch < batch.head.epoch;
         if rises && next.is_some_and(is_older) {
             return Ok(Some("its leader epoch is newer than that of the batch behind it"));
         }
@@ -397,24 +408,24 @@ impl Log {
         let may_be_torn = batch.head.last >= limits.recovery_point.0;
         // Verify it even below the recovery point, because producer state, transactions and indexes are rebuilt from
         // its header.
-        if !scanner.checksum_is_right(batch)? {
+        if !scanner.has_valid_checksum(batch)? {
             return Ok(Some("its checksum is wrong"));
         }
-        walked.epoch = walked.epoch.max(batch.head.epoch);
+        scan_state.epoch = scan_state.epoch.max(batch.head.epoch);
         if may_be_torn {
-            walked.checked_from.get_or_insert(batch.position);
+            scan_state.checked_from.get_or_insert(batch.position);
         }
         if batch.head.base >= limits.known_end.0 {
-            walked.unknown_from.get_or_insert(batch.position);
+            scan_state.unknown_from.get_or_insert(batch.position);
         }
         Ok(None)
     }
 
     /// Skips damage below the known durable end. Returns the position where the segment continues, or `None` if no
     /// intact batch follows at or before that end.
-    fn pass_damage(
+    fn skip_damage(
         &mut self,
-        active: &mut Active,
+        active: &mut ActiveSegment,
         (file, size): (&dyn DiskFile, u64),
         limits: Limits,
         epochs: &EpochCache,
@@ -426,15 +437,15 @@ impl Log {
         }
         let index = self.disk.open_shared(&self.path(active.base, FileKind::OffsetIndex));
         let entries = index.and_then(|index| offset_index::within(&*index, &(position + 1..size)));
-        let landmarks = entries.unwrap_or_default();
-        let landmarks = landmarks.iter().map(|entry| u64::from(entry.position)).collect();
+        let batch_starts = entries.unwrap_or_default();
+        let batch_starts = batch_starts.iter().map(|entry| u64::from(entry.position)).collect();
         let end = limits.next_segment.unwrap_or(i64::MAX);
-        let search = Search { file, size, offsets: offset..end, landmarks };
-        let behind = search.behind(position)?;
+        let search = Search { file, size, offsets: offset..end, batch_starts };
+        let behind = search.resync_after(position)?;
         if behind.offset > limits.known_end.0 {
             return Ok(None);
         }
-        self.quarantine(active.base, &Flaw::new(position, offset, problem), behind);
+        self.quarantine(active.base, &Corruption::new(position, offset, problem), behind);
         self.assign_stored_epochs(epochs, offset..behind.offset);
         active.size = behind.position;
         self.log_end = EndOffset(behind.offset);
@@ -450,10 +461,10 @@ impl Log {
         }
     }
 
-    fn note_recovered(
+    fn apply_recovered_batch(
         &mut self,
-        active: &mut Active,
-        batch: &Found,
+        active: &mut ActiveSegment,
+        batch: &ScannedBatch,
         scanner: &Scanner<'_>,
         replay_from: i64,
     ) -> Result<(), OpenError> {
@@ -462,7 +473,7 @@ impl Log {
             active.aborted.extend(replay(&mut self.producers, batch, scanner)?);
         }
         self.epochs_dirty |= self.epochs.assign(head.epoch, head.base);
-        active.note(head, &self.config);
+        active.index_batch(head, &self.config);
         self.log_end = EndOffset::after(Offset(head.last));
         Ok(())
     }
@@ -486,11 +497,11 @@ impl Log {
         let mut usable: Vec<i64> = snapshots.iter().copied().filter(|at| *at <= usable).collect();
         usable.sort_unstable();
         let mut from = i64::MIN;
-        self.producers = Producers::default();
+        self.producers = ProducerStateManager::default();
         while let Some(at) = usable.pop() {
             // Skip a damaged snapshot.
             if let Some(lines) = self.read_snapshot(at)? {
-                self.producers = Producers::from_lines(&lines);
+                self.producers = ProducerStateManager::from_snapshot(&lines);
                 from = at;
                 break;
             }
@@ -512,30 +523,30 @@ impl Log {
             if self.segment_end(base).0 <= from || base >= end || from >= end {
                 continue;
             }
-            let position = match self.find(base, Offset(from.max(base))) {
+            let position = match self.find_batch(base, Offset(from.max(base))) {
                 Ok(Some(batch)) => batch.position,
                 Ok(None) => continue,
                 Err(error) => return Err(error.into()),
             };
             let mut producers = std::mem::take(&mut self.producers);
-            let walked = self.walk(base, position, |batch, scanner| {
+            let scan_state = self.walk(base, position, |batch, scanner| {
                 if batch.head.base >= end {
                     return Ok(Walk::Stop);
                 }
                 if batch.head.base >= from {
                     replay(&mut producers, batch, scanner)?;
                 }
-                Ok(Walk::On)
+                Ok(Walk::Continue)
             });
             self.producers = producers;
-            walked?;
+            scan_state?;
         }
         Ok(())
     }
 
     /// Rebuilds the indexes of a closed segment.
     pub(super) fn rebuild_indexes(&mut self, base: i64) -> Result<(), OpenError> {
-        let mut active = Active::new(base, 0, &self.tail_budget);
+        let mut active = ActiveSegment::new(base, 0, &self.tail_budget);
         let config = Arc::clone(&self.config);
         let path = self.path(base, FileKind::Log);
         let size = self.segment_size(base);
@@ -546,14 +557,18 @@ impl Log {
             if active.relative(batch.head.last).is_none() {
                 break;
             }
-            active.note(&batch.head, &config);
+            active.index_batch(&batch.head, &config);
         }
-        active.note_largest_timestamp();
+        active.index_largest_timestamp();
         let [offsets, times] =
             [FileKind::OffsetIndex, FileKind::TimeIndex].map(|kind| self.path(base, kind));
         self.disk.forget_shared(&offsets);
         self.disk.forget_shared(&times);
-        self.note_to_sync(write_whole_unsynced(&*self.disk, &offsets, &active.offsets.to_bytes())?);
+        self.queue_for_sync(write_whole_unsynced(
+            &*self.disk,
+            &offsets,
+            &active.offsets.to_bytes(),
+        )?);
         // Write it atomically, because a partial time index would look complete and make retention delete too early.
         write_whole_durably(&*self.disk, &times, &active.times.to_bytes())?;
         Ok(())
@@ -561,9 +576,9 @@ impl Log {
 }
 
 /// The outcome for one segment.
-enum Recovery {
-    Whole,
-    Cut,
+enum SegmentOutcome {
+    Intact,
+    Truncated,
     /// Damage below the known durable end.
     Damaged(&'static str),
 }
@@ -573,7 +588,7 @@ const REWRITTEN_BYTES_MAX: u64 = 64 << 20;
 
 /// Rewrites a range with its own content. After a failed sync, the page cache may mark pages clean that never reached
 /// the disk. Dirtying them again lets the next sync make them durable.
-pub(crate) fn write_again(file: &dyn DiskFile, from: u64, to: u64) -> Result<(), DiskError> {
+pub(crate) fn rewrite_range(file: &dyn DiskFile, from: u64, to: u64) -> Result<(), DiskError> {
     let mut at = from.max(to.saturating_sub(REWRITTEN_BYTES_MAX));
     let mut piece =
         vec![0; usize::try_from(to.saturating_sub(at)).unwrap_or(usize::MAX).min(WINDOW_WHOLE)];
@@ -594,14 +609,14 @@ pub(crate) fn rewrite_in_place(
     path: &Path,
 ) -> Result<Arc<dyn DiskFile>, DiskError> {
     let file = disk.open(path, OpenMode::ReadWrite)?;
-    write_again(&*file, 0, file.length()?)?;
+    rewrite_range(&*file, 0, file.length()?)?;
     Ok(file)
 }
 
 /// Applies a batch from the log to the producer state.
 pub(super) fn replay(
-    producers: &mut Producers,
-    batch: &Found,
+    producers: &mut ProducerStateManager,
+    batch: &ScannedBatch,
     scanner: &Scanner<'_>,
 ) -> Result<Option<AbortedTransaction>, ReadError> {
     let head = &batch.head;

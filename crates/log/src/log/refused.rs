@@ -5,7 +5,7 @@
 //! smaller second one fits, the second would count as the start, and a retry of the first would fail permanently.
 //! (Kafka takes a full log directory offline, so it never has this case.)
 
-use super::head::Head;
+use super::head::ParsedHeader;
 use std::collections::BTreeMap;
 
 /// The most producers that are tracked. Further ones are not protected.
@@ -13,13 +13,13 @@ const PRODUCERS_MAX: usize = 10_000;
 
 /// By producer: its epoch, and the sequence that has to come first.
 #[derive(Debug, Default)]
-pub(super) struct Refused {
+pub(super) struct RefusedSequences {
     first: BTreeMap<i64, (i16, i32)>,
 }
 
-impl Refused {
+impl RefusedSequences {
     /// Records a batch that was rejected for lack of space.
-    pub fn note(&mut self, head: &Head) {
+    pub fn record(&mut self, head: &ParsedHeader) {
         if head.producer < 0 || head.base_sequence < 0 {
             return;
         }
@@ -35,13 +35,13 @@ impl Refused {
     }
 
     /// The sequence that has to come before a batch, if one was refused.
-    pub fn missing_before(&self, head: &Head) -> Option<i32> {
+    pub fn missing_before(&self, head: &ParsedHeader) -> Option<i32> {
         let (epoch, sequence) = *self.first.get(&head.producer)?;
         (epoch == head.producer_epoch && sequence < head.base_sequence).then_some(sequence)
     }
 
     /// Clears a producer's entry after a successful append.
-    pub fn appended(&mut self, head: &Head) {
+    pub fn handle_append(&mut self, head: &ParsedHeader) {
         if !self.first.is_empty() {
             self.first.remove(&head.producer);
         }

@@ -8,7 +8,7 @@ use super::names::FileKind;
 use super::offset_index::OffsetIndex;
 use super::open::Inventory;
 use super::scan::{Scanner, Step, WINDOW_LOOKUP};
-use super::segment::{Active, Written};
+use super::segment::{ActiveSegment, IndexEntryCounts};
 use super::time_index::TimeIndex;
 use super::{INDEX_BYTES_MAX, Log, txn_index};
 use crate::disk::read_whole;
@@ -17,22 +17,22 @@ use headwater_types::EndOffset;
 
 /// A segment restored from its indexes, up to the batch where the recovery scan starts.
 #[derive(Debug)]
-pub(super) struct Resumed {
+pub(super) struct RecoveryStart {
     /// Ends where the walk begins.
-    pub active: Active,
+    pub active: ActiveSegment,
     /// First offset of the batch there.
     pub start: i64,
 }
 
 impl Log {
     /// Finds where recovery can start in a segment; `None` means at its beginning.
-    pub(super) fn resume(
+    pub(super) fn find_recovery_start(
         &self,
         base: i64,
         inventory: &Inventory,
         recovery_point: EndOffset,
         now_ms: i64,
-    ) -> Result<Option<Resumed>, OpenError> {
+    ) -> Result<Option<RecoveryStart>, OpenError> {
         let Some((size, modified_ms)) = inventory.logs.get(&base).copied() else { return Ok(None) };
         let Some(checkpoint) = self.checkpoint_within(base, inventory, recovery_point)? else {
             return Ok(None);
@@ -44,11 +44,11 @@ impl Log {
             return Ok(None);
         };
         let offset_of = |relative: u32| base.saturating_add(i64::from(relative));
-        let offsets = OffsetIndex::parse_front(&offsets, |entry| {
+        let offsets = OffsetIndex::parse_prefix(&offsets, |entry| {
             offset_of(entry.relative) < checkpoint && u64::from(entry.position) < size
         });
         let Some(last) = offsets.last() else { return Ok(None) };
-        let times = TimeIndex::parse_front(&times, |entry| entry.relative <= last.relative);
+        let times = TimeIndex::parse_prefix(&times, |entry| entry.relative <= last.relative);
         let file = self.disk.open_shared(&self.path(base, FileKind::Log))?;
         let position = u64::from(last.position);
         let mut scanner = Scanner::new(&*file, position, size, WINDOW_LOOKUP);
@@ -59,20 +59,21 @@ impl Log {
         // Both indexes get their entries together, so a time index that ends earlier is torn. It omits emptied batches.
         let has_times = batch.head.count == 0
             || times.last().map_or(-1, |entry| entry.timestamp) >= batch.head.max_timestamp;
-        if !fits || !has_times || !scanner.checksum_is_right(&batch)? {
+        if !fits || !has_times || !scanner.has_valid_checksum(&batch)? {
             return Ok(None);
         }
         let Some(aborted) = self.read_txn_index(base)? else { return Ok(None) };
-        let mut active = Active::new(base, now_ms, &self.tail_budget);
-        active.aborted = txn_index::parse_front(&aborted);
+        let mut active = ActiveSegment::new(base, now_ms, &self.tail_budget);
+        active.aborted = txn_index::parse_prefix(&aborted);
         active.first_timestamp = self.first_head(base, size)?.map(|head| head.largest_timestamp());
         active.largest = times.last().map(|entry| (entry.timestamp, offset_of(entry.relative)));
-        active.written = Written { offsets: offsets.len(), times: times.len(), aborted: 0 };
+        active.written =
+            IndexEntryCounts { offsets: offsets.len(), times: times.len(), aborted: 0 };
         active.size = position;
         active.modified_ms = modified_ms;
         active.offsets = offsets;
         active.times = times;
-        Ok(Some(Resumed { active, start: batch.head.base }))
+        Ok(Some(RecoveryStart { active, start: batch.head.base }))
     }
 
     /// The last usable checkpoint after a segment's base offset.

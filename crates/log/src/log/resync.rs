@@ -7,8 +7,8 @@
 //!
 //! The result is not trusted: the caller checks each batch from there on.
 
-use super::damage::Behind;
-use super::head::{HEAD_BYTES, Head};
+use super::damage::ResyncPoint;
+use super::head::{HEAD_BYTES, ParsedHeader};
 use super::scan::{Scanner, Step, WINDOW_LOOKUP};
 use crate::disk::{DiskError, DiskFile};
 use std::ops::Range;
@@ -26,22 +26,22 @@ pub(super) struct Search<'a> {
     /// The offsets that the next batch may have.
     pub offsets: Range<i64>,
     /// Positions where batches begin, ascending.
-    pub landmarks: Vec<u64>,
+    pub batch_starts: Vec<u64>,
 }
 
 impl Search<'_> {
     /// Where the segment continues after the damaged batch at `position`. If no batch follows, the offset is the end of
     /// [`Search::offsets`].
-    pub fn behind(&self, position: u64) -> Result<Behind, DiskError> {
+    pub fn resync_after(&self, position: u64) -> Result<ResyncPoint, DiskError> {
         let mut own = Scanner::new(self.file, position, self.size, WINDOW_LOOKUP);
         if let Step::Batch(damaged) = own.step()?
-            && let Some(behind) = self.follow(damaged.end())?
+            && let Some(behind) = self.follow_chain(damaged.end())?
         {
             return Ok(behind);
         }
         let mut from = position.saturating_add(1);
         while let Some(candidate) = self.next_header(from)? {
-            if let Some(behind) = self.follow(candidate)? {
+            if let Some(behind) = self.follow_chain(candidate)? {
                 return Ok(behind);
             }
             from = candidate.saturating_add(1);
@@ -49,32 +49,32 @@ impl Search<'_> {
         Ok(self.end())
     }
 
-    fn end(&self) -> Behind {
-        Behind { position: self.size, offset: self.offsets.end }
+    fn end(&self) -> ResyncPoint {
+        ResyncPoint { position: self.size, offset: self.offsets.end }
     }
 
     /// The first batch with possible offsets from a position on, if a chain of headers leads from there
     /// to a landmark.
-    fn follow(&self, from: u64) -> Result<Option<Behind>, DiskError> {
+    fn follow_chain(&self, from: u64) -> Result<Option<ResyncPoint>, DiskError> {
         let mut scanner = Scanner::new(self.file, from, self.size, WINDOW_LOOKUP);
         let mut first = None;
         for _ in 0..CHAIN_MAX {
             let batch = match scanner.step()? {
                 Step::Batch(batch) => batch,
                 Step::End => return Ok(Some(first.unwrap_or(self.end()))),
-                Step::Broken { .. } => return Ok(None),
+                Step::Corrupt { .. } => return Ok(None),
             };
-            if first.is_none() && self.is_possible(&batch.head) {
-                first = Some(Behind { position: batch.position, offset: batch.head.base });
+            if first.is_none() && self.is_plausible(&batch.head) {
+                first = Some(ResyncPoint { position: batch.position, offset: batch.head.base });
             }
-            if first.is_some() && self.landmarks.binary_search(&batch.end()).is_ok() {
+            if first.is_some() && self.batch_starts.binary_search(&batch.end()).is_ok() {
                 return Ok(first);
             }
         }
         Ok(first)
     }
 
-    fn is_possible(&self, head: &Head) -> bool {
+    fn is_plausible(&self, head: &ParsedHeader) -> bool {
         self.offsets.contains(&head.base) && self.offsets.contains(&head.last)
     }
 
@@ -92,8 +92,8 @@ impl Search<'_> {
                 if bytes.get(skip + 16).is_none_or(|format| *format > 2) {
                     continue;
                 }
-                let head = Head::parse(bytes.get(skip..).unwrap_or_default());
-                if head.is_some_and(|head| self.is_possible(&head)) {
+                let head = ParsedHeader::parse(bytes.get(skip..).unwrap_or_default());
+                if head.is_some_and(|head| self.is_plausible(&head)) {
                     return Ok(Some(at.saturating_add(skip as u64)));
                 }
             }
@@ -126,14 +126,15 @@ mod tests {
         bytes
     }
 
-    fn behind(bytes: &[u8], landmarks: &[u64]) -> (u64, i64) {
+    fn resync(bytes: &[u8], batch_starts: &[u64]) -> (u64, i64) {
         let disk = MemoryDisk::new();
         disk.create_folder(Path::new("/")).unwrap();
         let file = disk.open(Path::new("/log"), OpenMode::Truncate).unwrap();
         file.write_at(&[bytes], 0).unwrap();
-        let landmarks = landmarks.to_vec();
-        let search = Search { file: &*file, size: bytes.len() as u64, offsets: 0..10, landmarks };
-        let behind = search.behind(0).unwrap();
+        let batch_starts = batch_starts.to_vec();
+        let search =
+            Search { file: &*file, size: bytes.len() as u64, offsets: 0..10, batch_starts };
+        let behind = search.resync_after(0).unwrap();
         (behind.position, behind.offset)
     }
 
@@ -144,10 +145,10 @@ mod tests {
         let next = damaged.len() as u64;
         let mut bytes = [damaged, batch(1, b"c"), batch(2, b"d")].concat();
         let size = bytes.len() as u64;
-        for landmarks in [&[][..], &[next], &[next, size]] {
-            assert_eq!(behind(&bytes, landmarks), (next, 1), "its length is right");
+        for batch_starts in [&[][..], &[next], &[next, size]] {
+            assert_eq!(resync(&bytes, batch_starts), (next, 1), "its length is right");
             bytes[10] ^= 1;
-            assert_eq!(behind(&bytes, landmarks), (next, 1), "its length is wrong");
+            assert_eq!(resync(&bytes, batch_starts), (next, 1), "its length is wrong");
             bytes[10] ^= 1;
         }
     }
@@ -157,8 +158,8 @@ mod tests {
         let mut bytes = [batch(0, b"a"), batch(1, b"b")].concat();
         let size = bytes.len() as u64;
         bytes[size as usize / 2..].fill(0);
-        assert_eq!(behind(&bytes, &[]), (size, 10));
+        assert_eq!(resync(&bytes, &[]), (size, 10));
         let elsewhere = [batch(0, b"a"), batch(20, b"b")].concat();
-        assert_eq!(behind(&elsewhere, &[]), (elsewhere.len() as u64, 10), "no offsets of this one");
+        assert_eq!(resync(&elsewhere, &[]), (elsewhere.len() as u64, 10), "no offsets of this one");
     }
 }

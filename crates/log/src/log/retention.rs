@@ -24,7 +24,7 @@ const IDLE_MS: i64 = 60_000;
 #[derive(Debug)]
 pub struct Removal {
     disk: Arc<dyn Disk>,
-    folder: PathBuf,
+    dir: PathBuf,
     identity: Arc<LogIdentity>,
     journal: Option<Arc<Journal>>,
     base: i64,
@@ -33,7 +33,7 @@ pub struct Removal {
     /// How many segments the log had removed when this one was chosen.
     removals: u64,
     /// Blocks compaction and truncation of the log while it lives.
-    _under_way: Arc<()>,
+    _in_flight: Arc<()>,
 }
 
 impl Removal {
@@ -43,9 +43,9 @@ impl Removal {
     /// Pass any error to [`Log::end_removal`].
     pub fn sync(&self) -> Result<(), DiskError> {
         // Make the following segments' directory entries durable first, so that the log always has a first segment.
-        let parent = self.folder.parent().map(Path::to_owned);
-        for folder in [Some(self.folder.clone()), parent].into_iter().flatten() {
-            self.disk.run(&DiskTask::SyncFolder(folder))?;
+        let parent = self.dir.parent().map(Path::to_owned);
+        for dir in [Some(self.dir.clone()), parent].into_iter().flatten() {
+            self.disk.run(&DiskTask::SyncFolder(dir))?;
         }
         match &self.journal {
             // Failing here on a full disk is safe, because nothing has been removed yet.
@@ -100,7 +100,7 @@ impl Log {
         self.tidy_up(now_ms, high_watermark)?;
         let start_before = self.log_start;
         let mut outcome = RetentionOutcome::default();
-        while let Some(bytes) = self.take_out_first(now_ms, high_watermark)? {
+        while let Some(bytes) = self.delete_oldest_segment(now_ms, high_watermark)? {
             outcome.bytes_removed += bytes;
             outcome.segments_removed += 1;
         }
@@ -128,7 +128,8 @@ impl Log {
     ///
     /// # Errors
     /// When a file cannot be read or renamed.
-    pub fn take_out_first(
+    #[doc(alias = "take_out_first")]
+    pub fn delete_oldest_segment(
         &mut self,
         now_ms: i64,
         high_watermark: EndOffset,
@@ -158,26 +159,27 @@ impl Log {
         if self.is_removing() {
             return Ok(None);
         }
-        let Some(base) = self.first_to_go(now_ms, high_watermark)? else { return Ok(None) };
+        let Some(base) = self.deletable_segment(now_ms, high_watermark)? else { return Ok(None) };
         self.end_swap().map_err(ChangeError::Offline)?;
         if self.active.as_ref().is_some_and(|active| active.base == base) {
             // Roll first, so that a new segment preserves the log end offset, even across a crash.
             self.roll(now_ms)?;
         }
         // Only a damaged segment costs a sync here.
-        self.note_removal(base).map_err(|error| self.removal_failed(error))?;
-        self.cover_from(self.segment_end(base).0).map_err(|error| self.removal_failed(error))?;
+        self.record_removed_damage(base).map_err(|error| self.handle_removal_error(error))?;
+        self.cover_from(self.segment_end(base).0)
+            .map_err(|error| self.handle_removal_error(error))?;
         let under_way = Arc::new(());
         self.removing = Arc::downgrade(&under_way);
         Ok(Some(Removal {
             disk: Arc::clone(&self.disk),
-            folder: self.folder.clone(),
+            dir: self.dir.clone(),
             identity: Arc::clone(&self.identity),
             journal: self.journal.clone(),
             base,
             end: self.segment_end(base),
             removals: self.removals.load(Ordering::SeqCst),
-            _under_way: under_way,
+            _in_flight: under_way,
         }))
     }
 
@@ -197,14 +199,14 @@ impl Log {
         synced: Result<(), DiskError>,
         now_ms: i64,
     ) -> Result<Option<u64>, ChangeError> {
-        if removal.folder != self.folder {
+        if removal.dir != self.dir {
             // The old directory may be gone by now.
             return match synced {
                 Err(error) if !error.is_not_found() => Err(ChangeError::Offline(error)),
                 _ => Ok(None),
             };
         }
-        synced.map_err(|error| self.removal_failed(error))?;
+        synced.map_err(|error| self.handle_removal_error(error))?;
         // A compaction may have begun during the sync.
         self.end_swap().map_err(ChangeError::Offline)?;
         let Removal { base, end, .. } = *removal;
@@ -234,7 +236,7 @@ impl Log {
     }
 
     /// The first segment, if retention requires its removal.
-    fn first_to_go(
+    fn deletable_segment(
         &self,
         now_ms: i64,
         high_watermark: EndOffset,
@@ -251,20 +253,20 @@ impl Log {
             && config.retention_bytes.is_some_and(|limit| self.size_bytes() - size >= limit);
         let go = before_start
             || too_much
-            || self.is_too_old(base, now_ms)? && !self.may_miss_younger(base, now_ms)?;
+            || self.is_expired(base, now_ms)? && !self.may_have_lost_unexpired(base, now_ms)?;
         Ok(go.then_some(base))
     }
 
     /// Whether lost records at the end of a segment may still be within the retention time. The log start would pass
     /// them, and the other replicas would delete their copies.
-    fn may_miss_younger(&self, base: i64, now_ms: i64) -> Result<bool, ChangeError> {
+    fn may_have_lost_unexpired(&self, base: i64, now_ms: i64) -> Result<bool, ChangeError> {
         let Some(next) = self.next_segment(base) else { return Ok(false) };
         Ok(self.sync.has_other_replicas
-            && self.sound_until(Offset(next - 1)).is_err()
-            && !self.is_too_old(next, now_ms)?)
+            && self.intact_until(Offset(next - 1)).is_err()
+            && !self.is_expired(next, now_ms)?)
     }
 
-    fn is_too_old(&self, base: i64, now_ms: i64) -> Result<bool, ChangeError> {
+    fn is_expired(&self, base: i64, now_ms: i64) -> Result<bool, ChangeError> {
         let Some(limit_ms) = self.config.retention_ms.filter(|_| self.config.cleanup_delete) else {
             return Ok(false);
         };
@@ -290,7 +292,7 @@ impl Log {
         if let Some(known) = found.get() {
             return Ok(*known);
         }
-        if let Some(active) = active.filter(|active| active.is_from_here) {
+        if let Some(active) = active.filter(|active| active.is_written_by_this_process) {
             return Ok(active.unindexed_timestamp);
         }
         let file = self.log_file(base)?;
@@ -302,11 +304,11 @@ impl Log {
                     newest = newest.max(batch.head.unindexed_timestamp().unwrap_or(-1));
                 }
                 Step::End => break,
-                Step::Broken { .. } => {
+                Step::Corrupt { .. } => {
                     // Continue with `walk`, which skips damage but also reads all records.
                     self.walk(base, scanner.position(), |batch, _| {
                         newest = newest.max(batch.head.unindexed_timestamp().unwrap_or(-1));
-                        Ok(Walk::On)
+                        Ok(Walk::Continue)
                     })?;
                     break;
                 }
@@ -323,8 +325,8 @@ impl Log {
 
     /// Handles a failure to prepare a removal, when nothing was removed yet. If the disk is only full, the log stays
     /// online.
-    fn removal_failed(&mut self, error: DiskError) -> ChangeError {
-        match error.lacks_only_room() {
+    fn handle_removal_error(&mut self, error: DiskError) -> ChangeError {
+        match error.is_retriable_full() {
             true => ChangeError::Offline(error),
             false => ChangeError::Offline(self.fail(error)),
         }
@@ -336,31 +338,31 @@ impl Log {
     /// stays removed.
     fn mark_deleted(&mut self, base: i64, due_ms: i64) -> Result<(), DiskError> {
         if self.removal_unsynced {
-            let synced = self.disk.run(&DiskTask::SyncFolder(self.folder.clone()));
+            let synced = self.disk.run(&DiskTask::SyncFolder(self.dir.clone()));
             synced.map_err(|error| self.fail(error))?;
         }
         self.removal_unsynced = true;
         self.removals.fetch_add(1, Ordering::SeqCst);
-        self.sync.folders.insert(self.folder.clone());
-        self.put_segment_aside(base, due_ms).map_err(|error| self.fail(error))
+        self.sync.dirs.insert(self.dir.clone());
+        self.rename_segment_deleted(base, due_ms).map_err(|error| self.fail(error))
     }
 
-    fn put_segment_aside(&mut self, base: i64, due_ms: i64) -> Result<(), DiskError> {
-        self.put_aside(base, [FileKind::Log].into_iter(), due_ms)?;
+    fn rename_segment_deleted(&mut self, base: i64, due_ms: i64) -> Result<(), DiskError> {
+        self.rename_deleted(base, [FileKind::Log].into_iter(), due_ms)?;
         // If the records came back without this index, aborted ones would count as committed. A lack of file handles
         // only skips the sync, because the removal cannot be undone.
         if self.has_file(base, FileKind::TxnIndex).unwrap_or(true)
-            && let Err(error) = self.disk.run(&DiskTask::SyncFolder(self.folder.clone()))
-            && error.is_of_sync()
+            && let Err(error) = self.disk.run(&DiskTask::SyncFolder(self.dir.clone()))
+            && error.is_sync_failure()
         {
             return Err(error);
         }
         let indexes = FileKind::OF_SEGMENT.into_iter().filter(|kind| *kind != FileKind::Log);
-        self.put_aside(base, indexes.chain([FileKind::Snapshot]), due_ms)
+        self.rename_deleted(base, indexes.chain([FileKind::Snapshot]), due_ms)
     }
 
     /// Renames files of a segment that are to be removed.
-    pub(super) fn put_aside(
+    pub(super) fn rename_deleted(
         &mut self,
         base: i64,
         kinds: impl Iterator<Item = FileKind>,

@@ -3,7 +3,7 @@
 use super::Log;
 use super::index_files::IndexEnd;
 use super::names::{EPOCHS, FileKind, METADATA};
-use super::segment::Active;
+use super::segment::ActiveSegment;
 use super::types::{Checkpointed, SyncPlan};
 use crate::checkpoint;
 use crate::disk::{DiskError, DiskFile, DiskTask, OpenMode, write_whole_unsynced};
@@ -40,9 +40,9 @@ impl Log {
             self.write_snapshot(base)?;
             self.write_epochs()?;
             self.cover_only_segment()?;
-            self.settle_front()?;
+            self.sync_first_segment_entry()?;
         } else {
-            self.create_folder()?;
+            self.create_dir()?;
         }
         let file = self.disk.open(&self.path(base, FileKind::Log), OpenMode::Truncate)?;
         if self.config.preallocate {
@@ -50,14 +50,14 @@ impl Log {
             // the old one would grow past the new file's base offset.
             let _ = file.reserve(u64::from(self.config.segment_bytes));
         }
-        let new = Active {
+        let new = ActiveSegment {
             file: Some(file),
-            is_from_here: true,
-            ..Active::new(base, now_ms, &self.tail_budget)
+            is_written_by_this_process: true,
+            ..ActiveSegment::new(base, now_ms, &self.tail_budget)
         };
         self.seal_active();
         self.active = Some(new);
-        self.sync.folders.insert(self.folder.clone());
+        self.sync.dirs.insert(self.dir.clone());
         // If this fails, the next roll tries again. Until then the log has no later segment that could be mistaken for
         // its first.
         let _ = self.cover_only_segment();
@@ -66,30 +66,30 @@ impl Log {
 
     /// Makes the first segment's directory entry durable before the second is created. Entries reach the disk in any
     /// order, and a lost first segment would look like a deleted one.
-    fn settle_front(&mut self) -> Result<(), DiskError> {
+    fn sync_first_segment_entry(&mut self) -> Result<(), DiskError> {
         let first = self.segments().map(|(base, _)| base).next();
         if first.is_some_and(|first| self.sync.durable_end.0 <= first) {
-            let synced = self.disk.run(&DiskTask::SyncFolder(self.folder.clone()));
+            let synced = self.disk.run(&DiskTask::SyncFolder(self.dir.clone()));
             self.fail_if_unsynced(synced)?;
         }
         Ok(())
     }
 
     /// Creates the partition directory, and writes the topic id before any record.
-    pub(super) fn create_folder(&mut self) -> Result<(), DiskError> {
-        self.disk.create_folder(&self.folder)?;
+    pub(super) fn create_dir(&mut self) -> Result<(), DiskError> {
+        self.disk.create_folder(&self.dir)?;
         self.write_metadata()?;
-        if let Some(parent) = self.folder.parent() {
-            self.sync.folders.insert(parent.to_owned());
+        if let Some(parent) = self.dir.parent() {
+            self.sync.dirs.insert(parent.to_owned());
         }
         self.write_epochs()
     }
 
     fn write_metadata(&mut self) -> Result<(), DiskError> {
         let text = metadata_text(self.identity.topic_id);
-        let path = self.folder.join(METADATA);
+        let path = self.dir.join(METADATA);
         let file = write_whole_unsynced(&*self.disk, &path, text.as_bytes())?;
-        self.note_to_sync(file);
+        self.queue_for_sync(file);
         Ok(())
     }
 
@@ -98,14 +98,14 @@ impl Log {
         &mut self,
         result: Result<(), DiskError>,
     ) -> Result<(), DiskError> {
-        result.map_err(|error| if error.is_of_sync() { self.fail(error) } else { error })
+        result.map_err(|error| if error.is_sync_failure() { self.fail(error) } else { error })
     }
 
     /// Writes a snapshot of the current producer state, named after the log's next offset.
     pub(super) fn write_snapshot(&mut self, offset: i64) -> Result<(), DiskError> {
         let path = self.path(offset, FileKind::Snapshot);
         let file = write_whole_unsynced(&*self.disk, &path, &self.producers.to_snapshot())?;
-        self.note_to_sync(file);
+        self.queue_for_sync(file);
         Ok(())
     }
 
@@ -113,17 +113,17 @@ impl Log {
     pub(super) fn write_epochs(&mut self) -> Result<(), DiskError> {
         if self.epochs_dirty {
             let text = checkpoint::epochs_to_text(self.epochs.entries());
-            let path = self.folder.join(EPOCHS);
+            let path = self.dir.join(EPOCHS);
             let file = write_whole_unsynced(&*self.disk, &path, text.as_bytes())?;
-            self.note_to_sync(file);
+            self.queue_for_sync(file);
             self.epochs_dirty = false;
         }
         Ok(())
     }
 
-    pub(super) fn note_to_sync(&mut self, file: Arc<dyn DiskFile>) {
+    pub(super) fn queue_for_sync(&mut self, file: Arc<dyn DiskFile>) {
         self.sync.files.push(file);
-        self.sync.folders.insert(self.folder.clone());
+        self.sync.dirs.insert(self.dir.clone());
     }
 
     /// Syncs everything, and writes the indexes, the producer snapshot and the epochs for a clean startup. Returns the
@@ -144,13 +144,13 @@ impl Log {
     /// # Errors
     /// When a file cannot be written.
     pub fn prepare_close(&mut self) -> Result<Option<SyncPlan>, DiskError> {
-        if self.failure.is_some() || self.quarantine.met_at_open || !self.needs_indexes_first()? {
+        if self.failure.is_some() || self.quarantine.found_at_open || !self.needs_indexes_first()? {
             return Ok(None);
         }
         self.write_index_files(IndexEnd::Closed)?;
         // Ensure that there is a plan even if every index was replaced durably, because only its completion lets the
         // next sync begin.
-        self.sync.folders.insert(self.folder.clone());
+        self.sync.dirs.insert(self.dir.clone());
         let plan = self.begin_last_sync();
         self.sync.indexed_end = Some(self.log_end);
         self.sync.closing = true;
@@ -158,7 +158,7 @@ impl Log {
     }
 
     /// The first half of [`close_clean`](Self::close_clean): writes the files, and returns the plan that makes them
-    /// durable. This lets many logs share a sync, see [`LogFolder::closing_task`](crate::LogFolder::closing_task).
+    /// durable. This lets many logs share a sync, see [`LogDir::closing_task`](crate::LogDir::closing_task).
     ///
     /// # Errors
     /// When a file cannot be written.
@@ -168,7 +168,7 @@ impl Log {
         }
         self.end_swap()?;
         // If damage stopped the log from opening fully, leave its files unchanged.
-        if self.active.is_none() || self.quarantine.met_at_open {
+        if self.active.is_none() || self.quarantine.found_at_open {
             return Ok(None);
         }
         self.write_indexes(IndexEnd::Closed)?;

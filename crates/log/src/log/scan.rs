@@ -1,17 +1,17 @@
 //! Walks the batches of a `.log` file by their headers.
 
-use super::head::{Checksum, HEAD_BYTES, Head};
+use super::head::{Checksum, HEAD_BYTES, ParsedHeader};
 use crate::disk::{DiskError, DiskFile};
 
 /// A batch's header and its position in the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Found {
-    pub head: Head,
+pub(crate) struct ScannedBatch {
+    pub head: ParsedHeader,
     /// Where it starts, in bytes.
     pub position: u64,
 }
 
-impl Found {
+impl ScannedBatch {
     /// Where the next one starts.
     pub fn end(&self) -> u64 {
         self.position.saturating_add(self.head.size as u64)
@@ -22,11 +22,11 @@ impl Found {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     /// A batch with a valid header that lies within the range.
-    Batch(Found),
+    Batch(ScannedBatch),
     /// The range ends here.
     End,
     /// The bytes here are not a complete batch.
-    Broken { position: u64, problem: &'static str },
+    Corrupt { position: u64, problem: &'static str },
 }
 
 /// Reads a file's headers one after the other, through a buffer.
@@ -71,12 +71,12 @@ impl<'a> Scanner<'a> {
         if left == 0 {
             return Ok(Step::End);
         }
-        let broken = |problem| Ok(Step::Broken { position, problem });
+        let broken = |problem| Ok(Step::Corrupt { position, problem });
         // Bodies of large batches need not be read to find the next header.
         let window = if self.last_size >= WINDOW_LOOKUP { WINDOW_HEADER } else { self.window };
         let header = self.bytes_at(position, HEAD_BYTES, window)?;
         // The old formats' headers are shorter than what we asked for.
-        let Some(head) = Head::parse(header) else {
+        let Some(head) = ParsedHeader::parse(header) else {
             return broken(if left < HEAD_BYTES as u64 {
                 "the file ends within a batch's header"
             } else {
@@ -86,16 +86,16 @@ impl<'a> Scanner<'a> {
         if head.size as u64 > left {
             return broken("the file ends within a batch");
         }
-        let found = Found { head, position };
+        let found = ScannedBatch { head, position };
         self.position = found.end();
         self.last_size = head.size;
         Ok(Step::Batch(found))
     }
 
     /// The header of the next batch, if there is one.
-    pub fn peek(&mut self) -> Result<Option<Head>, DiskError> {
+    pub fn peek(&mut self) -> Result<Option<ParsedHeader>, DiskError> {
         let header = self.bytes_at(self.position, HEAD_BYTES, self.window)?;
-        Ok(Head::parse(header))
+        Ok(ParsedHeader::parse(header))
     }
 
     /// Where the next batch starts.
@@ -104,7 +104,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Skips ahead to a position where a batch starts.
-    pub fn go_to(&mut self, position: u64) {
+    pub fn seek(&mut self, position: u64) {
         self.position = position;
     }
 
@@ -114,7 +114,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Whether a batch's checksum is right.
-    pub fn checksum_is_right(&mut self, found: &Found) -> Result<bool, DiskError> {
+    pub fn has_valid_checksum(&mut self, found: &ScannedBatch) -> Result<bool, DiskError> {
         let mut checksum = Checksum::of(&found.head);
         let mut at = found.position.saturating_add(found.head.crc_from() as u64);
         let end = found.end();
@@ -132,7 +132,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// The bytes of a batch.
-    pub fn read(&self, found: &Found) -> Result<Vec<u8>, DiskError> {
+    pub fn read(&self, found: &ScannedBatch) -> Result<Vec<u8>, DiskError> {
         let mut bytes = vec![0; found.head.size];
         let read = self.file.read_at(&mut bytes, found.position)?;
         bytes.truncate(read);

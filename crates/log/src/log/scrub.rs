@@ -7,7 +7,7 @@
 
 use super::Log;
 use super::damage::Damage;
-use super::verified::Footing;
+use super::verified::VerifyCursor;
 use crate::error::ReadError;
 use headwater_types::Offset;
 use std::sync::Arc;
@@ -19,15 +19,15 @@ pub struct ScrubCursor {
     /// The segment's size when the cursor was made. It changes if the segment is compacted, or truncated and refilled,
     /// and `at` may then be inside a batch.
     size: u64,
-    at: Footing,
+    at: VerifyCursor,
 }
 
 impl ScrubCursor {
     /// The start of the log.
-    pub const START: ScrubCursor = ScrubCursor::front(i64::MIN);
+    pub const START: ScrubCursor = ScrubCursor::segment_start(i64::MIN);
 
-    const fn front(segment: i64) -> Self {
-        Self { segment, size: 0, at: Footing::start(segment) }
+    const fn segment_start(segment: i64) -> Self {
+        Self { segment, size: 0, at: VerifyCursor::start(segment) }
     }
 }
 
@@ -50,7 +50,7 @@ impl Log {
     /// When a file cannot be read.
     pub fn check_around(&self, offset: Offset) -> Result<(), ReadError> {
         for (&segment, _) in self.sealed.range(..=offset.0).rev().take(2) {
-            self.examine(segment)?;
+            self.verify_segment(segment)?;
         }
         Ok(())
     }
@@ -68,16 +68,16 @@ impl Log {
             .range(cursor.segment..)
             .filter(|(base, _)| self.log_start < self.segment_end(**base).next());
         let Some((&segment, closed)) = left.next() else { return Ok(done) };
-        let behind = left.next().map(|(base, _)| ScrubCursor::front(*base));
+        let behind = left.next().map(|(base, _)| ScrubCursor::segment_start(*base));
         let is_same = segment == cursor.segment && closed.size == cursor.size;
-        let from = if is_same { cursor.at } else { Footing::start(segment) };
+        let from = if is_same { cursor.at } else { VerifyCursor::start(segment) };
         let until = from.position.saturating_add(budget_bytes.max(1));
-        match self.check_on(segment, from, until)? {
+        match self.verify_range(segment, from, until)? {
             Ok(at) => {
                 // Check the index too, because readers trust the entries that point into a verified range.
                 let range = from.position..at.position;
                 if !self.index_leads_to_batches(segment, Some(from), range)? {
-                    self.make_index_anew(segment)?;
+                    self.rebuild_offset_index(segment)?;
                 }
                 closed.verified.extend_prefix(from.position, at.position);
                 let is_through = at.position >= closed.size;
@@ -87,7 +87,7 @@ impl Log {
             }
             // Check the whole segment to find where the damage begins.
             Err(_) => {
-                let damage = self.examine(segment)?;
+                let damage = self.verify_segment(segment)?;
                 Ok(ScrubStep { bytes: closed.size, next: behind, damage })
             }
         }

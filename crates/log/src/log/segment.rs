@@ -1,14 +1,14 @@
 //! The segments of a log: closed ones, of which little is kept in memory, and the active one.
 
-use super::aborted::Aborted;
-use super::head::Head;
+use super::aborted::AbortedTxnCache;
+use super::head::ParsedHeader;
 use super::offset_index::{self, OffsetIndex};
-use super::tail::{Tail, TailBudget};
+use super::tail::{TailBudget, TailCache};
 use super::time_index::{self, TimeIndex};
 use super::txn_index::Checksum;
-use super::txn_outline::Outline;
+use super::txn_summary::TxnSummary;
 use super::types::AbortedTransaction;
-use super::verified::Verified;
+use super::verified::VerifiedRanges;
 use crate::config::LogConfig;
 use crate::disk::DiskFile;
 use parking_lot::Mutex;
@@ -23,18 +23,18 @@ pub(crate) struct Segment {
     pub modified_ms: i64,
     /// Its largest timestamp, cached on first use; -1 if no record has one.
     pub largest_timestamp: Mutex<Option<i64>>,
-    /// See [`Active::unindexed_found`].
+    /// See [`ActiveSegment::unindexed_found`].
     pub unindexed_found: OnceLock<i64>,
     /// The largest timestamp of its first batch, cached on first use; -1 if it has none.
     pub first_timestamp: OnceLock<i64>,
     /// Its aborted transactions, loaded on demand.
-    pub aborted: Aborted,
-    pub verified: Verified,
+    pub aborted: AbortedTxnCache,
+    pub verified: VerifiedRanges,
 }
 
 /// The segment that is appended to.
 #[derive(Debug)]
-pub(crate) struct Active {
+pub(crate) struct ActiveSegment {
     pub base: i64,
     pub size: u64,
     /// Opened at the first append.
@@ -42,11 +42,11 @@ pub(crate) struct Active {
     pub offsets: OffsetIndex,
     pub times: TimeIndex,
     /// How many entries of each index are already in its file.
-    pub written: Written,
+    pub written: IndexEntryCounts,
     /// Once the segment is in use, entries are only added.
     pub aborted: Vec<AbortedTransaction>,
     /// A summary of `aborted`, which readers update on demand.
-    pub aborted_outline: Mutex<Outline>,
+    pub aborted_summary: Mutex<TxnSummary>,
     /// The checksum of `aborted`, which checkpoints update.
     pub aborted_checksum: Checksum,
     /// Log bytes since the last index entry.
@@ -60,17 +60,17 @@ pub(crate) struct Active {
     /// Like `unindexed_timestamp`, but cached from a scan of all headers that existed at that time.
     pub unindexed_found: OnceLock<i64>,
     /// Whether this process wrote all of it.
-    pub is_from_here: bool,
+    pub is_written_by_this_process: bool,
     pub created_ms: i64,
     /// When something was last appended.
     pub modified_ms: i64,
-    pub tail: Tail,
-    pub verified: Verified,
+    pub tail: TailCache,
+    pub verified: VerifiedRanges,
 }
 
 /// Numbers of index entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Written {
+pub(crate) struct IndexEntryCounts {
     pub offsets: usize,
     pub times: usize,
     pub aborted: usize,
@@ -78,13 +78,13 @@ pub(crate) struct Written {
 
 /// The properties of an append that decide whether to roll the segment.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Incoming {
+pub(crate) struct RollParams {
     pub bytes: usize,
     pub last: i64,
     pub largest_timestamp: i64,
 }
 
-impl Active {
+impl ActiveSegment {
     pub fn new(base: i64, now_ms: i64, budget: &Arc<TailBudget>) -> Self {
         Self {
             base,
@@ -92,20 +92,20 @@ impl Active {
             file: None,
             offsets: OffsetIndex::default(),
             times: TimeIndex::default(),
-            written: Written::default(),
+            written: IndexEntryCounts::default(),
             aborted: Vec::new(),
-            aborted_outline: Mutex::default(),
+            aborted_summary: Mutex::default(),
             aborted_checksum: Checksum::default(),
             bytes_since_index: 0,
             first_timestamp: None,
             largest: None,
             unindexed_timestamp: -1,
             unindexed_found: OnceLock::new(),
-            is_from_here: false,
+            is_written_by_this_process: false,
             created_ms: now_ms,
             modified_ms: now_ms,
-            tail: Tail::new(budget),
-            verified: Verified::default(),
+            tail: TailCache::new(budget),
+            verified: VerifiedRanges::default(),
         }
     }
 
@@ -115,7 +115,7 @@ impl Active {
     }
 
     /// Whether a new segment must be begun before something is appended.
-    pub fn must_roll(&self, incoming: &Incoming, config: &LogConfig, now_ms: i64) -> bool {
+    pub fn must_roll(&self, incoming: &RollParams, config: &LogConfig, now_ms: i64) -> bool {
         let limit = u64::from(config.segment_bytes).saturating_sub(incoming.bytes as u64);
         self.size > limit
             || self.size > 0 && self.is_old(incoming.largest_timestamp, config, now_ms)
@@ -151,7 +151,7 @@ impl Active {
     }
 
     /// Notes the timestamps of a batch, and leaves the indexes as they are.
-    pub fn note_timestamps(&mut self, head: &Head) {
+    pub fn update_timestamps(&mut self, head: &ParsedHeader) {
         // Keep the first batch with the largest timestamp. Skip emptied batches, because a lookup would find no record
         // in them.
         if head.count > 0 && head.max_timestamp > self.largest_timestamp() {
@@ -162,8 +162,8 @@ impl Active {
     }
 
     /// Notes a batch that was appended, in the indexes too.
-    pub fn note(&mut self, head: &Head, config: &LogConfig) {
-        self.note_timestamps(head);
+    pub fn index_batch(&mut self, head: &ParsedHeader, config: &LogConfig) {
+        self.update_timestamps(head);
         if self.size == 0 {
             self.first_timestamp = Some(head.largest_timestamp());
         }
@@ -178,7 +178,7 @@ impl Active {
             {
                 self.offsets.push(offset_index::Entry { relative, position });
             }
-            self.note_largest_timestamp();
+            self.index_largest_timestamp();
             self.bytes_since_index = 0;
         }
         self.bytes_since_index += head.size;
@@ -186,7 +186,7 @@ impl Active {
     }
 
     /// Gives the time index its last entry, before the segment is closed.
-    pub fn note_largest_timestamp(&mut self) {
+    pub fn index_largest_timestamp(&mut self) {
         let Some((timestamp, offset)) = self.largest else { return };
         if let Some(relative) = self.relative(offset) {
             self.times.push_if_later(time_index::Entry { timestamp, relative });

@@ -13,7 +13,7 @@ use super::index_files::IndexEnd;
 use super::names::FileKind;
 use super::types::SyncPlan;
 use crate::disk::{DiskError, DiskFile, DiskTask, NO_TOKEN, OpenMode};
-use crate::journal::{Journalable, Unsynced};
+use crate::journal::{JournalPlan, UnsyncedAppends};
 use headwater_types::{EndOffset, buggify};
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
@@ -22,13 +22,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The files and directories that a sync must cover.
-type Taken = (Vec<Arc<dyn DiskFile>>, Vec<PathBuf>);
+type SyncTargets = (Vec<Arc<dyn DiskFile>>, Vec<PathBuf>);
 
 /// After this many appended bytes, the log's own files are synced and the recovery point advances. Recovery reads about
 /// this much.
 const CHECKPOINT_BYTES: u64 = 32 << 20;
-/// A checkpoint's producer snapshot is at most 1/`SNAPSHOT_SHARE` of the bytes appended since the last checkpoint.
-const SNAPSHOT_SHARE: u64 = 16;
+/// A checkpoint's producer snapshot is at most 1/`SNAPSHOT_SIZE_DIVISOR` of the bytes appended since the last checkpoint.
+const SNAPSHOT_SIZE_DIVISOR: u64 = 16;
 /// The number of checkpoint snapshots to keep. Snapshots at segment base offsets are always kept.
 const SNAPSHOTS_KEPT: usize = 2;
 
@@ -40,7 +40,7 @@ pub(crate) struct SyncState {
     pub recovery_point: EndOffset,
     /// Files that need a sync, besides the active segment.
     pub files: Vec<Arc<dyn DiskFile>>,
-    pub folders: BTreeSet<PathBuf>,
+    pub dirs: BTreeSet<PathBuf>,
     /// See [`Log::adopt_unsynced_changes`].
     pub follows_recovery: bool,
     /// The offset up to which [`Log::prepare_close`] has synced the indexes.
@@ -48,7 +48,7 @@ pub(crate) struct SyncState {
     /// Counts truncations.
     pub truncations: Arc<AtomicU64>,
     /// The appends kept for the journal.
-    pub unsynced: Unsynced,
+    pub unsynced: UnsyncedAppends,
     /// See [`Log::set_has_other_replicas`].
     pub has_other_replicas: bool,
     /// Appended since the last checkpoint.
@@ -57,8 +57,8 @@ pub(crate) struct SyncState {
     snapshots: VecDeque<i64>,
     /// The end offset that the sync in flight covers.
     pub in_flight: Option<EndOffset>,
-    /// The entries that the sync in flight took from `files` and `folders`.
-    taken: Option<Taken>,
+    /// The entries that the sync in flight took from `files` and `dirs`.
+    in_flight_targets: Option<SyncTargets>,
     /// Whether the final sync of a clean shutdown, which covers everything, has begun. An earlier group commit may
     /// finish before it. No other sync may begin then, because it would find nothing to write, and the journal would
     /// mark data as durable that the final sync has not written yet.
@@ -72,23 +72,23 @@ impl SyncState {
     /// Whether any data is neither durable nor covered by the sync in flight.
     pub fn is_dirty(&self, log_end: EndOffset) -> bool {
         let covered = self.in_flight.unwrap_or(self.durable_end).max(self.durable_end);
-        covered < log_end || !self.files.is_empty() || !self.folders.is_empty()
+        covered < log_end || !self.files.is_empty() || !self.dirs.is_empty()
     }
 
-    pub fn note_written(&mut self, records: u64, bytes: usize, now_ms: i64) {
+    pub fn record_write(&mut self, records: u64, bytes: usize, now_ms: i64) {
         self.bytes_since_checkpoint += bytes as u64;
         self.records += records;
         self.since_ms.get_or_insert(now_ms);
     }
 
     /// Lets the next sync also cover the files and directories of the sync in flight.
-    pub fn take_back(&mut self) {
-        let (files, folders) = self.taken.take().unwrap_or_default();
+    pub fn requeue_in_flight(&mut self) {
+        let (files, dirs) = self.in_flight_targets.take().unwrap_or_default();
         self.files.extend(files);
-        self.folders.extend(folders);
+        self.dirs.extend(dirs);
     }
 
-    fn note_begun(&mut self) {
+    fn mark_sync_started(&mut self) {
         self.records = 0;
         self.since_ms = None;
     }
@@ -147,27 +147,27 @@ impl Log {
         let is_adopted = self.adopt_unsynced_changes().is_ok();
         // Bypass the journal after a segment removal, because an unsynced removal delays the next one.
         if self.removal_unsynced || !self.config.journaled {
-            self.sync.unsynced.give_up();
+            self.sync.unsynced.discard();
         }
         let broken = self.unsynced_without_file();
         let mut files = std::mem::take(&mut self.sync.files);
-        let folders: Vec<_> = std::mem::take(&mut self.sync.folders).into_iter().collect();
-        self.sync.taken = Some((files.clone(), folders.clone()));
+        let dirs: Vec<_> = std::mem::take(&mut self.sync.dirs).into_iter().collect();
+        self.sync.in_flight_targets = Some((files.clone(), dirs.clone()));
         files.extend(self.active.as_ref().and_then(|active| active.file.clone()));
-        self.sync.note_begun();
+        self.sync.mark_sync_started();
         self.sync.in_flight = Some(self.log_end);
         let truncations = self.sync.truncations.load(Ordering::SeqCst);
-        let journalable = self.journalable();
-        let in_journal = journalable.as_ref().is_some_and(|of| of.extents.is_some());
+        let journal_plan = self.journal_plan();
+        let in_journal = journal_plan.as_ref().is_some_and(|of| of.extents.is_some());
         let moves_recovery_point = is_adopted && epochs_written && !in_journal;
         Some(SyncPlan {
             end: self.log_end,
             truncations,
             files,
-            folders,
-            journalable,
+            dirs,
+            journal_plan,
             moves_recovery_point,
-            broken,
+            error: broken,
         })
     }
 
@@ -179,7 +179,7 @@ impl Log {
                 let path = self.path(active.base, FileKind::Log);
                 self.sync.files.push(self.disk.open(&path, OpenMode::ReadWrite)?);
             }
-            self.sync.folders.insert(self.folder.clone());
+            self.sync.dirs.insert(self.dir.clone());
         }
         self.sync.follows_recovery = false;
         Ok(())
@@ -200,25 +200,25 @@ impl Log {
         })
     }
 
-    fn journalable(&mut self) -> Option<Arc<Journalable>> {
+    fn journal_plan(&mut self) -> Option<Arc<JournalPlan>> {
         // Skip the journal for a log without segments, because a recorded durable end implies that records exist.
         self.segments().next()?;
         let journal = Arc::clone(self.journal.as_ref()?);
         let (extents, retained) = self.sync.unsynced.take().unzip();
-        Some(Arc::new(Journalable {
+        Some(Arc::new(JournalPlan {
             journal,
             identity: Arc::clone(&self.identity),
-            folder: self.folder.clone(),
+            dir: self.dir.clone(),
             truncations: Arc::clone(&self.sync.truncations),
             extents,
-            needs_proof: self.sync.has_other_replicas && self.config.journaled,
-            _retained: retained.unwrap_or_default(),
+            must_journal_end: self.sync.has_other_replicas && self.config.journaled,
+            _reservations: retained.unwrap_or_default(),
         }))
     }
 
     fn checkpoint_is_due(&self) -> bool {
         let snapshot_bytes = self.producers.snapshot_bytes() as u64;
-        let due = CHECKPOINT_BYTES.max(snapshot_bytes.saturating_mul(SNAPSHOT_SHARE));
+        let due = CHECKPOINT_BYTES.max(snapshot_bytes.saturating_mul(SNAPSHOT_SIZE_DIVISOR));
         self.journal.is_some()
             && (self.sync.bytes_since_checkpoint >= due
                 || buggify::fires("log: a checkpoint is due"))
@@ -228,7 +228,7 @@ impl Log {
     /// recovery just starts earlier, because all of them can be rebuilt.
     fn write_checkpoint(&mut self) {
         self.sync.bytes_since_checkpoint = 0;
-        self.sync.unsynced.give_up();
+        self.sync.unsynced.discard();
         let end = self.log_end.0;
         let written = self
             .write_indexes(IndexEnd::Open)
@@ -258,15 +258,15 @@ impl Log {
         result: Result<(), DiskError>,
     ) -> Result<EndOffset, DiskError> {
         self.sync.in_flight = None;
-        self.sync.taken = None;
-        if let Err(error) = plan.broken.clone().map_or(result, Err) {
+        self.sync.in_flight_targets = None;
+        if let Err(error) = plan.error.clone().map_or(result, Err) {
             return Err(self.fail(error));
         }
         if let Some(failure) = &self.failure {
             // A failure in the meantime may have dropped data before this sync could write it.
             return Err(failure.clone());
         }
-        if plan.folders.contains(&self.folder) && !self.sync.folders.contains(&self.folder) {
+        if plan.dirs.contains(&self.dir) && !self.sync.dirs.contains(&self.dir) {
             self.removal_unsynced = false;
         }
         if plan.truncations == self.sync.truncations.load(Ordering::SeqCst) {
@@ -298,9 +298,9 @@ impl Log {
     pub(super) fn begin_last_sync(&mut self) -> Option<SyncPlan> {
         // Do not wait for a sync in flight. Sync its files here too.
         self.sync.in_flight = None;
-        self.sync.take_back();
+        self.sync.requeue_in_flight();
         if self.is_dirty() {
-            self.sync.unsynced.give_up();
+            self.sync.unsynced.discard();
         }
         self.begin_sync()
     }

@@ -4,7 +4,7 @@
 //! of the log. The copies are slices of blocks, so that a batch of 1 KB never keeps a network
 //! buffer of 1 MB alive.
 
-use super::head::Head;
+use super::head::ParsedHeader;
 use bytes::{Bytes, BytesMut};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -45,11 +45,11 @@ pub(crate) struct TailBudget {
 
 /// The limit for all tail caches of a log directory, enough for a thousand busy logs. Beyond it, the newest batches are
 /// read from the page cache like older ones.
-const FOLDER_BYTES_MAX: usize = 64 << 20;
+const LOG_DIR_BYTES_MAX: usize = 64 << 20;
 
 /// The newest batches, oldest first; each starts where the one before ends.
 #[derive(Debug, Default)]
-pub(crate) struct Tail {
+pub(crate) struct TailCache {
     batches: VecDeque<TailBatch>,
     /// At least this many of the oldest batches have no cached bytes.
     released: usize,
@@ -59,7 +59,7 @@ pub(crate) struct Tail {
     budget: Arc<TailBudget>,
 }
 
-impl Tail {
+impl TailCache {
     pub fn new(budget: &Arc<TailBudget>) -> Self {
         Self {
             batches: VecDeque::new(),
@@ -85,7 +85,7 @@ impl Tail {
     }
 
     /// Adds a batch that was written at `position`. Clears the cache first if the batch does not follow the last one.
-    pub fn push(&mut self, head: &Head, position: u64, bytes: Option<Bytes>) {
+    pub fn push(&mut self, head: &ParsedHeader, position: u64, bytes: Option<Bytes>) {
         if self.batches.back().is_some_and(|last| last.end() != position) {
             self.clear();
         }
@@ -100,15 +100,15 @@ impl Tail {
         if self.batches.len() > BATCHES_MAX {
             let oldest = self.batches.pop_front().and_then(|oldest| oldest.bytes);
             self.released = self.released.saturating_sub(1);
-            self.give_back(oldest.map_or(0, |bytes| bytes.len()));
+            self.unreserve(oldest.map_or(0, |bytes| bytes.len()));
         }
         if self.held_bytes > HELD_BYTES_MAX {
-            self.let_go_of(self.held_bytes - HELD_BYTES_MAX);
+            self.evict(self.held_bytes - HELD_BYTES_MAX);
         }
     }
 
     /// Releases the cached bytes of the oldest batches.
-    fn let_go_of(&mut self, bytes_min: usize) {
+    fn evict(&mut self, bytes_min: usize) {
         let mut bytes = 0;
         while bytes < bytes_min
             && let Some(batch) = self.batches.get_mut(self.released)
@@ -116,27 +116,27 @@ impl Tail {
             bytes += batch.bytes.take().map_or(0, |bytes| bytes.len());
             self.released += 1;
         }
-        self.give_back(bytes);
+        self.unreserve(bytes);
     }
 
     fn reserve(&mut self, bytes: usize) -> bool {
         let before = self.budget.held_bytes.fetch_add(bytes, Ordering::Relaxed);
         self.held_bytes += bytes;
-        let fits = before + bytes <= FOLDER_BYTES_MAX;
+        let fits = before + bytes <= LOG_DIR_BYTES_MAX;
         if !fits {
-            self.give_back(bytes);
+            self.unreserve(bytes);
         }
         fits
     }
 
-    fn give_back(&mut self, bytes: usize) {
+    fn unreserve(&mut self, bytes: usize) {
         self.held_bytes -= bytes;
         self.budget.held_bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
     /// The batches from the one that holds `offset`, or the next one, to the end; `None` if the offset is older than
     /// the cache.
-    pub fn from(&self, offset: i64) -> Option<impl Iterator<Item = &TailBatch>> {
+    pub fn batches_from(&self, offset: i64) -> Option<impl Iterator<Item = &TailBatch>> {
         self.batches.front().filter(|first| first.base <= offset)?;
         // Most readers want the newest batch or the next one, and a search would touch cold memory.
         let skip = match self.batches.back() {
@@ -150,7 +150,7 @@ impl Tail {
     pub fn clear(&mut self) {
         self.batches.clear();
         self.released = 0;
-        self.give_back(self.held_bytes);
+        self.unreserve(self.held_bytes);
     }
 
     /// Gives all memory back.
@@ -162,8 +162,8 @@ impl Tail {
     }
 }
 
-impl Drop for Tail {
+impl Drop for TailCache {
     fn drop(&mut self) {
-        self.give_back(self.held_bytes);
+        self.unreserve(self.held_bytes);
     }
 }

@@ -3,9 +3,9 @@
 
 use super::Log;
 use super::names::FileKind;
-use super::producer_state::{Producers, parse_snapshot};
+use super::producer_state::{ProducerStateManager, parse_snapshot};
 use super::recovery::SNAPSHOT_BYTES_MAX;
-use crate::disk::{BulkReader, Disk, DiskError, DiskTask, OpenMode, Pace, read_whole};
+use crate::disk::{BulkReader, Disk, DiskError, DiskTask, IoThrottle, OpenMode, read_whole};
 use crate::error::{ChangeError, ReadError};
 use bytes::{Buf, Bytes};
 use headwater_types::{EndOffset, LeaderEpoch, Offset};
@@ -62,7 +62,7 @@ impl io::Read for SegmentReader {
                 let error = DiskError::new("read", path, ErrorKind::UnexpectedEof);
                 return Err(io::Error::other(error));
             }
-            self.file.take(piece.len());
+            self.file.consume(piece.len());
             self.piece = piece.slice(std::mem::take(&mut self.skipped_bytes).min(piece.len())..);
         }
         let bytes = into.len().min(self.piece.len());
@@ -123,19 +123,19 @@ impl Log {
         };
         let position = match from.0 <= base {
             true => 0,
-            false => self.find(base, from)?.map_or(segment.size, |batch| batch.position),
+            false => self.find_batch(base, from)?.map_or(segment.size, |batch| batch.position),
         };
-        let sound = self.sound_until(from)?;
-        self.sound_until(sound.next())?;
+        let sound = self.intact_until(from)?;
+        self.intact_until(sound.next())?;
         // Reads yield to the syncs of producers, unless further segments wait already.
-        let pace = Pace::default();
+        let throttle = IoThrottle::default();
         if self.sealed.contains_key(&end.0) {
-            pace.hurry();
+            throttle.disable();
         }
         let file = self.disk.open(&self.log_path(base), OpenMode::Read)?;
-        let mut file = BulkReader::new(file, segment.size, PIECE_BYTES, pace);
+        let mut file = BulkReader::new(file, segment.size, PIECE_BYTES, throttle);
         Ok(SegmentReader {
-            skipped_bytes: file.start_near(position),
+            skipped_bytes: file.seek_to_block(position),
             file,
             piece: Bytes::new(),
             disk: Arc::clone(&self.disk),
@@ -167,9 +167,9 @@ impl Log {
         let lines = parse_snapshot(snapshot).map_err(|problem| {
             ChangeError::Offline(DiskError::new("install", &path, io::Error::other(problem)))
         })?;
-        let started = self.start_over(start, Some(snapshot), now_ms);
+        let started = self.truncate_fully_with_snapshot(start, Some(snapshot), now_ms);
         if started.is_ok() {
-            self.producers = Producers::from_lines(&lines);
+            self.producers = ProducerStateManager::from_snapshot(&lines);
         } else if self.active.is_none() {
             // A later start at another offset must not load it. If this fails, the next opening removes it.
             let _ = self.disk.run(&DiskTask::Unlink(path));

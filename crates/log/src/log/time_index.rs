@@ -43,7 +43,7 @@ impl TimeIndex {
     }
 
     /// Reads the entries at the front of a file that ascend and for which `wanted` holds.
-    pub fn parse_front(bytes: &[u8], wanted: impl Fn(&Entry) -> bool) -> Self {
+    pub fn parse_prefix(bytes: &[u8], wanted: impl Fn(&Entry) -> bool) -> Self {
         let mut entries: Vec<Entry> = Vec::new();
         for entry in bytes.as_chunks::<ENTRY_BYTES>().0.iter().map(Entry::parse) {
             let ascends = entries.last().is_none_or(|last| {
@@ -58,7 +58,7 @@ impl TimeIndex {
     }
 
     /// Drops the entries from the first one on for which `wanted` does not hold.
-    pub fn keep_front(&mut self, wanted: impl Fn(&Entry) -> bool) {
+    pub fn retain_prefix(&mut self, wanted: impl Fn(&Entry) -> bool) {
         self.entries.truncate(self.entries.partition_point(wanted));
     }
 
@@ -88,7 +88,7 @@ impl TimeIndex {
     }
 
     /// The last entry whose timestamp does not satisfy `wanted`, which must test a lower bound.
-    pub fn before_where(&self, wanted: impl Fn(i64) -> bool) -> Option<Entry> {
+    pub fn last_before(&self, wanted: impl Fn(i64) -> bool) -> Option<Entry> {
         let behind = self.entries.partition_point(|entry| !wanted(entry.timestamp));
         self.entries.get(behind.checked_sub(1)?).copied()
     }
@@ -107,9 +107,9 @@ mod tests {
         assert_eq!(index.len(), 3, "only later ones count");
         let back = TimeIndex::parse(&index.to_bytes()).unwrap();
         assert_eq!(back.entries, index.entries);
-        assert_eq!(back.before_where(|at| at >= 5).unwrap().timestamp, 0);
-        assert_eq!(back.before_where(|at| at >= 6).unwrap().timestamp, 5);
-        assert_eq!(back.before_where(|at| at >= 0), None);
+        assert_eq!(back.last_before(|at| at >= 5).unwrap().timestamp, 0);
+        assert_eq!(back.last_before(|at| at >= 6).unwrap().timestamp, 5);
+        assert_eq!(back.last_before(|at| at >= 0), None);
         assert!(TimeIndex::parse(&index.to_bytes()[1..]).is_none());
     }
 }

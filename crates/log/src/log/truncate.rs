@@ -6,10 +6,10 @@ use super::Log;
 use super::names::FileKind;
 use super::read::Walk;
 use super::scan::{Scanner, Step, WINDOW_LOOKUP};
-use super::segment::{Active, Segment, Written};
+use super::segment::{ActiveSegment, IndexEntryCounts, Segment};
 use crate::disk::{DiskError, DiskFile, DiskTask, OpenMode, write_whole_durably};
 use crate::error::{ChangeError, OpenError};
-use crate::journal::Fact;
+use crate::journal::LogEvent;
 use headwater_types::{EndOffset, Offset};
 use parking_lot::Mutex;
 use std::io::ErrorKind;
@@ -19,7 +19,7 @@ use std::sync::{Arc, OnceLock};
 
 /// The target of a truncation.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Cut {
+pub(super) struct TruncationPoint {
     /// The segment that becomes the last one.
     pub segment: i64,
     /// Its size after the truncation.
@@ -38,7 +38,8 @@ pub struct TruncationWatch {
 
 impl TruncationWatch {
     /// Whether a truncation has begun. If not, the bytes read before this call are still the original ones.
-    pub fn was_cut(&self) -> bool {
+    #[doc(alias = "was_cut")]
+    pub fn was_truncated(&self) -> bool {
         self.count.load(Ordering::SeqCst) != self.before
     }
 }
@@ -54,7 +55,7 @@ impl Log {
     /// begin there. Durable on return.
     ///
     /// The checkpointed recovery point must be lowered before anything is appended again: see
-    /// [`LogFolder::write_checkpoints`](crate::LogFolder::write_checkpoints).
+    /// [`LogDir::write_checkpoints`](crate::LogDir::write_checkpoints).
     ///
     /// # Errors
     /// When a file cannot be read or changed.
@@ -64,11 +65,11 @@ impl Log {
 
     /// Finds the truncation point. `None` if no record must be removed, or if this call has already truncated the whole
     /// log.
-    pub(super) fn plan_cut(
+    pub(super) fn plan_truncation(
         &mut self,
         end: EndOffset,
         now_ms: i64,
-    ) -> Result<Option<Cut>, ChangeError> {
+    ) -> Result<Option<TruncationPoint>, ChangeError> {
         self.check_not_failed()?;
         if end >= self.log_end {
             // Drop an epoch without records, because the leader may have a different one there, and the two would never
@@ -81,17 +82,17 @@ impl Log {
             return self.truncate_fully_and_start_at(end.next(), now_ms).map(|()| None);
         };
         self.end_swap().map_err(ChangeError::Offline)?;
-        self.forget_positions();
+        self.invalidate_positions();
         // The log will end before the first removed batch or, if offsets are missing, somewhere in the segment. Use a
         // lower bound, so that recovery does not expect more records after a crash.
-        let (size, end) = match self.find(segment, end.next()) {
+        let (size, end) = match self.find_batch(segment, end.next()) {
             Ok(Some(batch)) => (batch.position, end.min(EndOffset(batch.head.base))),
             Ok(None) => (self.segment_size(segment), EndOffset(segment)),
-            Err(error) => return Err(ChangeError::Offline(self.change_failed(error.into()))),
+            Err(error) => return Err(ChangeError::Offline(self.handle_change_error(error.into()))),
         };
         // Load the aborted transactions now, because a damaged index must be rebuilt while the segment is still whole.
         self.aborted_in(segment)?;
-        Ok(Some(Cut { segment, size, end }))
+        Ok(Some(TruncationPoint { segment, size, end }))
     }
 
     /// Removes all records and restarts the log at `start`. Durable on return.
@@ -104,11 +105,11 @@ impl Log {
         start: Offset,
         now_ms: i64,
     ) -> Result<(), ChangeError> {
-        self.start_over(start, None, now_ms)
+        self.truncate_fully_with_snapshot(start, None, now_ms)
     }
 
     /// Like `truncate_fully_and_start_at`, and stores a producer snapshot at `start`.
-    pub(super) fn start_over(
+    pub(super) fn truncate_fully_with_snapshot(
         &mut self,
         start: Offset,
         snapshot: Option<&[u8]>,
@@ -117,8 +118,10 @@ impl Log {
         self.check_not_failed()?;
         self.end_swap().map_err(ChangeError::Offline)?;
         self.restart_with(start, snapshot, now_ms).map_err(|error| match error {
-            OpenError::Disk(error) if self.survives(&error) => ChangeError::Offline(error),
-            error => ChangeError::Offline(self.change_failed(error)),
+            OpenError::Disk(error) if self.stays_online_after(&error) => {
+                ChangeError::Offline(error)
+            }
+            error => ChangeError::Offline(self.handle_change_error(error)),
         })
     }
 
@@ -128,43 +131,46 @@ impl Log {
         }
         if self.is_removing() {
             let busy = std::io::Error::new(ErrorKind::ResourceBusy, "retention removes a segment");
-            return Err(ChangeError::Offline(DiskError::new("cut", &self.folder, busy)));
+            return Err(ChangeError::Offline(DiskError::new("cut", &self.dir, busy)));
         }
-        self.check_sound().map_err(ChangeError::Damaged)
+        self.check_intact().map_err(ChangeError::Damaged)
     }
 
     /// Whether the log stays online after [`Log::restart_at`] has failed with `error`.
-    pub(super) fn survives(&self, error: &DiskError) -> bool {
-        error.lacks_only_room() && self.failure.is_none()
+    pub(super) fn stays_online_after(&self, error: &DiskError) -> bool {
+        error.is_retriable_full() && self.failure.is_none()
     }
 
     /// Takes the log offline, because a partial change leaves files that do not match the state in memory.
-    pub(super) fn change_failed(&mut self, error: OpenError) -> DiskError {
+    pub(super) fn handle_change_error(&mut self, error: OpenError) -> DiskError {
         let error = match error {
             OpenError::Disk(error) => error,
-            other => DiskError::new("cut", &self.folder, std::io::Error::other(other)),
+            other => DiskError::new("cut", &self.dir, std::io::Error::other(other)),
         };
         self.fail(error)
     }
 
     /// The first step of a truncation: removes the later segments. Returns the directory to sync.
-    pub(super) fn drop_segments_behind(&mut self, cut: Cut) -> PathBuf {
-        self.sync.durable_end = self.sync.durable_end.min(cut.end);
-        self.sync.recovery_point = self.sync.recovery_point.min(cut.end);
-        self.cleaned_to = self.cleaned_to.min(cut.end.next());
+    pub(super) fn drop_segments_after(&mut self, point: TruncationPoint) -> PathBuf {
+        self.sync.durable_end = self.sync.durable_end.min(point.end);
+        self.sync.recovery_point = self.sync.recovery_point.min(point.end);
+        self.cleaned_to = self.cleaned_to.min(point.end.next());
         let bases: Vec<i64> = self.segments().map(|(base, _)| base).collect();
-        for base in bases.into_iter().filter(|base| *base > cut.segment).rev() {
+        for base in bases.into_iter().filter(|base| *base > point.segment).rev() {
             self.drop_segment(base);
         }
-        self.folder.clone()
+        self.dir.clone()
     }
 
     /// Truncates the segment's file, and returns it for the sync.
-    pub(super) fn shorten(&self, cut: Cut) -> Result<Arc<dyn DiskFile>, OpenError> {
-        let path = self.path(cut.segment, FileKind::Log);
+    pub(super) fn truncate_file(
+        &self,
+        point: TruncationPoint,
+    ) -> Result<Arc<dyn DiskFile>, OpenError> {
+        let path = self.path(point.segment, FileKind::Log);
         self.disk.forget_shared(&path);
         let file = self.disk.open(&path, OpenMode::ReadWrite)?;
-        file.set_length(cut.size)?;
+        file.set_length(point.size)?;
         Ok(file)
     }
 
@@ -185,20 +191,22 @@ impl Log {
                 None => Default::default(),
             },
         };
-        self.active = Some(Active { size, ..Active::new(base, now_ms, &self.tail_budget) });
+        self.active =
+            Some(ActiveSegment { size, ..ActiveSegment::new(base, now_ms, &self.tail_budget) });
         let front = match old {
-            Some(old) => self.front_of(old, size, end, now_ms)?,
+            Some(old) => self.active_prefix(old, size, end, now_ms)?,
             None => None,
         };
-        let mut active = front.unwrap_or_else(|| Active::new(base, now_ms, &self.tail_budget));
+        let mut active =
+            front.unwrap_or_else(|| ActiveSegment::new(base, now_ms, &self.tail_budget));
         let config = Arc::clone(&self.config);
         let mut end = EndOffset(base);
         self.walk(base, active.size, |batch, _| {
-            active.note(&batch.head, &config);
+            active.index_batch(&batch.head, &config);
             end = EndOffset::after(Offset(batch.head.last));
-            Ok(Walk::On)
+            Ok(Walk::Continue)
         })?;
-        active.verified = verified.cut(size);
+        active.verified = verified.truncated(size);
         active.aborted = old_aborted.into_iter().filter(|entry| entry.last.0 < end.0).collect();
         self.active = Some(active);
         self.log_end = end;
@@ -208,33 +216,34 @@ impl Log {
 
     /// The active segment's state up to its last index entry before the truncation point. `None` if that entry does not
     /// point to an intact batch.
-    fn front_of(
+    fn active_prefix(
         &self,
-        old: Active,
+        old: ActiveSegment,
         size: u64,
         end: EndOffset,
         now_ms: i64,
-    ) -> Result<Option<Active>, OpenError> {
-        let mut front = Active::new(old.base, now_ms, &self.tail_budget);
-        let Active { mut offsets, mut times, written, first_timestamp, modified_ms, .. } = old;
+    ) -> Result<Option<ActiveSegment>, OpenError> {
+        let mut front = ActiveSegment::new(old.base, now_ms, &self.tail_budget);
+        let ActiveSegment { mut offsets, mut times, written, first_timestamp, modified_ms, .. } =
+            old;
         let offset_of = |relative: u32| front.base.saturating_add(i64::from(relative));
-        offsets.keep_front(|entry| {
+        offsets.retain_prefix(|entry| {
             offset_of(entry.relative) < end.0 && u64::from(entry.position) < size
         });
         let Some(last) = offsets.last() else { return Ok(None) };
-        times.keep_front(|entry| entry.relative <= last.relative);
+        times.retain_prefix(|entry| entry.relative <= last.relative);
         let file = self.log_file(front.base)?;
         let mut scanner = Scanner::new(&*file, last.position.into(), size, WINDOW_LOOKUP);
         let Step::Batch(batch) = scanner.step()? else { return Ok(None) };
         let before =
             offsets.before_last().map_or(front.base - 1, |entry| offset_of(entry.relative));
         let fits = before < batch.head.base && batch.head.base <= offset_of(last.relative);
-        if !fits || !scanner.checksum_is_right(&batch)? {
+        if !fits || !scanner.has_valid_checksum(&batch)? {
             return Ok(None);
         }
         front.largest = times.last().map(|entry| (entry.timestamp, offset_of(entry.relative)));
         front.size = last.position.into();
-        front.written = Written {
+        front.written = IndexEntryCounts {
             offsets: written.offsets.min(offsets.len()),
             times: written.times.min(times.len()),
             aborted: 0,
@@ -245,14 +254,18 @@ impl Log {
     }
 
     /// Updates the indexes, epochs and producer state for the new log end. The next sync makes that durable.
-    pub(super) fn finish_cut(&mut self, cut: Cut, now_ms: i64) -> Result<(), OpenError> {
-        self.log_end = EndOffset(cut.segment);
-        self.reactivate(cut.segment, cut.size, cut.end, now_ms)?;
+    pub(super) fn finish_truncation(
+        &mut self,
+        point: TruncationPoint,
+        now_ms: i64,
+    ) -> Result<(), OpenError> {
+        self.log_end = EndOffset(point.segment);
+        self.reactivate(point.segment, point.size, point.end, now_ms)?;
         if self.log_end.0 < self.log_start.0 {
             // The batch at the truncation point also held the log's first record.
             return self.restart_at(self.log_start, now_ms);
         }
-        let file = self.disk.open(&self.path(cut.segment, FileKind::Log), OpenMode::ReadWrite)?;
+        let file = self.disk.open(&self.path(point.segment, FileKind::Log), OpenMode::ReadWrite)?;
         if let Some(active) = &mut self.active {
             active.file = Some(file);
         }
@@ -262,13 +275,13 @@ impl Log {
             self.disk.run(&DiskTask::Unlink(self.path(*at, FileKind::Snapshot)))?;
         }
         self.load_producers(self.log_end.0, self.log_end.0, &snapshots)?;
-        self.sync.folders.insert(self.folder.clone());
+        self.sync.dirs.insert(self.dir.clone());
         self.sync.durable_end = self.sync.durable_end.min(self.log_end);
         Ok(())
     }
 
     fn snapshots(&self) -> Result<Vec<i64>, OpenError> {
-        let entries = self.disk.list(&self.folder)?;
+        let entries = self.disk.list(&self.dir)?;
         Ok(entries
             .iter()
             .filter_map(|entry| match super::names::Name::parse(&entry.name) {
@@ -290,12 +303,12 @@ impl Log {
         snapshot: Option<&[u8]>,
         now_ms: i64,
     ) -> Result<(), OpenError> {
-        self.forget_positions();
+        self.invalidate_positions();
         let bases: Vec<i64> = self.segments().map(|(base, _)| base).collect();
         let had_files = !bases.is_empty();
         if let Some(journal) = &self.journal {
             // Record a durable end of 0, because nothing is known to exist until the new segment does.
-            let all = Fact::Truncated { base: -1, position: 0, end: EndOffset(0) };
+            let all = LogEvent::Truncated { base: -1, position: 0, end: EndOffset(0) };
             journal.truncate(&[(&self.identity, all)])?;
         }
         for base in bases.into_iter().rev() {
@@ -304,20 +317,20 @@ impl Log {
         if let Some(failure) = &self.failure {
             return Err(OpenError::Disk(failure.clone()));
         }
-        self.be_empty_at(self.log_start);
+        self.reset_to_empty(self.log_start);
         self.producers = Default::default();
         let epochs = std::mem::take(&mut self.epochs);
         self.epochs_dirty |= !epochs.entries().is_empty();
         if had_files {
             // Make the removals durable first, or a crash could leave an old segment and the new one with a gap between
             // them.
-            self.finish_removal().map_err(|error| self.change_failed(error))?;
+            self.finish_removal().map_err(|error| self.handle_change_error(error))?;
         }
         // Only a segment's name records the start offset of an empty log for the next startup.
         if had_files || start > Offset(0) {
             // The snapshot is durable first, so that no crash leaves the segment without it.
             if let Some(snapshot) = snapshot {
-                self.create_folder()?;
+                self.create_dir()?;
                 write_whole_durably(
                     &*self.disk,
                     &self.path(start.0, FileKind::Snapshot),
@@ -325,15 +338,15 @@ impl Log {
                 )?;
             }
             self.begin_segment(start.0, now_ms)?;
-            self.be_empty_at(start);
+            self.reset_to_empty(start);
             self.sync_now()?;
         } else {
-            self.be_empty_at(start);
+            self.reset_to_empty(start);
         }
         Ok(())
     }
 
-    fn be_empty_at(&mut self, start: Offset) {
+    fn reset_to_empty(&mut self, start: Offset) {
         self.log_start = start;
         self.epoch_before_start = None;
         self.log_end = start.as_end();
@@ -346,7 +359,7 @@ impl Log {
     /// Makes the removal of all segments durable, and removes their snapshots.
     fn finish_removal(&mut self) -> Result<(), OpenError> {
         self.remove_coverage()?;
-        self.disk.run(&DiskTask::SyncFolder(self.folder.clone()))?;
+        self.disk.run(&DiskTask::SyncFolder(self.dir.clone()))?;
         for at in self.snapshots()? {
             self.disk.run(&DiskTask::Unlink(self.path(at, FileKind::Snapshot)))?;
         }
@@ -376,7 +389,7 @@ impl Log {
             size: old.size,
             modified_ms: old.modified_ms,
             largest_timestamp: Mutex::new(Some(largest)),
-            unindexed_found: match old.is_from_here {
+            unindexed_found: match old.is_written_by_this_process {
                 true => OnceLock::from(old.unindexed_timestamp),
                 false => old.unindexed_found,
             },
@@ -388,7 +401,7 @@ impl Log {
     }
 
     /// Drops the cached positions, and invalidates the sync in flight.
-    fn forget_positions(&mut self) {
+    fn invalidate_positions(&mut self) {
         self.cursors.clear();
         self.sync.indexed_end = None;
         // Increment before the truncation is journaled, because a commit in flight checks the count once it holds the
@@ -396,8 +409,8 @@ impl Log {
         self.sync.truncations.fetch_add(1, Ordering::SeqCst);
         // Requeue that commit's files, because it may now skip this log, and a full disk may still make the truncation
         // fail.
-        self.sync.take_back();
-        self.sync.unsynced.give_up();
+        self.sync.requeue_in_flight();
+        self.sync.unsynced.discard();
         if let Some(active) = &mut self.active {
             active.tail.clear();
         }

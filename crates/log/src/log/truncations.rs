@@ -7,16 +7,16 @@
 //! 5. If the logs have other replicas, the journal notes how far they are durable.
 
 use super::Log;
-use super::truncate::Cut;
+use super::truncate::TruncationPoint;
 use crate::disk::{DiskError, DiskFile, DiskTask};
 use crate::error::{ChangeError, OpenError};
-use crate::journal::{Commit, Fact, SYNCS_FEW, sync_file_system};
+use crate::journal::{Commit, LogEvent, SEPARATE_SYNCS_MAX, sync_file_system};
 use headwater_types::EndOffset;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 /// A log and its truncation point; `None` if only epochs without records are dropped.
-type Member<'a> = (&'a mut Log, Option<Cut>);
+type LogTruncation<'a> = (&'a mut Log, Option<TruncationPoint>);
 
 impl Log {
     /// [`Log::truncate_to`] for many logs at once, as after a failover.
@@ -29,22 +29,23 @@ impl Log {
     ) -> Result<(), ChangeError> {
         let (mut members, mut outcome) = (Vec::new(), Ok(()));
         for (log, end) in logs {
-            match log.plan_cut(end, now_ms) {
+            match log.plan_truncation(end, now_ms) {
                 // A log without files gets its epochs with its first records.
                 Ok(None) if !log.epochs_dirty || log.active.is_none() => {}
                 Ok(cut) => members.push((log, cut)),
                 Err(error) => outcome = outcome.and(Err(error)),
             }
         }
-        members.sort_by(|(one, _), (other, _)| one.folder.cmp(&other.folder));
+        members.sort_by(|(one, _), (other, _)| one.dir.cmp(&other.dir));
         for together in members.chunk_by_mut(|(one, _), (other, _)| share_journal(one, other)) {
-            match note_cuts(together) {
+            match journal_truncations(together) {
                 // Nothing has changed, so the caller may try again.
-                Err(error) if error.lacks_only_room() => {
+                Err(error) if error.is_retriable_full() => {
                     outcome = outcome.and(Err(ChangeError::Offline(error)));
                 }
-                noted => {
-                    if let Err(error) = noted.and_then(|()| cut_together(together, now_ms)) {
+                recorded => {
+                    if let Err(error) = recorded.and_then(|()| truncate_together(together, now_ms))
+                    {
                         together.iter_mut().for_each(|(log, _)| drop(log.fail(error.clone())));
                     }
                 }
@@ -59,38 +60,38 @@ fn share_journal(one: &Log, other: &Log) -> bool {
     matches!((&one.journal, &other.journal), (Some(one), Some(other)) if Arc::ptr_eq(one, other))
 }
 
-fn note_cuts(members: &[Member<'_>]) -> Result<(), DiskError> {
-    let facts = members.iter().filter_map(|(log, cut)| {
-        let Cut { segment, size, end } = (*cut)?;
-        Some((&log.identity, Fact::Truncated { base: segment, position: size, end }))
+fn journal_truncations(members: &[LogTruncation<'_>]) -> Result<(), DiskError> {
+    let events = members.iter().filter_map(|(log, cut)| {
+        let TruncationPoint { segment, size, end } = (*cut)?;
+        Some((&log.identity, LogEvent::Truncated { base: segment, position: size, end }))
     });
-    let facts: Vec<_> = facts.collect();
+    let events: Vec<_> = events.collect();
     match members.first().and_then(|(log, _)| log.journal.as_ref()) {
-        Some(journal) if !facts.is_empty() => journal.truncate(&facts),
+        Some(journal) if !events.is_empty() => journal.truncate(&events),
         _ => Ok(()),
     }
 }
 
 /// Truncates logs that share a journal. A returned error applies to all of them. An error of a single log takes only
 /// that log offline.
-fn cut_together(members: &mut [Member<'_>], now_ms: i64) -> Result<(), DiskError> {
+fn truncate_together(members: &mut [LogTruncation<'_>], now_ms: i64) -> Result<(), DiskError> {
     let Some((first, _)) = members.first() else { return Ok(()) };
     let (disk, journal) = (Arc::clone(&first.disk), first.journal.clone());
-    let place = first.folder.parent().unwrap_or(&first.folder).to_owned();
-    let sync = |files: Vec<Arc<dyn DiskFile>>, folders: Vec<PathBuf>| {
-        let count = files.len() + folders.len();
-        if count == 0 || count > SYNCS_FEW && sync_file_system(&*disk, &place)? {
+    let place = first.dir.parent().unwrap_or(&first.dir).to_owned();
+    let sync = |files: Vec<Arc<dyn DiskFile>>, dirs: Vec<PathBuf>| {
+        let count = files.len() + dirs.len();
+        if count == 0 || count > SEPARATE_SYNCS_MAX && sync_file_system(&*disk, &place)? {
             return Ok(());
         }
-        disk.run(&DiskTask::Sync { files, folders })
+        disk.run(&DiskTask::Sync { files, folders: dirs })
     };
-    sync(Vec::new(), each_cut(members, |log, cut| Ok(log.drop_segments_behind(cut))))?;
-    sync(each_cut(members, |log, cut| log.shorten(cut)), Vec::new())?;
-    each_cut(members, |log, cut| log.finish_cut(cut, now_ms));
+    sync(Vec::new(), for_each_truncation(members, |log, cut| Ok(log.drop_segments_after(cut))))?;
+    sync(for_each_truncation(members, |log, cut| log.truncate_file(cut)), Vec::new())?;
+    for_each_truncation(members, |log, cut| log.finish_truncation(cut, now_ms));
     let mut syncing = Vec::new();
     for (log, _) in members.iter_mut().filter(|(log, _)| log.failure.is_none()) {
         match log.write_epochs() {
-            Err(error) if !error.lacks_only_room() => drop(log.fail(error)),
+            Err(error) if !error.is_retriable_full() => drop(log.fail(error)),
             // Without its epochs a sync does not move the recovery point, so a recovery finds them in the batches.
             _ => syncing.extend(log.begin_last_sync().map(|plan| (log, plan))),
         }
@@ -108,12 +109,14 @@ fn cut_together(members: &mut [Member<'_>], now_ms: i64) -> Result<(), DiskError
 }
 
 /// Runs one truncation step on each log that has not failed, and collects the results.
-fn each_cut<T>(
-    members: &mut [Member<'_>],
-    step: impl Fn(&mut Log, Cut) -> Result<T, OpenError>,
+fn for_each_truncation<T>(
+    members: &mut [LogTruncation<'_>],
+    step: impl Fn(&mut Log, TruncationPoint) -> Result<T, OpenError>,
 ) -> Vec<T> {
     let sound = members.iter_mut().filter(|(log, _)| log.failure.is_none());
     sound
-        .filter_map(|(log, cut)| step(log, (*cut)?).map_err(|error| log.change_failed(error)).ok())
+        .filter_map(|(log, cut)| {
+            step(log, (*cut)?).map_err(|error| log.handle_change_error(error)).ok()
+        })
         .collect()
 }

@@ -22,7 +22,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Option<Vec<AbortedTransaction>> {
 }
 
 /// Parses the valid entries at the start of a file.
-pub(crate) fn parse_front(bytes: &[u8]) -> Vec<AbortedTransaction> {
+pub(crate) fn parse_prefix(bytes: &[u8]) -> Vec<AbortedTransaction> {
     let mut entries: Vec<AbortedTransaction> = Vec::new();
     for entry in bytes.as_chunks::<ENTRY_BYTES>().0.iter().map_while(|bytes| parse_entry(bytes)) {
         if entries.last().is_some_and(|last| last.last >= entry.last) {
@@ -88,7 +88,7 @@ fn checksum_bytes(length: usize, crc: u32) -> Vec<u8> {
 }
 
 /// Whether a prefix of the index matches the stored length and checksum.
-pub(crate) fn fits(index: &[u8], stored: &[u8]) -> bool {
+pub(crate) fn matches_checksum(index: &[u8], stored: &[u8]) -> bool {
     let length = i64_at(stored, 0).and_then(|length| usize::try_from(length).ok());
     length.and_then(|length| index.get(..length)).is_some_and(|front| checksum(front) == stored)
 }

@@ -1,7 +1,7 @@
 //! The argument and result types of [`Log`](super::Log).
 
 use crate::disk::{Disk, DiskError, DiskFile, DiskTask, FileSlice};
-use crate::journal::{Commit, Journalable};
+use crate::journal::{Commit, JournalPlan};
 use bytes::Bytes;
 use headwater_types::{
     EndOffset, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicId,
@@ -22,7 +22,8 @@ pub struct LogIdentity {
 
 impl LogIdentity {
     /// The partition directory's name, e.g. `orders-3`.
-    pub fn folder_name(&self) -> String {
+    #[doc(alias = "folder_name")]
+    pub fn dir_name(&self) -> String {
         format!("{}-{}", self.topic, self.partition)
     }
 }
@@ -42,7 +43,7 @@ pub struct Checkpointed {
 
 impl Checkpointed {
     /// Whether these offsets show that the log has durable records.
-    pub(crate) fn promises_records(&self) -> bool {
+    pub(crate) fn has_durable_records(&self) -> bool {
         self.known_end.max(self.recovery_point) > self.log_start.as_end()
     }
 }
@@ -165,13 +166,13 @@ pub struct SyncPlan {
     /// The log's truncation count at the start. A sync that began before a truncation does not cover later appends.
     pub(crate) truncations: u64,
     pub(crate) files: Vec<Arc<dyn DiskFile>>,
-    pub(crate) folders: Vec<PathBuf>,
+    pub(crate) dirs: Vec<PathBuf>,
     /// The part that the log directory's journal may handle.
-    pub(crate) journalable: Option<Arc<Journalable>>,
+    pub(crate) journal_plan: Option<Arc<JournalPlan>>,
     /// Whether the sync makes everything before its end durable in the log's own files.
     pub(crate) moves_recovery_point: bool,
     /// Set if the plan cannot make the log durable, because a written file is missing from `files`.
-    pub(crate) broken: Option<DiskError>,
+    pub(crate) error: Option<DiskError>,
 }
 
 impl SyncPlan {
@@ -183,21 +184,21 @@ impl SyncPlan {
     /// Its bytes of records, if they are few enough for the journal.
     #[doc(hidden)]
     pub fn journaled_bytes(&self) -> Option<usize> {
-        Some(self.journalable.as_ref()?.extents.as_ref()?.iter().map(|extent| extent.bytes).sum())
+        Some(self.journal_plan.as_ref()?.extents.as_ref()?.iter().map(|extent| extent.bytes).sum())
     }
 
     /// The number of syncs needed if the log's own files are synced.
     pub(crate) fn syncs_count(&self) -> usize {
-        self.files.len() + self.folders.len()
+        self.files.len() + self.dirs.len()
     }
 
-    /// The disk task that syncs the log's own files. [`LogFolder::commit_task`](crate::LogFolder::commit_task) syncs
+    /// The disk task that syncs the log's own files. [`LogDir::commit_task`](crate::LogDir::commit_task) syncs
     /// several logs of a log directory together.
     pub fn task(&self) -> DiskTask {
-        if let Some(of) = &self.journalable {
+        if let Some(of) = &self.journal_plan {
             return DiskTask::Commit(Commit::in_own_files(&of.journal, self.clone()));
         }
-        DiskTask::Sync { files: self.files.clone(), folders: self.folders.clone() }
+        DiskTask::Sync { files: self.files.clone(), folders: self.dirs.clone() }
     }
 
     /// Runs the sync on the calling thread.

@@ -55,7 +55,7 @@ impl Log {
         verified: Option<Verification>,
     ) -> Result<(), AppendError> {
         let (producer, epoch) = (batch.producer_id, batch.producer_epoch);
-        let ended_at = self.producers.get(producer.0).map_or(-1, |known| known.ended_at);
+        let ended_at = self.producers.get(producer.0).map_or(-1, |known| known.last_marker_offset);
         // A log that was reopened since has forgotten its markers' offsets. Only the end of a move between log
         // directories reopens it.
         let holds =
@@ -96,7 +96,7 @@ impl Log {
         let options = AppendOptions { origin: Origin::Coordinator };
         let appended = self.append_as_leader(vec![batch], epoch, now_ms, options)?;
         if !end.raises_epoch {
-            self.producers.note_end(end.producer.0, appended.last.0);
+            self.producers.set_last_marker_offset(end.producer.0, appended.last.0);
         }
         Ok(appended)
     }

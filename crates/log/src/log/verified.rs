@@ -24,13 +24,13 @@
 //! Kafka's format: `leader-epoch-checkpoint` and the two indexes. The indexes are only hints, and the offset index is
 //! rebuilt if an entry does not point to a matching batch. [`.txnindex`](super::txn_index) has our own checksum.
 
-use super::damage::{Behind, Damage};
-use super::head::Head;
+use super::damage::{Damage, ResyncPoint};
+use super::head::ParsedHeader;
 use super::names::FileKind;
 use super::offset_index::{self, Entry, OffsetIndex};
 use super::resync::Search;
 use super::scan::{Scanner, Step, WINDOW_LOOKUP, WINDOW_WHOLE};
-use super::segment::{Active, relative};
+use super::segment::{ActiveSegment, relative};
 use super::{INDEX_BYTES_MAX, Log};
 use crate::disk::{DiskError, read_whole, write_whole_unsynced};
 use crate::error::ReadError;
@@ -44,7 +44,7 @@ pub(super) const CHUNK_BYTES: u64 = 1 << 20;
 
 /// The parts of a segment that were verified since the log was opened.
 #[derive(Debug, Default)]
-pub(crate) struct Verified {
+pub(crate) struct VerifiedRanges {
     /// Batches that start here or later were checked before they were written.
     appended_from: u64,
     /// Batches that start before this were checked one after the other.
@@ -54,30 +54,30 @@ pub(crate) struct Verified {
     /// Set once the offset index was found to ascend.
     index_ascends: OnceLock<()>,
     /// A rebuilt offset index that replaces a wrong in-memory one.
-    index_anew: OnceLock<OffsetIndex>,
+    rebuilt_index: OnceLock<OffsetIndex>,
 }
 
-impl Verified {
+impl VerifiedRanges {
     /// For a segment that is unverified before the position `appended_from`.
-    pub fn from(appended_from: u64) -> Self {
+    pub fn unverified_before(appended_from: u64) -> Self {
         Self { appended_from, ..Self::default() }
     }
 
     /// The state after the segment is closed and switches from its in-memory index to the index file. If the original
     /// index was wrong, so is the file, and the segment must be verified again.
     pub fn closed(self) -> Self {
-        match self.index_anew.get() {
-            Some(_) => Self::from(self.appended_from),
+        match self.rebuilt_index.get() {
+            Some(_) => Self::unverified_before(self.appended_from),
             None => self,
         }
     }
 
     /// The state after the segment is truncated to `size`.
-    pub fn cut(self, size: u64) -> Self {
+    pub fn truncated(self, size: u64) -> Self {
         let left = self.closed();
         let appended_from = left.appended_from.min(size);
         let (index_ascends, index_anew) = (OnceLock::new(), OnceLock::new());
-        Self { appended_from, index_ascends, index_anew, ..left }
+        Self { appended_from, index_ascends, rebuilt_index: index_anew, ..left }
     }
 
     /// How many bytes may be unchecked at most.
@@ -125,25 +125,25 @@ impl Verified {
 
 /// A corruption found in a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Flaw {
+pub(crate) struct Corruption {
     /// The scan state just before the corruption. Its offset is the first that cannot be trusted.
-    pub at: Footing,
+    pub at: VerifyCursor,
     pub problem: String,
     /// The only evidence is that the batch contradicts the epoch cache.
-    by_cache: bool,
+    is_epoch_cache_conflict: bool,
 }
 
-impl Flaw {
+impl Corruption {
     /// A flaw at `position` in a segment, where `offset` was expected.
     pub fn new(position: u64, offset: i64, problem: impl Into<String>) -> Self {
-        let at = Footing { position, ..Footing::start(offset) };
-        Self { at, problem: problem.into(), by_cache: false }
+        let at = VerifyCursor { position, ..VerifyCursor::start(offset) };
+        Self { at, problem: problem.into(), is_epoch_cache_conflict: false }
     }
 }
 
 /// The progress of a sequential check of batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Footing {
+pub(crate) struct VerifyCursor {
     /// The position of the next batch.
     pub position: u64,
     /// The end offset of the last checked batch.
@@ -153,29 +153,35 @@ pub(crate) struct Footing {
     /// A batch had fewer records than offsets, which shows that the segment was compacted.
     was_compacted: bool,
     /// The number of batches whose epoch contradicts the epoch cache.
-    against_cache: u32,
+    epoch_cache_conflicts: u32,
 }
 
-impl Footing {
+impl VerifyCursor {
     /// At the start of a segment.
     pub const fn start(segment: i64) -> Self {
-        Self { position: 0, end: segment, epoch: -1, was_compacted: false, against_cache: 0 }
+        Self {
+            position: 0,
+            end: segment,
+            epoch: -1,
+            was_compacted: false,
+            epoch_cache_conflicts: 0,
+        }
     }
 
     /// The same position, with the counters of `now`.
     fn with_counts_of(self, now: &Self) -> Self {
-        let Self { was_compacted, against_cache, .. } = *now;
-        Self { was_compacted, against_cache, ..self }
+        let Self { was_compacted, epoch_cache_conflicts: against_cache, .. } = *now;
+        Self { was_compacted, epoch_cache_conflicts: against_cache, ..self }
     }
 }
 
 /// The scope of a check, which limits what it can conclude.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Extent {
+enum VerifyScope {
     /// A part of a segment. Only compaction leaves gaps, so a gap in any other log needs a check of the whole segment.
     Part {
         /// The checksums of the batches between these positions were compared already.
-        summed: (u64, u64),
+        checksummed: (u64, u64),
     },
     /// A whole segment.
     Whole,
@@ -199,7 +205,7 @@ impl Log {
         Ok(())
     }
 
-    pub(super) fn verified(&self, segment: i64) -> Option<&Verified> {
+    pub(super) fn verified(&self, segment: i64) -> Option<&VerifiedRanges> {
         match &self.active {
             Some(active) if active.base == segment => Some(&active.verified),
             _ => self.sealed.get(&segment).map(|segment| &segment.verified),
@@ -210,104 +216,112 @@ impl Log {
     pub(super) fn check_chunk(
         &self,
         segment: i64,
-        verified: &Verified,
+        verified: &VerifiedRanges,
         part: &Range<u64>,
-        summed: Range<u64>,
+        checksummed: Range<u64>,
     ) -> Result<(), ReadError> {
         let chunk = part.start / CHUNK_BYTES;
         let start = chunk * CHUNK_BYTES;
         let end = (start + CHUNK_BYTES).min(verified.appended_from);
-        let footing = self.footing_at(segment, start)?;
-        let extent = Extent::Part { summed: (summed.start, summed.end) };
-        let sound = match footing {
-            Some(footing) => self.inspect(segment, footing, end, extent)?.is_ok(),
+        let verify_cursor = self.verify_cursor_at(segment, start)?;
+        let extent = VerifyScope::Part { checksummed: (checksummed.start, checksummed.end) };
+        let sound = match verify_cursor {
+            Some(verify_cursor) => {
+                self.verify_batches(segment, verify_cursor, end, extent)?.is_ok()
+            }
             None => false,
         };
-        if sound && self.index_leads_to_batches(segment, footing, start..end)? {
+        if sound && self.index_leads_to_batches(segment, verify_cursor, start..end)? {
             verified.mark_chunk(chunk);
             return Ok(());
         }
         // Check the whole segment to learn whether the data or the index is wrong, and where the damage begins.
-        self.examine(segment)?;
-        Ok(self.make_index_anew(segment)?)
+        self.verify_segment(segment)?;
+        Ok(self.rebuild_offset_index(segment)?)
     }
 
     /// Checks a whole segment, and takes what is damaged out of service. Gives the first damage that was
     /// not known before.
-    pub(super) fn examine(&self, segment: i64) -> Result<Option<Arc<Damage>>, DiskError> {
+    pub(super) fn verify_segment(&self, segment: i64) -> Result<Option<Arc<Damage>>, DiskError> {
         let size = self.segment_size(segment);
-        let (mut at, mut extent) = (Footing::start(segment), Extent::Whole);
+        let (mut at, mut extent) = (VerifyCursor::start(segment), VerifyScope::Whole);
         let mut first = None;
         loop {
-            let mut outcome = self.inspect(segment, at, size, extent)?;
-            if outcome.as_ref().is_err_and(|flaw| flaw.by_cache) {
+            let mut outcome = self.verify_batches(segment, at, size, extent)?;
+            if outcome.as_ref().is_err_and(|corruption| corruption.is_epoch_cache_conflict) {
                 // A single batch that contradicts the epoch cache is damaged. If several do, the cache is wrong.
-                let again = self.inspect(segment, at, size, Extent::WholeWithoutCache)?;
-                let end = again.as_ref().unwrap_or_else(|flaw| &flaw.at);
-                if end.against_cache > 1 {
-                    (outcome, extent) = (again, Extent::WholeWithoutCache);
+                let again =
+                    self.verify_batches(segment, at, size, VerifyScope::WholeWithoutCache)?;
+                let end = again.as_ref().unwrap_or_else(|corruption| &corruption.at);
+                if end.epoch_cache_conflicts > 1 {
+                    (outcome, extent) = (again, VerifyScope::WholeWithoutCache);
                 }
             }
-            let Err(flaw) = outcome else { break };
-            let behind = self.sound_behind(segment, &flaw)?;
-            let (damage, is_news) = self.quarantine(segment, &flaw, behind);
+            let Err(corruption) = outcome else { break };
+            let behind = self.find_resync_point(segment, &corruption)?;
+            let (damage, is_news) = self.quarantine(segment, &corruption, behind);
             if is_news {
                 first.get_or_insert(damage);
             }
-            if behind.position >= size || behind.position <= flaw.at.position {
+            if behind.position >= size || behind.position <= corruption.at.position {
                 break;
             }
-            at = Footing { position: behind.position, end: behind.offset, ..flaw.at };
+            at = VerifyCursor { position: behind.position, end: behind.offset, ..corruption.at };
         }
         self.verified(segment).inspect(|verified| verified.mark_prefix(size));
         Ok(first)
     }
 
     /// Where a segment's intact data resumes after a flaw.
-    fn sound_behind(&self, segment: i64, flaw: &Flaw) -> Result<Behind, DiskError> {
+    fn find_resync_point(
+        &self,
+        segment: i64,
+        corruption: &Corruption,
+    ) -> Result<ResyncPoint, DiskError> {
         let size = self.segment_size(segment);
-        let (from, limit) = (flaw.at.position, self.offsets_limit(segment));
-        let mut behind = Behind { position: size, offset: limit };
+        let (from, limit) = (corruption.at.position, self.offsets_limit(segment));
+        let mut behind = ResyncPoint { position: size, offset: limit };
         if from < size {
             // If the index cannot be read, search without landmarks.
             let entries = self.entries_within(segment, &(from + 1..size)).unwrap_or_default();
-            let landmarks = entries.iter().map(|entry| u64::from(entry.position)).collect();
+            let batch_starts = entries.iter().map(|entry| u64::from(entry.position)).collect();
             let file = self.log_file(segment)?;
-            let search = Search { file: &*file, size, offsets: flaw.at.end..limit, landmarks };
-            behind = search.behind(from)?;
+            let search =
+                Search { file: &*file, size, offsets: corruption.at.end..limit, batch_starts };
+            behind = search.resync_after(from)?;
         }
         let is_last = self.next_segment(segment).is_none();
-        Ok(if is_last && behind.position >= size { Behind::NOTHING } else { behind })
+        Ok(if is_last && behind.position >= size { ResyncPoint::NONE } else { behind })
     }
 
-    /// Checks the batches that start between `from` and `until`.
-    pub(super) fn check_on(
+    /// Checks the batches that start between `unverified_before` and `until`.
+    pub(super) fn verify_range(
         &self,
         segment: i64,
-        from: Footing,
+        from: VerifyCursor,
         until: u64,
-    ) -> Result<Result<Footing, Flaw>, DiskError> {
-        self.inspect(segment, from, until, Extent::Part { summed: (0, 0) })
+    ) -> Result<Result<VerifyCursor, Corruption>, DiskError> {
+        self.verify_batches(segment, from, until, VerifyScope::Part { checksummed: (0, 0) })
     }
 
-    fn inspect(
+    fn verify_batches(
         &self,
         segment: i64,
-        from: Footing,
+        from: VerifyCursor,
         until: u64,
-        extent: Extent,
-    ) -> Result<Result<Footing, Flaw>, DiskError> {
+        extent: VerifyScope,
+    ) -> Result<Result<VerifyCursor, Corruption>, DiskError> {
         let file = self.log_file(segment)?;
         let size = self.segment_size(segment);
         let limit = self.offsets_limit(segment);
         let mut scanner = Scanner::new(&*file, from.position, size, WINDOW_WHOLE);
         let mut at = from;
-        let mut first_gap: Option<Footing> = None;
+        let mut first_gap: Option<VerifyCursor> = None;
         while at.position < until.min(size) {
-            if let Some(behind) = self.behind_damage(segment, at.position) {
+            if let Some(behind) = self.resync_point_after(segment, at.position) {
                 // Skip damage that is already known.
                 let (position, end) = (behind.position.min(size), behind.offset.max(at.end));
-                at = Footing { position, end, ..at };
+                at = VerifyCursor { position, end, ..at };
                 first_gap = None;
                 scanner = Scanner::new(&*file, position, size, WINDOW_WHOLE);
                 continue;
@@ -315,11 +329,15 @@ impl Log {
             // Blame the first batch after a forbidden gap, because the later ones may be consistent with it.
             let blamed = first_gap.unwrap_or(at).with_counts_of(&at);
             let flaw = |problem: &str| {
-                Ok(Err(Flaw { at: blamed, problem: problem.to_owned(), by_cache: false }))
+                Ok(Err(Corruption {
+                    at: blamed,
+                    problem: problem.to_owned(),
+                    is_epoch_cache_conflict: false,
+                }))
             };
             let batch = match scanner.step()? {
                 Step::Batch(batch) => batch,
-                Step::Broken { problem, .. } => return flaw(problem),
+                Step::Corrupt { problem, .. } => return flaw(problem),
                 Step::End => return flaw("the file ends too early"),
             };
             let head = &batch.head;
@@ -336,16 +354,18 @@ impl Log {
             let known = self.epochs.epoch_of(Offset(head.base));
             let against_cache = has_epoch && known.is_some_and(|known| known.0 != head.epoch);
             let is_summed = match extent {
-                Extent::Part { summed: (from, to) } => from <= batch.position && batch.end() <= to,
-                Extent::Whole | Extent::WholeWithoutCache => false,
+                VerifyScope::Part { checksummed: (from, to) } => {
+                    from <= batch.position && batch.end() <= to
+                }
+                VerifyScope::Whole | VerifyScope::WholeWithoutCache => false,
             };
-            if !is_summed && !scanner.checksum_is_right(&batch)? {
+            if !is_summed && !scanner.has_valid_checksum(&batch)? {
                 return flaw("its checksum is wrong");
             }
             // A batch is also wrong if its offset or epoch jumps ahead and the next batch's does not.
             let gap = head.base > at.end;
-            if gap && !self.may_lack(at.end) {
-                if matches!(extent, Extent::Part { .. }) {
+            if gap && !self.may_have_gap_at(at.end) {
+                if matches!(extent, VerifyScope::Part { .. }) {
                     return flaw("there are no records in front of it");
                 }
                 first_gap.get_or_insert(at);
@@ -362,29 +382,29 @@ impl Log {
             if rises && next.is_some_and(|next| next.magic == 2 && next.epoch < head.epoch) {
                 return flaw("its leader epoch is newer than that of the batch behind it");
             }
-            if against_cache && extent != Extent::WholeWithoutCache {
+            if against_cache && extent != VerifyScope::WholeWithoutCache {
                 let problem = String::from("its leader epoch is not the one of its offset");
-                return Ok(Err(Flaw { at: blamed, problem, by_cache: true }));
+                return Ok(Err(Corruption { at: blamed, problem, is_epoch_cache_conflict: true }));
             }
             let fewer = i64::from(head.count) < head.last - head.base + 1;
-            at = Footing {
+            at = VerifyCursor {
                 position: batch.end(),
                 end: head.last.saturating_add(1),
                 epoch: if has_epoch { head.epoch } else { at.epoch },
                 was_compacted: at.was_compacted || fewer,
-                against_cache: at.against_cache + u32::from(against_cache),
+                epoch_cache_conflicts: at.epoch_cache_conflicts + u32::from(against_cache),
             };
         }
         let may_end_early = self.allows_gap(segment, at.end..limit).unwrap_or_else(|| {
-            self.may_lack(at.end) || at.was_compacted && !self.quarantine.has_lost_frames
+            self.may_have_gap_at(at.end) || at.was_compacted && !self.quarantine.has_lost_frames
         });
-        let is_known = || self.sound_until(Offset(at.end)).is_err();
+        let is_known = || self.intact_until(Offset(at.end)).is_err();
         if at.position >= size && at.end < limit && !may_end_early && !is_known() {
             // A gap between segments is allowed if it exceeds the range of relative offsets.
             if relative(at.end, limit).is_some() {
                 let problem = format!("records up to offset {limit} are missing");
                 let blamed = first_gap.unwrap_or(at).with_counts_of(&at);
-                return Ok(Err(Flaw { at: blamed, problem, by_cache: false }));
+                return Ok(Err(Corruption { at: blamed, problem, is_epoch_cache_conflict: false }));
             }
         }
         Ok(Ok(at))
@@ -396,7 +416,7 @@ impl Log {
         &self,
         scanner: &mut Scanner<'_>,
         next_segment: Option<i64>,
-    ) -> Result<Option<Head>, DiskError> {
+    ) -> Result<Option<ParsedHeader>, DiskError> {
         let next = scanner.peek()?;
         let (None, Some(base)) = (next, next_segment) else { return Ok(next) };
         let file = self.log_file(base)?;
@@ -412,8 +432,12 @@ impl Log {
 
     /// Finds the first batch that starts at or after `position`, using the index and the following headers; `None` if
     /// they do not lead to a batch.
-    fn footing_at(&self, segment: i64, position: u64) -> Result<Option<Footing>, ReadError> {
-        let mut at = Footing::start(segment);
+    fn verify_cursor_at(
+        &self,
+        segment: i64,
+        position: u64,
+    ) -> Result<Option<VerifyCursor>, ReadError> {
+        let mut at = VerifyCursor::start(segment);
         let Some(before) = position.checked_sub(1) else { return Ok(Some(at)) };
         // Start at least one batch earlier, to learn the expected offset.
         let entry = self.entry_by_position(segment, before)?;
@@ -425,7 +449,7 @@ impl Log {
         while at.position < position {
             let Step::Batch(batch) = scanner.step()? else { return Ok(None) };
             let end = batch.head.last.saturating_add(1);
-            at = Footing { position: batch.end(), end, epoch: batch.head.epoch, ..at };
+            at = VerifyCursor { position: batch.end(), end, epoch: batch.head.epoch, ..at };
         }
         Ok(Some(at))
     }
@@ -434,7 +458,7 @@ impl Log {
     pub(super) fn index_leads_to_batches(
         &self,
         segment: i64,
-        from: Option<Footing>,
+        from: Option<VerifyCursor>,
         range: Range<u64>,
     ) -> Result<bool, ReadError> {
         let Some(from) = from else { return Ok(false) };
@@ -528,20 +552,20 @@ impl Log {
         let bytes = read_whole(&*self.disk, &path, INDEX_BYTES_MAX).ok().flatten();
         let usable = bytes.is_some_and(|bytes| OffsetIndex::parse(&bytes, closed.size).is_some());
         if !usable {
-            self.make_index_anew(segment)?;
+            self.rebuild_offset_index(segment)?;
         }
         let _ = closed.verified.index_ascends.set(());
         Ok(())
     }
 
     /// Rebuilds a segment's offset index from its batch headers. It is not synced, because it is only a hint.
-    pub(super) fn make_index_anew(&self, segment: i64) -> Result<(), DiskError> {
-        let mut model = Active::new(segment, 0, &self.tail_budget);
+    pub(super) fn rebuild_offset_index(&self, segment: i64) -> Result<(), DiskError> {
+        let mut model = ActiveSegment::new(segment, 0, &self.tail_budget);
         let file = self.log_file(segment)?;
         let size = self.segment_size(segment);
         let mut scanner = Scanner::new(&*file, 0, size, WINDOW_WHOLE);
         loop {
-            if let Some(behind) = self.behind_damage(segment, scanner.position()) {
+            if let Some(behind) = self.resync_point_after(segment, scanner.position()) {
                 scanner = Scanner::new(&*file, behind.position, size, WINDOW_WHOLE);
             }
             let Step::Batch(batch) = scanner.step()? else { break };
@@ -549,10 +573,10 @@ impl Log {
                 break;
             }
             model.size = batch.position;
-            model.note(&batch.head, &self.config);
+            model.index_batch(&batch.head, &self.config);
         }
         if let Some(active) = self.active.as_ref().filter(|active| active.base == segment) {
-            let _ = active.verified.index_anew.set(model.offsets);
+            let _ = active.verified.rebuilt_index.set(model.offsets);
             return Ok(());
         }
         let path = self.path(segment, FileKind::OffsetIndex);
@@ -561,9 +585,9 @@ impl Log {
     }
 }
 
-impl Active {
+impl ActiveSegment {
     /// The offset index, or its rebuilt replacement if it was wrong.
     pub(super) fn index(&self) -> &OffsetIndex {
-        self.verified.index_anew.get().unwrap_or(&self.offsets)
+        self.verified.rebuilt_index.get().unwrap_or(&self.offsets)
     }
 }

@@ -6,9 +6,9 @@
 use crate::enumerate::{describe, fates_of, panic_text};
 use crate::protocols::{CHAIN_STEPS, config, empty};
 use crate::random::Random;
-use crate::recover::{self, FOLDER};
+use crate::recover::{self, LOG_DIR};
 use crate::world::{World, identity};
-use headwater_log::check::{CheckOptions, Finding, Meaning, Surroundings, check_partition};
+use headwater_log::check::{CheckOptions, CheckpointedState, Finding, Meaning, check_partition};
 use headwater_log::{Disk, Fate, Log, LogConfig, PendingEffect, TraceStep};
 use headwater_types::buggify;
 use std::path::Path;
@@ -22,12 +22,12 @@ const STEPS_MAX: usize = 12;
 pub fn run(seed: u64, is_shown: bool) -> Result<(), String> {
     // Without it, a log writes a checkpoint only after many megabytes.
     buggify::arm(seed);
-    let outcome = std::panic::catch_unwind(|| live(Random::new(seed), is_shown));
+    let outcome = std::panic::catch_unwind(|| run_workload(Random::new(seed), is_shown));
     buggify::disarm();
     outcome.map_err(|panic| panic_text(&*panic))
 }
 
-fn live(mut random: Random, is_shown: bool) {
+fn run_workload(mut random: Random, is_shown: bool) {
     let config = LogConfig {
         journaled: !random.once_in(3),
         cleanup_compact: random.once_in(3),
@@ -72,7 +72,7 @@ fn start(world: &mut World) {
 fn stop_in_two_steps(world: &mut World) {
     for log in world.logs.values_mut() {
         let Some(plan) = log.prepare_close().unwrap() else { continue };
-        let synced = world.disk.run(&world.folder.as_ref().unwrap().closing_task([&plan]));
+        let synced = world.disk.run(&world.log_dir.as_ref().unwrap().closing_task([&plan]));
         log.end_close(Some(plan), synced).unwrap();
     }
     world.stop();
@@ -82,7 +82,7 @@ fn stop_in_two_steps(world: &mut World) {
 fn start_and_stop_without_logs(world: &mut World) {
     world.allow_clean_stop();
     let opened = recover::open(&world.disk, &[], &world.config, 0xcc).unwrap();
-    opened.folder.close_clean(&[], 7).unwrap();
+    opened.log_dir.close_clean(&[], 7).unwrap();
 }
 
 /// Kills the process or cuts the power, at any moment since the last crash.
@@ -122,21 +122,22 @@ fn fate(effect: &PendingEffect, random: &mut Random) -> Fate {
 /// After a clean stop, all files must pass `log verify --deep`.
 fn stop_and_verify(world: &mut World) {
     let place = |log: &Log| {
-        let around = Surroundings {
+        let checkpointed_state = CheckpointedState {
             clean_stop: true,
             recovery_point: Some(log.log_end()),
             log_start: log.log_start(),
             high_watermark: None,
         };
-        (Path::new(FOLDER).join(log.identity().folder_name()), around)
+        (Path::new(LOG_DIR).join(log.identity().dir_name()), checkpointed_state)
     };
     let logs: Vec<_> =
         world.logs.values().filter(|log| log.segments_count() > 0).map(place).collect();
     world.stop();
     world.run_submitted(usize::MAX);
-    for (folder, around) in logs {
+    for (dir, checkpointed_state) in logs {
         let deep = CheckOptions { deep: true };
-        let report = check_partition(&world.disk, &folder, &around, deep, &mut |_| {}).unwrap();
+        let report =
+            check_partition(&world.disk, &dir, &checkpointed_state, deep, &mut |_| {}).unwrap();
         if let Some(finding) = report.findings.iter().find(|finding| !is_ignored_by_starts(finding))
         {
             panic!("{finding}");

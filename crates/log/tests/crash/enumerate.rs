@@ -4,7 +4,7 @@
 //! To avoid duplicates, a new effect triggers only the states in which it is at least partly on disk. All states are
 //! checked again whenever more data has been acknowledged.
 
-use crate::model::{Found, compare};
+use crate::model::{FoundLogDir, compare};
 use crate::random::Random;
 use crate::recover;
 use crate::world::Run;
@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 /// Limits on the number of crash states to try.
 #[derive(Clone, Copy, Debug)]
-pub struct Effort {
+pub struct SearchLimits {
     /// Up to this many combinations at one moment, all are tried.
     pub whole_max: usize,
     /// The number of random combinations if there are more.
@@ -36,7 +36,7 @@ pub struct Effort {
 
 /// The results of an enumeration.
 #[derive(Clone, Debug, Default)]
-pub struct Tally {
+pub struct EnumerationStats {
     pub traces: u64,
     pub states: u64,
     /// The number of distinct disk contents among the states.
@@ -58,10 +58,10 @@ pub struct Failure {
 /// One run's crashes.
 pub struct Enumeration<'a> {
     run: &'a Run,
-    effort: Effort,
+    effort: SearchLimits,
     random: Random,
-    known: BTreeMap<(u64, usize), Rc<Result<Found, String>>>,
-    pub tally: Tally,
+    known: BTreeMap<(u64, usize), Rc<Result<FoundLogDir, String>>>,
+    pub tally: EnumerationStats,
     /// Returns true to end the enumeration early.
     pub stop: &'a dyn Fn() -> bool,
 }
@@ -69,13 +69,13 @@ pub struct Enumeration<'a> {
 const FAILURES_MAX: usize = 3;
 
 impl<'a> Enumeration<'a> {
-    pub fn new(run: &'a Run, effort: Effort, seed: u64, stop: &'a dyn Fn() -> bool) -> Self {
-        let tally = Tally { traces: 1, ..Tally::default() };
+    pub fn new(run: &'a Run, effort: SearchLimits, seed: u64, stop: &'a dyn Fn() -> bool) -> Self {
+        let tally = EnumerationStats { traces: 1, ..EnumerationStats::default() };
         let random = Random::new(seed ^ 0x5eed);
         Self { run, effort, random, known: BTreeMap::new(), tally, stop }
     }
 
-    /// Tries all crash states, within the limits of `Effort`.
+    /// Tries all crash states, within the limits of `SearchLimits`.
     pub fn all(&mut self) {
         let mut moment = self.run.trace.start();
         let mut mark = 0;
@@ -232,10 +232,10 @@ fn live_key(live: &[LogIdentity]) -> usize {
     })
 }
 
-fn outcome_key(found: &Found) -> u64 {
+fn outcome_key(found: &FoundLogDir) -> u64 {
     let mut text = String::new();
     for (identity, log) in &found.logs {
-        text.push_str(&identity.folder_name());
+        text.push_str(&identity.dir_name());
         for number in [log.start, log.end] {
             text.push_str(&format!(" {number}"));
         }
@@ -310,7 +310,7 @@ fn recover_checked(
     live: &[LogIdentity],
     config: &Arc<LogConfig>,
     deep: Option<(u64, usize)>,
-) -> Result<(Found, u64), String> {
+) -> Result<(FoundLogDir, u64), String> {
     let checked = || recover_unguarded(disk, live, config, deep);
     match catch_unwind(AssertUnwindSafe(checked)) {
         Ok(outcome) => outcome,
@@ -329,7 +329,7 @@ fn recover_unguarded(
     live: &[LogIdentity],
     config: &Arc<LogConfig>,
     deep: Option<(u64, usize)>,
-) -> Result<(Found, u64), String> {
+) -> Result<(FoundLogDir, u64), String> {
     let untouched = deep.map(|_| disk.crash(|_| Fate::Lost));
     if deep.is_some() {
         disk.record();
@@ -374,24 +374,24 @@ fn recover_unguarded(
         }
     }
     if let Some(disk) = untouched {
-        life_goes_on(&disk, live, config, &found)?;
+        check_appends_after_recovery(&disk, live, config, &found)?;
     }
     Ok((found, inside))
 }
 
-fn same(first: &Found, second: &Found, when: &str) -> Result<(), String> {
+fn same(first: &FoundLogDir, second: &FoundLogDir, when: &str) -> Result<(), String> {
     if first.directory_id != second.directory_id || first.cluster_id != second.cluster_id {
         return Err(format!("{when}: the folder is another one"));
     }
     same_but_identity(first, second, when)
 }
 
-/// Like [`same`], for a log directory that may not have had its id yet.
-fn same_but_identity(first: &Found, second: &Found, when: &str) -> Result<(), String> {
+/// Like [`has_same_bytes`], for a log directory that may not have had its id yet.
+fn same_but_identity(first: &FoundLogDir, second: &FoundLogDir, when: &str) -> Result<(), String> {
     for (identity, first) in &first.logs {
         let second = second.logs.get(identity);
         if second != Some(first) {
-            let name = identity.folder_name();
+            let name = identity.dir_name();
             let ends = second.map(|second| (second.start, second.end));
             return Err(format!(
                 "{when}: {name} is {ends:?}, was {:?} at first",
@@ -403,11 +403,11 @@ fn same_but_identity(first: &Found, second: &Found, when: &str) -> Result<(), St
 }
 
 /// Checks that data appended and synced after a recovery survives the next crash.
-fn life_goes_on(
+fn check_appends_after_recovery(
     disk: &MemoryDisk,
     live: &[LogIdentity],
     config: &Arc<LogConfig>,
-    found: &Found,
+    found: &FoundLogDir,
 ) -> Result<(), String> {
     let mut opened = recover::open(disk, live, config, 0xaa)?;
     let mut plans = Vec::new();
@@ -426,7 +426,7 @@ fn life_goes_on(
         }
         plans.extend(log.begin_sync());
     }
-    let task: DiskTask = opened.folder.commit_task(&plans);
+    let task: DiskTask = opened.log_dir.commit_task(&plans);
     headwater_log::Disk::run(disk, &task).map_err(|error| error.to_string())?;
     let crashed = disk.crash(|_| Fate::Lost);
     drop(opened);
@@ -438,7 +438,7 @@ fn life_goes_on(
         if !kept || after.end != before.end + 1 || after.start != before.start {
             return Err(format!(
                 "what {} got afterwards is lost: {}..{}",
-                identity.folder_name(),
+                identity.dir_name(),
                 after.start,
                 after.end
             ));

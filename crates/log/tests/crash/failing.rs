@@ -26,14 +26,14 @@ const STEPS_AFTER: usize = 12;
 /// tests all.
 pub fn every_sync(seed: u64, operations: u64, every: u64) -> Outcome {
     let mut whole = world(seed, None);
-    protocols::live(&mut whole, |world| world.disk.operations() < operations);
+    protocols::long_workload(&mut whole, |world| world.disk.operations() < operations);
     let mut outcome = Outcome {
         operations: whole.disk.operations(),
         syncs: whole.disk.syncs(),
         failures: Vec::new(),
     };
     for failing in (0..outcome.syncs).step_by(usize::try_from(every).unwrap_or(1)) {
-        let tried = catch_unwind(AssertUnwindSafe(|| one(seed, failing, |_| {})));
+        let tried = catch_unwind(AssertUnwindSafe(|| fail_one_sync(seed, failing, |_| {})));
         let problem = match tried {
             Ok(Ok(())) => continue,
             Ok(Err(problem)) => problem,
@@ -62,7 +62,7 @@ fn world(seed: u64, sync_lost: Option<u64>) -> World {
 
 /// Fails one sync, and prints what happened before.
 pub fn show(seed: u64, failing: u64) -> bool {
-    let outcome = one(seed, failing, |world| {
+    let outcome = fail_one_sync(seed, failing, |world| {
         for step in world.disk.take_trace().steps() {
             match step {
                 TraceStep::Effect(effect) => println!("{}", crate::enumerate::describe(effect)),
@@ -74,11 +74,11 @@ pub fn show(seed: u64, failing: u64) -> bool {
     outcome.is_ok()
 }
 
-fn one(seed: u64, failing: u64, at_end: impl FnOnce(&World)) -> Result<(), String> {
+fn fail_one_sync(seed: u64, failing: u64, at_end: impl FnOnce(&World)) -> Result<(), String> {
     let mut world = world(seed, Some(failing));
     world.disk.record();
     let mut after = 0;
-    protocols::live(&mut world, |world| {
+    protocols::long_workload(&mut world, |world| {
         after += usize::from(world.has_failed());
         after <= STEPS_AFTER
     });
@@ -89,7 +89,7 @@ fn one(seed: u64, failing: u64, at_end: impl FnOnce(&World)) -> Result<(), Strin
     let kept: fn(&MemoryDisk) -> MemoryDisk = |disk| disk.crash(|_| Fate::Kept);
     let ends = |world: &World| -> BTreeMap<String, i64> {
         let durable = |(name, model): (&LogIdentity, &std::rc::Rc<crate::model::LogModel>)| {
-            (name.folder_name(), model.durable)
+            (name.dir_name(), model.durable)
         };
         world.model.logs.iter().map(durable).collect()
     };

@@ -8,9 +8,9 @@
 use crate::producers::base_and_size;
 use crate::protocols;
 use crate::random::Random;
-use crate::recover::{self, FOLDER, NOW_MS, hash};
+use crate::recover::{self, LOG_DIR, NOW_MS, hash};
 use headwater_log::{
-    Disk, Fate, Log, LogConfig, LogFolder, LogIdentity, MemoryDisk, OpenMode, ReadLimit, ReadSlice,
+    Disk, Fate, Log, LogConfig, LogDir, LogIdentity, MemoryDisk, OpenMode, ReadLimit, ReadSlice,
 };
 use headwater_types::{EndOffset, Offset};
 use std::collections::BTreeMap;
@@ -65,7 +65,7 @@ impl Outcome {
 }
 
 /// A disk and its expected content.
-struct Subject {
+struct Fixture {
     disk: MemoryDisk,
     live: Vec<LogIdentity>,
     config: Arc<LogConfig>,
@@ -93,7 +93,7 @@ struct View {
 }
 
 /// Flips `flips` bits, one at a time, on disks generated from a seed.
-pub fn some(seed: u64, flips: u64) -> Outcome {
+pub fn run_flips(seed: u64, flips: u64) -> Outcome {
     let mut outcome = Outcome::default();
     let mut random = Random::new(seed ^ 0xf11b);
     let per_disk = (flips / 10).clamp(1, 400);
@@ -101,12 +101,12 @@ pub fn some(seed: u64, flips: u64) -> Outcome {
     let mut number = seed;
     while done < flips {
         let clean = number.is_multiple_of(2);
-        let Some(subject) = subject(number, clean) else {
+        let Some(fixture) = new_fixture(number, clean) else {
             number += 1;
             continue;
         };
         for _ in 0..per_disk {
-            one(&subject, &mut random, number, clean, &mut outcome);
+            flip_one(&fixture, &mut random, number, clean, &mut outcome);
             done += 1;
         }
         number += 1;
@@ -114,7 +114,7 @@ pub fn some(seed: u64, flips: u64) -> Outcome {
     outcome
 }
 
-fn subject(seed: u64, clean: bool) -> Option<Subject> {
+fn new_fixture(seed: u64, clean: bool) -> Option<Fixture> {
     let mut world = protocols::filled(Random::new(seed));
     if clean {
         world.stop();
@@ -131,14 +131,14 @@ fn subject(seed: u64, clean: bool) -> Option<Subject> {
         view.bodies.extend(all_bodies(&disk));
     }
     let mut files = Vec::new();
-    list_files(&disk, Path::new(FOLDER), &mut files);
-    (!files.is_empty()).then_some(Subject { disk, live, config, expected, files })
+    list_files(&disk, Path::new(LOG_DIR), &mut files);
+    (!files.is_empty()).then_some(Fixture { disk, live, config, expected, files })
 }
 
 /// Maps the hash of each batch's checksummed bytes to its base offset. Includes batches that are no longer served.
 fn all_bodies(disk: &MemoryDisk) -> BTreeMap<u64, i64> {
     let mut files = Vec::new();
-    list_files(disk, Path::new(FOLDER), &mut files);
+    list_files(disk, Path::new(LOG_DIR), &mut files);
     let mut bodies = BTreeMap::new();
     for (path, _) in files.iter().filter(|(path, _)| path.extension().is_some_and(|e| e == "log")) {
         let bytes = headwater_log::read_whole(disk, path, 1 << 20).ok().flatten();
@@ -152,9 +152,9 @@ fn all_bodies(disk: &MemoryDisk) -> BTreeMap<u64, i64> {
     bodies
 }
 
-fn list_files(disk: &MemoryDisk, folder: &Path, into: &mut Vec<(PathBuf, u64)>) {
-    for entry in disk.list(folder).expect("it is there") {
-        let path = folder.join(&entry.name);
+fn list_files(disk: &MemoryDisk, dir: &Path, into: &mut Vec<(PathBuf, u64)>) {
+    for entry in disk.list(dir).expect("it is there") {
+        let path = dir.join(&entry.name);
         if entry.is_folder {
             list_files(disk, &path, into);
         } else if entry.length > 0 {
@@ -163,23 +163,23 @@ fn list_files(disk: &MemoryDisk, folder: &Path, into: &mut Vec<(PathBuf, u64)>) 
     }
 }
 
-fn one(subject: &Subject, random: &mut Random, seed: u64, clean: bool, into: &mut Outcome) {
-    let (path, length) = &subject.files[random.below(subject.files.len())];
+fn flip_one(fixture: &Fixture, random: &mut Random, seed: u64, clean: bool, into: &mut Outcome) {
+    let (path, length) = &fixture.files[random.below(fixture.files.len())];
     // A journal file is mostly zeros after its frames.
     let length = (*length).min(8 << 10) as usize;
     let (position, bit) = (random.below(length), random.below(8));
-    let disk = subject.disk.crash(|_| Fate::Kept);
+    let disk = fixture.disk.crash(|_| Fate::Kept);
     let file = disk.open(path, OpenMode::ReadWrite).expect("it is there");
     let mut byte = [0];
     file.read_at(&mut byte, position as u64).expect("a disk in memory");
     file.write_at(&[&[byte[0] ^ 1 << bit]], position as u64).expect("a disk in memory");
     drop(file);
     let disk = disk.crash(|_| Fate::Kept);
-    let seen = catch_unwind(AssertUnwindSafe(|| view(&disk, &subject.live, &subject.config)));
+    let seen = catch_unwind(AssertUnwindSafe(|| view(&disk, &fixture.live, &fixture.config)));
     let effect = match &seen {
         Err(_) => Effect::Panic,
         Ok(Err(())) => Effect::Noticed,
-        Ok(Ok(seen)) => subject
+        Ok(Ok(seen)) => fixture
             .expected
             .iter()
             .map(|(identity, expected)| effect(expected, &seen[identity]))
@@ -190,13 +190,13 @@ fn one(subject: &Subject, random: &mut Random, seed: u64, clean: bool, into: &mu
     let ends = |views: &BTreeMap<LogIdentity, View>| -> Vec<(i64, i64)> {
         views.values().map(|view| (view.start, view.end)).collect()
     };
-    let (before, after) = (ends(&subject.expected), ends(&seen));
-    let kind = kind(path, position, &subject.disk);
+    let (before, after) = (ends(&fixture.expected), ends(&seen));
+    let kind = kind(path, position, &fixture.disk);
     let kind = format!("{kind}{}", if clean { ", clean stop" } else { ", crash" });
     *into.table.entry((kind.clone(), effect)).or_default() += 1;
     into.examples.entry((kind, effect)).or_insert_with(|| {
         let place = format!("bit {bit} of byte {position} of {}", path.display());
-        let differs: Vec<String> = subject
+        let differs: Vec<String> = fixture
             .expected
             .iter()
             .map(|(identity, expected)| differences(expected, seen.get(identity)))
@@ -294,10 +294,9 @@ fn view(
     config: &Arc<LogConfig>,
 ) -> Result<BTreeMap<LogIdentity, View>, ()> {
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-    let folder =
-        LogFolder::open(shared, Path::new(FOLDER), recover::options(0xaa)).map_err(|_| ())?;
+    let dir = LogDir::open(shared, Path::new(LOG_DIR), recover::options(0xaa)).map_err(|_| ())?;
     let open = |identity: &LogIdentity| {
-        let log = folder.open_log(identity.clone(), Arc::clone(config), NOW_MS);
+        let log = dir.open_log(identity.clone(), Arc::clone(config), NOW_MS);
         let view = match log {
             Ok(log) => view_of(&log),
             Err(_) => View { noticed: true, ..View::default() },
@@ -306,8 +305,8 @@ fn view(
     };
     let views = live.iter().map(open).collect();
     // A partition directory that was set aside as a stray is reported and kept.
-    let stray = |entry: &headwater_log::FolderEntry| entry.name.ends_with("-stray");
-    let aside = disk.list(Path::new(FOLDER)).is_ok_and(|entries| entries.iter().any(stray));
+    let stray = |entry: &headwater_log::DirEntry| entry.name.ends_with("-stray");
+    let aside = disk.list(Path::new(LOG_DIR)).is_ok_and(|entries| entries.iter().any(stray));
     if aside { Err(()) } else { Ok(views) }
 }
 

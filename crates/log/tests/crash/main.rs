@@ -5,7 +5,7 @@
 //! times, and `--from S` sets the first run. `--protocol NAME` and `--seed S` choose a run, and
 //! `--replay NAME:SEED:STEP:FATES` replays one crash. `--failing-syncs OPERATIONS`, `--flips COUNT` and
 //! `--chains COUNT` run only that check, and `--failing-sync NUMBER` shows one failing sync. Start reading at
-//! [`enumerate`], then [`world`] and [`model`].
+//! [`enumerate`], then [`world`] and [`segment`].
 
 #![allow(
     clippy::unwrap_used,
@@ -32,7 +32,7 @@ mod random;
 mod recover;
 mod world;
 
-use enumerate::{Effort, Enumeration, Tally};
+use enumerate::{Enumeration, EnumerationStats, SearchLimits};
 use protocols::{PROTOCOLS, Protocol};
 use random::Random;
 use std::process::ExitCode;
@@ -90,7 +90,7 @@ fn main() -> ExitCode {
     }
     if options.hunt {
         let limit = Duration::from_secs(options.seconds.unwrap_or(20));
-        return code(hunt(limit, options.protocol.as_deref()));
+        return code(run_until_failure(limit, options.protocol.as_deref()));
     }
     let crashes = crashes(&options);
     if options.seconds.is_some() || options.runs.is_some() || options.protocol.is_some() {
@@ -139,7 +139,7 @@ fn chains(first: u64, count: u64) -> bool {
 /// Flips single bits and prints the effects.
 fn flips(seed: u64, count: u64) -> bool {
     let began = Instant::now();
-    let outcome = flips::some(seed, count);
+    let outcome = flips::run_flips(seed, count);
     for ((kind, effect), count) in &outcome.table {
         let example = match effect {
             flips::Effect::Noticed | flips::Effect::Harmless => "",
@@ -157,20 +157,20 @@ fn flips(seed: u64, count: u64) -> bool {
 }
 
 /// Samples all checks repeatedly until one fails. Returns true if none failed.
-fn hunt(limit: Duration, only: Option<&str>) -> bool {
+fn run_until_failure(limit: Duration, only: Option<&str>) -> bool {
     let began = Instant::now();
     // Only chains take the rare branches, such as whole-block writes on a disk in memory.
     if only == Some("chains") {
         let mut firsts = (0..).step_by(100).take_while(|_| began.elapsed() < limit);
         return firsts.all(|first| chains(first, 100));
     }
-    let mut tally = Tally::default();
+    let mut tally = EnumerationStats::default();
     let chosen =
         || PROTOCOLS.iter().filter(|protocol| only.is_none_or(|name| name == protocol.name));
     for seed in 0.. {
         for protocol in chosen() {
             let enough = || began.elapsed() >= limit;
-            one(protocol, seed, HUNT, &mut tally, &enough);
+            test_run(protocol, seed, HUNT, &mut tally, &enough);
             if !tally.failures.is_empty() {
                 return false;
             }
@@ -209,8 +209,9 @@ fn crashes(options: &Options) -> bool {
             let number = next.fetch_add(1, Ordering::Relaxed);
             Some((number, *chosen.get(number)?))
         };
-        let tried =
-            |(number, protocol): (usize, &Protocol)| (number, try_for(protocol, options, amount));
+        let tried = |(number, protocol): (usize, &Protocol)| {
+            (number, test_protocol(protocol, options, amount))
+        };
         std::iter::from_fn(take).map(tried).collect::<Vec<_>>()
     };
     let mut tallies = std::thread::scope(|scope| {
@@ -218,7 +219,7 @@ fn crashes(options: &Options) -> bool {
         threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect::<Vec<_>>()
     });
     tallies.sort_by_key(|(number, _)| *number);
-    let tallies: Vec<Tally> = tallies.into_iter().map(|(_, tally)| tally).collect();
+    let tallies: Vec<EnumerationStats> = tallies.into_iter().map(|(_, tally)| tally).collect();
     report(&chosen, &tallies, began.elapsed())
 }
 
@@ -234,7 +235,7 @@ enum Amount {
 }
 
 /// Tests one protocol. If a seed is given, it does only that run.
-fn try_for(protocol: &Protocol, options: &Options, amount: Amount) -> Tally {
+fn test_protocol(protocol: &Protocol, options: &Options, amount: Amount) -> EnumerationStats {
     let began = Instant::now();
     let is_late = || matches!(amount, Amount::Time(share) if began.elapsed() >= share);
     let effort = match amount {
@@ -242,9 +243,9 @@ fn try_for(protocol: &Protocol, options: &Options, amount: Amount) -> Tally {
         Amount::Runs(_) => STEADY,
         Amount::States(_) => ORDINARY,
     };
-    let mut tally = Tally::default();
+    let mut tally = EnumerationStats::default();
     for seed in options.seed.unwrap_or(options.from).. {
-        one(protocol, seed, effort, &mut tally, &is_late);
+        test_run(protocol, seed, effort, &mut tally, &is_late);
         let is_enough = match amount {
             Amount::Time(_) => is_late(),
             Amount::Runs(runs) => seed + 1 >= options.from + runs,
@@ -258,7 +259,7 @@ fn try_for(protocol: &Protocol, options: &Options, amount: Amount) -> Tally {
 }
 
 /// The most thorough level, for runs with a time limit.
-const LONG: Effort = Effort {
+const LONG: SearchLimits = SearchLimits {
     whole_max: 4096,
     sampled: 256,
     in_flight_max: 12,
@@ -268,7 +269,7 @@ const LONG: Effort = Effort {
 };
 
 /// Samples some crash states at every step of a run.
-const STEADY: Effort = Effort {
+const STEADY: SearchLimits = SearchLimits {
     whole_max: 64,
     sampled: 16,
     in_flight_max: 8,
@@ -278,7 +279,7 @@ const STEADY: Effort = Effort {
 };
 
 /// Few crash states per run, in order to cover many runs.
-const HUNT: Effort = Effort {
+const HUNT: SearchLimits = SearchLimits {
     whole_max: 16,
     sampled: 8,
     in_flight_max: 3,
@@ -288,7 +289,7 @@ const HUNT: Effort = Effort {
 };
 
 /// A few seconds without optimisation.
-const ORDINARY: Effort = Effort {
+const ORDINARY: SearchLimits = SearchLimits {
     whole_max: 16,
     sampled: 4,
     in_flight_max: 3,
@@ -298,7 +299,13 @@ const ORDINARY: Effort = Effort {
 };
 
 /// Tests the crash states of one run.
-fn one(protocol: &Protocol, seed: u64, effort: Effort, into: &mut Tally, stop: &dyn Fn() -> bool) {
+fn test_run(
+    protocol: &Protocol,
+    seed: u64,
+    effort: SearchLimits,
+    into: &mut EnumerationStats,
+    stop: &dyn Fn() -> bool,
+) {
     let run = std::panic::catch_unwind(|| (protocol.run)(Random::new(seed)));
     let run = match run {
         Ok(run) => run,
@@ -357,7 +364,7 @@ fn show(text: &str) -> bool {
                 for (identity, log) in &mark.model.logs {
                     println!(
                         "    {} {}: start {}..={}, durable {}, written {} {:?}",
-                        identity.folder_name(),
+                        identity.dir_name(),
                         identity.topic_id.0[0],
                         log.start_min,
                         log.start_max,
@@ -371,7 +378,7 @@ fn show(text: &str) -> bool {
         }
     }
     let never = || false;
-    let effort = Effort { deep_once_in: 1, ..LONG };
+    let effort = SearchLimits { deep_once_in: 1, ..LONG };
     let mut enumeration = Enumeration::new(&run, effort, seed, &never);
     enumeration.replay(step, &fates);
     for failure in &enumeration.tally.failures {
@@ -380,7 +387,7 @@ fn show(text: &str) -> bool {
     enumeration.tally.failures.is_empty()
 }
 
-fn report(chosen: &[&Protocol], tallies: &[Tally], took: Duration) -> bool {
+fn report(chosen: &[&Protocol], tallies: &[EnumerationStats], took: Duration) -> bool {
     println!(
         "{:<15} {:>7} {:>10} {:>10} {:>10} {:>9} {:>7} {:>8}  about",
         "protocol", "traces", "states", "disks", "inside", "outcomes", "flight", "failures"

@@ -10,7 +10,7 @@ use std::rc::Rc;
 
 /// A batch as stored in a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Placed {
+pub struct StoredBatch {
     pub base: i64,
     pub last: i64,
     pub hash: u64,
@@ -20,21 +20,21 @@ pub struct Placed {
 #[derive(Clone, Debug, Default)]
 pub struct LogModel {
     /// All written batches in order, except truncated ones.
-    pub batches: Vec<Placed>,
+    pub batches: Vec<StoredBatch>,
     /// All records before this offset are durable, so the log end offset must be at least this.
     pub durable: i64,
     /// The bounds of the log start offset.
     pub start_min: i64,
     pub start_max: i64,
     /// The log may hold these batches instead, because compacted segments are about to be swapped in.
-    pub or_batches: Option<Vec<Placed>>,
+    pub or_batches: Option<Vec<StoredBatch>>,
     /// The log may also hold nothing and start in one of these ranges.
     pub or_empty_at: Vec<(i64, i64)>,
 }
 
 impl LogModel {
     /// Narrows the model to the alternative that was found at startup.
-    pub fn settle_on(&mut self, found: &FoundLog) {
+    pub fn narrow_to(&mut self, found: &FoundLog) {
         if let Some(others) = self.or_batches.take()
             && compare_batches(self, &self.batches, found).is_err()
         {
@@ -81,12 +81,12 @@ pub struct FoundLog {
     pub start: i64,
     pub end: i64,
     /// The batches with records at or after the log start offset.
-    pub batches: Vec<Placed>,
+    pub batches: Vec<StoredBatch>,
 }
 
 /// A log directory as it was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Found {
+pub struct FoundLogDir {
     pub directory_id: DirectoryId,
     pub cluster_id: Option<String>,
     pub was_stopped_cleanly: bool,
@@ -94,11 +94,11 @@ pub struct Found {
     /// The partitions that have a directory under their regular name, before any log is opened.
     pub partitions: BTreeSet<(TopicId, PartitionIndex)>,
     /// The topics that have a directory under any name after the logs are opened.
-    pub folders: BTreeSet<TopicId>,
+    pub dirs: BTreeSet<TopicId>,
 }
 
 /// Checks the recovered state against the model.
-pub fn compare(model: &Model, found: &Found) -> Result<(), String> {
+pub fn compare(model: &Model, found: &FoundLogDir) -> Result<(), String> {
     if model.directory_id.is_some_and(|id| id != found.directory_id) {
         return Err(format!("the folder's id became {}", found.directory_id));
     }
@@ -111,20 +111,20 @@ pub fn compare(model: &Model, found: &Found) -> Result<(), String> {
     }
     for deleted in &model.deleted {
         if found.partitions.contains(&(deleted.topic_id, deleted.partition)) {
-            return Err(format!("{} was deleted and is back", deleted.folder_name()));
+            return Err(format!("{} was deleted and is back", deleted.dir_name()));
         }
     }
     for stray in &model.strays {
-        if !found.folders.contains(&stray.topic_id) {
-            return Err(format!("{} of a topic nobody knows is gone", stray.folder_name()));
+        if !found.dirs.contains(&stray.topic_id) {
+            return Err(format!("{} of a topic nobody knows is gone", stray.dir_name()));
         }
     }
     for (identity, model) in &model.logs {
         let Some(found) = found.logs.get(identity) else {
-            return Err(format!("{} is not there", identity.folder_name()));
+            return Err(format!("{} is not there", identity.dir_name()));
         };
         compare_log(model, found)
-            .map_err(|problem| format!("{}: {problem}", identity.folder_name()))?;
+            .map_err(|problem| format!("{}: {problem}", identity.dir_name()))?;
     }
     Ok(())
 }
@@ -137,7 +137,11 @@ fn compare_log(model: &LogModel, found: &FoundLog) -> Result<(), String> {
     }
 }
 
-fn compare_batches(model: &LogModel, written: &[Placed], found: &FoundLog) -> Result<(), String> {
+fn compare_batches(
+    model: &LogModel,
+    written: &[StoredBatch],
+    found: &FoundLog,
+) -> Result<(), String> {
     let FoundLog { start, end, batches } = found;
     let inside = |range: &&(i64, i64)| (range.0..=range.1).contains(start);
     if batches.is_empty() && start == end && model.or_empty_at.iter().find(inside).is_some() {

@@ -475,7 +475,7 @@ fn some_of_producers(world: &mut World, drawn: usize) {
 }
 
 /// Truncates the log below a producer snapshot, appends other batches past the snapshot, and truncates again there.
-fn cut_behind_snapshot(world: &mut World) {
+fn truncate_below_snapshot(world: &mut World) {
     let name = world.any_log();
     world.roll(&name);
     let snapshot = world.logs[&name].log_end().0;
@@ -503,7 +503,7 @@ fn snapshots(mut random: Random) -> Run {
             let name = world.any_log();
             world.roll(&name);
         }
-        82..85 => cut_behind_snapshot(world),
+        82..85 => truncate_below_snapshot(world),
         85..90 => some_truncation(world),
         90..95 => {
             world.stop();
@@ -546,9 +546,9 @@ fn format(random: Random) -> Run {
         world.kill();
         world.start();
     }
-    world.folder().adopt_cluster("cluster").expect("it has none yet");
+    world.log_dir().adopt_cluster("cluster").expect("it has none yet");
     world.model.cluster_id = Some("cluster".into());
-    world.promised();
+    world.record_guaranteed();
     let name = identity("t", 1, 0);
     world.create(&name);
     for _ in 0..world.random.within(1, 3) {
@@ -566,10 +566,10 @@ fn format(random: Random) -> Run {
 
 /// Removes the journal files, which Apache Kafka or an earlier version would not have written.
 fn without_journal(disk: &MemoryDisk) -> MemoryDisk {
-    let folder = Path::new("/data");
-    for entry in disk.list(folder).expect("it is there") {
+    let dir = Path::new("/data");
+    for entry in disk.list(dir).expect("it is there") {
         if entry.name.contains("journal") {
-            disk.run(&DiskTask::Unlink(folder.join(entry.name))).expect("a disk in memory");
+            disk.run(&DiskTask::Unlink(dir.join(entry.name))).expect("a disk in memory");
         }
     }
     disk.crash(|_| headwater_log::Fate::Kept)
@@ -721,16 +721,16 @@ pub fn filled(random: Random) -> World {
 }
 
 /// A long run of all operations, into which [`crate::failing`] injects failures.
-pub fn live(world: &mut World, mut goes_on: impl FnMut(&World) -> bool) {
+pub fn long_workload(world: &mut World, mut goes_on: impl FnMut(&World) -> bool) {
     world.start();
     let logs: Vec<LogIdentity> = (0..3).map(|partition| identity("t", 1, partition)).collect();
     for name in &logs {
-        if world.folder.is_none() {
+        if world.log_dir.is_none() {
             return;
         }
         world.create(name);
     }
-    while world.folder.is_some() && !world.logs.is_empty() && goes_on(world) {
+    while world.log_dir.is_some() && !world.logs.is_empty() && goes_on(world) {
         let drawn = world.random.below(100);
         // After a failed sync, the page cache may hold unwritten data that a restarted process would take for durable.
         // That case is out of scope: here the machine goes down instead.

@@ -1,29 +1,29 @@
 //! Opens a log directory as a broker does after a crash, reads all of it, and checks the invariants of every workload:
 //! nothing panics, nothing is rejected, and each log's derived state matches its records.
 
-use crate::model::{Found, FoundLog, Placed};
+use crate::model::{FoundLog, FoundLogDir, StoredBatch};
 use crate::producers::{Producers, base_and_size, last_offset, leader_epoch};
 use headwater_log::{
-    Disk, FolderOptions, Log, LogConfig, LogFolder, LogIdentity, MemoryDisk, ReadLimit, ReadSlice,
+    Disk, Log, LogConfig, LogDir, LogDirOptions, LogIdentity, MemoryDisk, ReadLimit, ReadSlice,
 };
 use headwater_types::{BrokerId, EndOffset, LeaderEpoch, Offset, TopicId, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-pub const FOLDER: &str = "/data";
+pub const LOG_DIR: &str = "/data";
 pub const NOW_MS: i64 = 1_700_000_000_000;
 
 /// An open log directory with its logs.
 pub struct Opened {
-    pub folder: LogFolder,
+    pub log_dir: LogDir,
     pub logs: BTreeMap<LogIdentity, Log>,
-    pub found: Found,
+    pub found: FoundLogDir,
 }
 
 /// Options for opening a log directory. It gets the id `id` if it has none yet.
-pub fn options(id: u8) -> FolderOptions {
-    FolderOptions {
+pub fn options(id: u8) -> LogDirOptions {
+    LogDirOptions {
         node: BrokerId(1),
         cluster_id: None,
         new_directory_id: Uuid([id; 16]),
@@ -40,44 +40,41 @@ pub fn open(
     id: u8,
 ) -> Result<Opened, String> {
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-    let folder = LogFolder::open(shared, Path::new(FOLDER), options(id))
+    let dir = LogDir::open(shared, Path::new(LOG_DIR), options(id))
         .map_err(|error| format!("opening the folder: {error}"))?;
-    if let Some(name) = folder.damaged_files().first() {
+    if let Some(name) = dir.damaged_files().first() {
         return Err(format!("{name} is only torn, and counts as damaged"));
     }
-    let partitions = folder
-        .found()
-        .iter()
-        .filter_map(|found| Some((found.topic_id?, found.partition)))
-        .collect();
+    let partitions =
+        dir.found().iter().filter_map(|found| Some((found.topic_id?, found.partition))).collect();
     let mut logs = BTreeMap::new();
     let mut found = BTreeMap::new();
     for identity in live {
-        let log = folder
+        let log = dir
             .open_log(identity.clone(), Arc::clone(config), NOW_MS)
-            .map_err(|error| format!("opening {}: {error}", identity.folder_name()))?;
+            .map_err(|error| format!("opening {}: {error}", identity.dir_name()))?;
         let read =
-            read_log(&log).map_err(|problem| format!("{}: {problem}", identity.folder_name()))?;
+            read_log(&log).map_err(|problem| format!("{}: {problem}", identity.dir_name()))?;
         found.insert(identity.clone(), read);
         logs.insert(identity.clone(), log);
     }
-    let found = Found {
-        directory_id: folder.directory_id(),
-        cluster_id: folder.cluster_id(),
-        was_stopped_cleanly: folder.clean_stop().is_some(),
+    let found = FoundLogDir {
+        directory_id: dir.directory_id(),
+        cluster_id: dir.cluster_id(),
+        was_stopped_cleanly: dir.clean_shutdown().is_some(),
         logs: found,
         partitions,
-        folders: topics(disk)?,
+        dirs: topics(disk)?,
     };
-    Ok(Opened { folder, logs, found })
+    Ok(Opened { log_dir: dir, logs, found })
 }
 
 /// The topic ids of all subdirectories of the log directory.
 fn topics(disk: &MemoryDisk) -> Result<BTreeSet<TopicId>, String> {
-    let entries = disk.list(Path::new(FOLDER)).map_err(|error| error.to_string())?;
+    let entries = disk.list(Path::new(LOG_DIR)).map_err(|error| error.to_string())?;
     let mut topics = BTreeSet::new();
     for entry in entries.iter().filter(|entry| entry.is_folder) {
-        let path = Path::new(FOLDER).join(&entry.name).join("partition.metadata");
+        let path = Path::new(LOG_DIR).join(&entry.name).join("partition.metadata");
         let bytes = headwater_log::read_whole(disk, &path, 4096).map_err(|e| e.to_string())?;
         let text = String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned();
         topics.extend(
@@ -101,7 +98,7 @@ pub fn read_log(log: &Log) -> Result<FoundLog, String> {
         let (base, size) = base_and_size(rest).ok_or("what is read is no batch")?;
         let (batch, behind) = rest.split_at(size);
         let last = last_offset(batch);
-        batches.push(Placed { base, last, hash: hash(batch) });
+        batches.push(StoredBatch { base, last, hash: hash(batch) });
         producers.add(batch);
         let epoch = log.epoch_of(Offset(base.max(start.0)));
         if epoch != Some(LeaderEpoch(leader_epoch(batch))) {
@@ -122,13 +119,13 @@ pub fn read_log(log: &Log) -> Result<FoundLog, String> {
 }
 
 /// The batches of an open log, from its log start offset.
-pub fn batches(log: &Log) -> Result<Vec<Placed>, String> {
+pub fn batches(log: &Log) -> Result<Vec<StoredBatch>, String> {
     let bytes = read_from(log, log.log_start())?;
     let mut batches = Vec::new();
     let mut rest = bytes.as_slice();
     while let Some((base, size)) = base_and_size(rest) {
         let (batch, behind) = rest.split_at(size);
-        batches.push(Placed { base, last: last_offset(batch), hash: hash(batch) });
+        batches.push(StoredBatch { base, last: last_offset(batch), hash: hash(batch) });
         rest = behind;
     }
     Ok(batches)

@@ -2,11 +2,11 @@
 //! guarantees given so far.
 
 use crate::common::Spec;
-use crate::model::{Model, Placed, compare};
+use crate::model::{Model, StoredBatch, compare};
 use crate::random::Random;
 use crate::recover::{self, NOW_MS, hash};
 use headwater_log::{
-    AppendError, AppendOptions, Cleaning, CleaningStep, Fate, KeyMap, Log, LogConfig, LogFolder,
+    AppendError, AppendOptions, Cleaning, CleaningStep, Fate, KeyMap, Log, LogConfig, LogDir,
     LogIdentity, MemoryDisk, Origin, PartitionCheckpoint, SyncPlan, Taken, Trace,
 };
 use headwater_types::{EndOffset, LeaderEpoch, Offset, PartitionIndex, Uuid};
@@ -31,7 +31,7 @@ pub struct Run {
 /// A log directory in use.
 pub struct World {
     pub disk: MemoryDisk,
-    pub folder: Option<LogFolder>,
+    pub log_dir: Option<LogDir>,
     pub logs: BTreeMap<LogIdentity, Log>,
     pub model: Model,
     pub marks: Vec<Mark>,
@@ -71,7 +71,7 @@ impl World {
         let first = Mark { model: Model::default(), stricter: false };
         Self {
             disk,
-            folder: None,
+            log_dir: None,
             logs: BTreeMap::new(),
             model: Model::default(),
             marks: vec![first],
@@ -127,7 +127,7 @@ impl World {
             if log.failure().is_none() {
                 continue;
             }
-            let name = identity.folder_name();
+            let name = identity.dir_name();
             let before = log.durable_end();
             let batch = vec![crate::common::records(1, 1).valid()];
             let options = AppendOptions::default();
@@ -148,7 +148,7 @@ impl World {
     }
 
     /// Records the current model as the expectation from here on.
-    fn note(&mut self, stricter: bool) {
+    fn record_expectation(&mut self, stricter: bool) {
         if self.marks.is_empty() {
             return;
         }
@@ -156,16 +156,16 @@ impl World {
         self.marks.push(Mark { model: self.model.clone(), stricter });
     }
 
-    pub fn loosened(&mut self) {
-        self.note(false);
+    pub fn record_relaxed(&mut self) {
+        self.record_expectation(false);
     }
 
-    pub fn promised(&mut self) {
-        self.note(true);
+    pub fn record_guaranteed(&mut self) {
+        self.record_expectation(true);
     }
 
-    pub fn folder(&self) -> &LogFolder {
-        self.folder.as_ref().expect("the folder is open")
+    pub fn log_dir(&self) -> &LogDir {
+        self.log_dir.as_ref().expect("the folder is open")
     }
 
     /// Opens the log directory with all existing topics, regardless of how it was stopped.
@@ -182,20 +182,20 @@ impl World {
         if !self.failing {
             compare(&self.model, &opened.found).expect("what a killed process wrote is there");
         }
-        self.folder = Some(opened.folder);
+        self.log_dir = Some(opened.log_dir);
         self.logs = opened.logs;
         self.model.directory_id = Some(opened.found.directory_id);
         self.model.is_running = true;
         for (identity, found) in &opened.found.logs {
             let model = self.model.log_mut(identity);
-            model.settle_on(found);
+            model.narrow_to(found);
             if found.start > 0 && self.logs[identity].segments_count() == 0 {
                 // A full truncation was interrupted, so no file holds the log start offset yet.
                 model.or_empty_at.push((0, 0));
             }
         }
         self.relearn_producers();
-        self.promised();
+        self.record_guaranteed();
     }
 
     /// Resets the producers to the state that the log has for them.
@@ -215,7 +215,7 @@ impl World {
     /// Kills the process. Its writes stay in the page cache.
     pub fn kill(&mut self) {
         self.logs.clear();
-        self.folder = None;
+        self.log_dir = None;
     }
 
     /// Returns to an earlier mark, with `disk` as the state at that moment. A new recording begins there.
@@ -230,7 +230,7 @@ impl World {
 
     /// Opens a new topic's log. Nothing is on disk before the first append.
     pub fn create(&mut self, identity: &LogIdentity) {
-        let opened = self.folder().open_log(identity.clone(), Arc::clone(&self.config), NOW_MS);
+        let opened = self.log_dir().open_log(identity.clone(), Arc::clone(&self.config), NOW_MS);
         let log = match opened {
             Ok(log) => log,
             Err(error) => {
@@ -240,7 +240,7 @@ impl World {
         };
         self.logs.insert(identity.clone(), log);
         self.model.log_mut(identity);
-        self.promised();
+        self.record_guaranteed();
     }
 
     pub fn names(&self) -> Vec<LogIdentity> {
@@ -340,10 +340,10 @@ impl World {
         }
         let placed = spec.placed(log.log_end().0, self.epoch);
         let last = crate::producers::last_offset(&placed);
-        let batch = Placed { base: log.log_end().0, last, hash: hash(&placed) };
+        let batch = StoredBatch { base: log.log_end().0, last, hash: hash(&placed) };
         let model = self.model.log_mut(identity);
         model.batches.push(batch);
-        self.loosened();
+        self.record_relaxed();
         let origin = if spec.marker.is_some() { Origin::Coordinator } else { Origin::Client };
         let log = self.logs.get_mut(identity).expect("it was there");
         let appended = log.append_as_leader(
@@ -371,7 +371,7 @@ impl World {
         if plans.is_empty() {
             return true;
         }
-        let task = self.folder().commit_task(plans.iter().map(|(_, plan)| plan));
+        let task = self.log_dir().commit_task(plans.iter().map(|(_, plan)| plan));
         meanwhile(self);
         let disk = self.disk.clone();
         let result = headwater_log::Disk::run(&disk, &task);
@@ -402,7 +402,7 @@ impl World {
             }
         }
         if more {
-            self.promised();
+            self.record_guaranteed();
         }
     }
 
@@ -430,7 +430,7 @@ impl World {
         let high_watermark = log.durable_end();
         let model = self.model.log_mut(identity);
         model.start_max = model.start_max.max(high_watermark.0);
-        self.loosened();
+        self.record_relaxed();
         let now_ms = self.now_ms;
         let log = self.logs.get_mut(identity).expect("it was there");
         log.set_config(Arc::new(config));
@@ -440,7 +440,7 @@ impl World {
         if self.check(outcome) {
             self.model.log_mut(identity).start_max = start;
         }
-        self.promised();
+        self.record_guaranteed();
         self.acknowledge();
     }
 
@@ -465,7 +465,7 @@ impl World {
                 match cleaning.step(&mut map, 1, self.now_ms) {
                     Ok(CleaningStep::More { .. }) => {}
                     Ok(CleaningStep::Ready { .. })
-                        if self.take(identity, &mut cleaning, &mut map) => {}
+                        if self.swap_cleaned(identity, &mut cleaning, &mut map) => {}
                     Ok(CleaningStep::Ready { .. }) => break,
                     Err(error) => {
                         self.check::<(), _>(Err(error));
@@ -484,8 +484,13 @@ impl World {
 
     /// Swaps the compacted segments into a log. It holds the old batches before the swap and the new ones after it.
     /// Returns whether there is more to do.
-    fn take(&mut self, identity: &LogIdentity, cleaning: &mut Cleaning, map: &mut KeyMap) -> bool {
-        self.loosened();
+    fn swap_cleaned(
+        &mut self,
+        identity: &LogIdentity,
+        cleaning: &mut Cleaning,
+        map: &mut KeyMap,
+    ) -> bool {
+        self.record_relaxed();
         let now_ms = self.now_ms;
         let log = self.logs.get_mut(identity).expect("it was there");
         let mut taken = log.take_cleaned(cleaning, now_ms);
@@ -498,7 +503,7 @@ impl World {
         }
         let goes_on = matches!(taken, Ok(Taken::More));
         if !self.check(taken) {
-            self.may_be_taken(identity);
+            self.handle_swap_failure(identity);
             return false;
         }
         let batches = recover::batches(&self.logs[identity]).expect("it can be read");
@@ -506,13 +511,13 @@ impl World {
             mark.model.log_mut(identity).or_batches = Some(batches.clone());
         }
         self.model.log_mut(identity).batches = batches;
-        self.promised();
+        self.record_guaranteed();
         goes_on
     }
 
     /// Handles a sync failure during the swap of compacted segments, which fails the log. Recovery may find either the
     /// old batches, or those that result if all writes reached the disk.
-    fn may_be_taken(&mut self, identity: &LogIdentity) {
+    fn handle_swap_failure(&mut self, identity: &LogIdentity) {
         let all_kept = self.disk.crash(|_| Fate::Kept);
         let opened = recover::open(&all_kept, std::slice::from_ref(identity), &self.config, 0xac);
         if let Ok(mut opened) = opened
@@ -531,7 +536,7 @@ impl World {
         let before = start + 1 + self.random.below((end.0 - start) as usize) as i64;
         let model = self.model.log_mut(identity);
         model.start_max = before;
-        self.loosened();
+        self.record_relaxed();
         let log = self.logs.get_mut(identity).expect("it was there");
         log.delete_records(Offset(before), end).expect("it is within the log");
     }
@@ -558,7 +563,7 @@ impl World {
             // The deleted records before the log start are removed too, last first.
             model.durable = model.durable.min(model.start_min);
         }
-        self.loosened();
+        self.record_relaxed();
         let now_ms = self.now_ms;
         let log = self.logs.get_mut(identity).expect("it was there");
         let truncated = log.truncate_to(EndOffset(to), now_ms);
@@ -569,10 +574,10 @@ impl World {
         let model = self.model.log_mut(identity);
         model.batches = kept;
         model.durable = end;
-        self.promised();
+        self.record_guaranteed();
         self.checkpoint();
         self.model.log_mut(identity).or_empty_at.clear();
-        self.promised();
+        self.record_guaranteed();
         self.relearn_producers();
     }
 
@@ -587,7 +592,7 @@ impl World {
         model.or_empty_at.push((model.start_min, model.start_max));
         model.or_empty_at.push((start, start));
         model.durable = model.start_min.min(start);
-        self.loosened();
+        self.record_relaxed();
         let log = self.logs.get_mut(identity).expect("it was there");
         let truncated = log.truncate_fully_and_start_at(Offset(start), now_ms);
         if !self.check(truncated) {
@@ -599,12 +604,12 @@ impl World {
         model.batches.clear();
         (model.durable, model.start_min) = (start.min(model.start_min), start.min(model.start_min));
         model.start_max = start.max(model.start_max);
-        self.promised();
+        self.record_guaranteed();
         self.checkpoint();
         let model = self.model.log_mut(identity);
         model.or_empty_at.clear();
         (model.durable, model.start_min, model.start_max) = (start, start, start);
-        self.promised();
+        self.record_guaranteed();
         self.relearn_producers();
     }
 
@@ -621,20 +626,20 @@ impl World {
     /// Writes the checkpoints, which makes every log start offset durable.
     pub fn checkpoint(&mut self) -> bool {
         let logs: Vec<_> = self.logs.values().map(Self::checkpoint_of).collect();
-        let written = self.folder().write_checkpoints(&logs);
+        let written = self.log_dir().write_checkpoints(&logs);
         if !self.check(written) {
             return false;
         }
-        self.promise_starts();
+        self.guarantee_log_starts();
         true
     }
 
-    fn promise_starts(&mut self) {
+    fn guarantee_log_starts(&mut self) {
         for (identity, log) in &self.logs {
             let model = self.model.log_mut(identity);
             model.start_min = model.start_min.max(log.log_start().0);
         }
-        self.promised();
+        self.record_guaranteed();
     }
 
     /// Shuts down cleanly.
@@ -646,13 +651,13 @@ impl World {
         self.acknowledge();
         let logs: Vec<_> = self.logs.values().map(Self::checkpoint_of).collect();
         self.allow_clean_stop();
-        let closed = self.folder().close_clean(&logs, 7);
+        let closed = self.log_dir().close_clean(&logs, 7);
         if self.check(closed) {
             // A clean shutdown guarantees all records, regardless of the log's durable end.
             for (identity, log) in &self.logs {
                 self.model.log_mut(identity).durable = log.log_end().0;
             }
-            self.promise_starts();
+            self.guarantee_log_starts();
             self.kill();
         }
     }
@@ -660,22 +665,22 @@ impl World {
     /// From here on, the next startup may detect a clean shutdown.
     pub fn allow_clean_stop(&mut self) {
         self.model.is_running = false;
-        self.loosened();
+        self.record_relaxed();
     }
 
     /// Deletes the topic. Its log is not opened again.
     pub fn delete(&mut self, identity: &LogIdentity) {
         self.model.logs.remove(identity);
-        self.loosened();
+        self.record_relaxed();
         self.uniques += 1;
         let unique = Uuid([0xd0 | self.uniques; 16]);
-        self.folder().will_delete(identity.topic_id, identity.partition);
+        self.log_dir().will_delete(identity.topic_id, identity.partition);
         self.logs.remove(identity);
-        let deleted = self.folder().delete_log(identity, unique);
+        let deleted = self.log_dir().delete_log(identity, unique);
         if self.check(deleted) {
             self.model.deleted.insert(identity.clone());
         }
-        self.promised();
+        self.record_guaranteed();
     }
 
     /// A new topic takes over the name. The old topic is now unknown, and its directory must be kept.
@@ -684,13 +689,13 @@ impl World {
         self.logs.remove(identity);
         self.model.logs.remove(identity);
         self.model.strays.insert(identity.clone());
-        self.promised();
+        self.record_guaranteed();
         self.create(by);
     }
 
     /// Removes the files that are marked for deletion.
     pub fn remove_deleted(&mut self) {
-        let removed = self.folder().remove_deleted();
+        let removed = self.log_dir().remove_deleted();
         self.check(removed);
     }
 }

@@ -8,7 +8,7 @@ use headwater_types::*;
 #[test]
 fn appends_assign_offsets_and_reads_return_the_same_bytes() {
     let (disk, mut log) = new_log(small());
-    assert!(disk.list(&folder()).is_err(), "no files before the first append");
+    assert!(disk.list(&partition_dir()).is_err(), "no files before the first append");
     let first = append(&mut log, &records(3, 10)).unwrap();
     assert_eq!((first.first, first.last, first.end), (Offset(0), Offset(2), EndOffset(3)));
     let second = append(&mut log, &records(1, 1500)).unwrap();
@@ -312,7 +312,7 @@ fn a_full_index_rolls_the_segment() {
 fn a_log_may_be_shared_between_threads() {
     fn check<T: Send + Sync>() {}
     check::<Log>();
-    check::<LogFolder>();
+    check::<LogDir>();
     check::<SyncPlan>();
 }
 

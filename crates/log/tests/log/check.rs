@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// Producers, transactions and plain records over several segments, closed cleanly.
-fn filled() -> (MemoryDisk, Surroundings) {
+fn filled() -> (MemoryDisk, CheckpointedState) {
     let (disk, mut log) = new_log(small());
     for n in 0..14 {
         append(&mut log, &from_producer(1, 0, n * 2, 2)).unwrap();
@@ -19,21 +19,21 @@ fn filled() -> (MemoryDisk, Surroundings) {
     }
     assert!(log.segments_count() > 3);
     let known = log.close_clean().unwrap();
-    let around = Surroundings {
+    let checkpointed_state = CheckpointedState {
         clean_stop: true,
         recovery_point: Some(known.recovery_point),
         log_start: known.log_start,
         high_watermark: None,
     };
-    (disk, around)
+    (disk, checkpointed_state)
 }
 
 #[test]
 fn a_compacted_log_has_no_findings() {
-    let (disk, around) = filled();
+    let (disk, checkpointed_state) = filled();
     let known = Checkpointed {
-        recovery_point: around.recovery_point.unwrap(),
-        known_end: around.recovery_point.unwrap(),
+        recovery_point: checkpointed_state.recovery_point.unwrap(),
+        known_end: checkpointed_state.recovery_point.unwrap(),
         ..Default::default()
     };
     let config = LogConfig { cleanup_compact: true, ..small() };
@@ -45,13 +45,16 @@ fn a_compacted_log_has_no_findings() {
     log.tidy_up(i64::MAX, log.log_end()).unwrap();
     while disk.run_submitted().is_some() {}
     log.close_clean().unwrap();
-    assert_eq!(check(&disk, &around).findings, []);
+    assert_eq!(check(&disk, &checkpointed_state).findings, []);
 }
 
-fn check(disk: &MemoryDisk, around: &Surroundings) -> PartitionReport {
+fn check(disk: &MemoryDisk, checkpointed_state: &CheckpointedState) -> PartitionReport {
     let deep = CheckOptions { deep: true };
     let mut bytes = 0;
-    let report = check_partition(disk, &folder(), around, deep, &mut |more| bytes += more).unwrap();
+    let report = check_partition(disk, &partition_dir(), checkpointed_state, deep, &mut |more| {
+        bytes += more
+    })
+    .unwrap();
     assert_eq!(bytes, report.bytes, "progress reaches the end");
     report
 }
@@ -71,8 +74,8 @@ fn change(disk: &MemoryDisk, path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
 }
 
 fn files(disk: &MemoryDisk, ending: &str) -> Vec<PathBuf> {
-    let entries = disk.list(&folder()).unwrap().into_iter();
-    entries.filter(|e| e.name.ends_with(ending)).map(|e| folder().join(e.name)).collect()
+    let entries = disk.list(&partition_dir()).unwrap().into_iter();
+    entries.filter(|e| e.name.ends_with(ending)).map(|e| partition_dir().join(e.name)).collect()
 }
 
 /// Position, first and last offset of each batch of a segment.
@@ -100,8 +103,8 @@ fn contents(disk: &MemoryDisk) -> Vec<Vec<u8>> {
 }
 
 fn everything(disk: &MemoryDisk) -> Vec<(String, Vec<u8>)> {
-    let entries = disk.list(&folder()).unwrap().into_iter();
-    entries.map(|e| (e.name.clone(), read(disk, &folder().join(e.name)))).collect()
+    let entries = disk.list(&partition_dir()).unwrap().into_iter();
+    entries.map(|e| (e.name.clone(), read(disk, &partition_dir().join(e.name)))).collect()
 }
 
 fn meanings(report: &PartitionReport) -> Vec<Meaning> {
@@ -114,12 +117,12 @@ fn range(finding: &Finding) -> (i64, Option<i64>) {
 }
 
 /// Repairs the log, then checks that a second repair changes nothing and that the log opens.
-fn repair(disk: &MemoryDisk, around: &Surroundings) -> PartitionReport {
-    let plan = plan_repair(disk, &folder(), around, &mut |_| {}).unwrap();
+fn repair(disk: &MemoryDisk, checkpointed_state: &CheckpointedState) -> PartitionReport {
+    let plan = plan_repair(disk, &partition_dir(), checkpointed_state, &mut |_| {}).unwrap();
     assert!(!plan.steps().is_empty());
     let after = plan.execute(disk, &mut |_| {}).unwrap();
     let before = everything(disk);
-    let again = plan_repair(disk, &folder(), around, &mut |_| {}).unwrap();
+    let again = plan_repair(disk, &partition_dir(), checkpointed_state, &mut |_| {}).unwrap();
     assert_eq!(again.steps(), [], "a second repair has nothing to do");
     again.execute(disk, &mut |_| {}).unwrap();
     assert!(everything(disk) == before, "it changes nothing");
@@ -133,18 +136,18 @@ fn repair(disk: &MemoryDisk, around: &Surroundings) -> PartitionReport {
 
 #[test]
 fn an_intact_log_has_no_findings() {
-    let (disk, around) = filled();
-    let report = check(&disk, &around);
+    let (disk, checkpointed_state) = filled();
+    let report = check(&disk, &checkpointed_state);
     assert_eq!(report.findings, []);
     assert_eq!((report.first, report.end), (Offset(0), EndOffset(14 * 7)));
     assert_eq!(report.records, Some(14 * 7));
     assert_eq!(report.batches, 14 * 4);
     assert_eq!(report.partition, Some(("orders".to_owned(), PartitionIndex(3))));
     assert_eq!(report.topic_id, Some(Uuid([7; 16])));
-    let plan = plan_repair(&disk, &folder(), &around, &mut |_| {}).unwrap();
+    let plan = plan_repair(&disk, &partition_dir(), &checkpointed_state, &mut |_| {}).unwrap();
     assert_eq!(plan.steps(), []);
     // There are no findings either if the kind of shutdown is unknown.
-    assert_eq!(check(&disk, &Surroundings::default()).findings, []);
+    assert_eq!(check(&disk, &CheckpointedState::default()).findings, []);
 }
 
 #[test]
@@ -154,28 +157,28 @@ fn a_log_that_is_being_written_has_no_findings() {
         append(&mut log, &from_producer(1, 0, n * 2, 2)).unwrap();
         append(&mut log, &records(3, 60)).unwrap();
         log.begin_leadership(LeaderEpoch(0)).unwrap();
-        assert_eq!(check(&disk, &Surroundings::default()).findings, [], "{n}");
+        assert_eq!(check(&disk, &CheckpointedState::default()).findings, [], "{n}");
     }
 }
 
 #[test]
 fn a_flipped_bit_in_the_middle_loses_only_its_batch() {
-    let (disk, around) = filled();
+    let (disk, checkpointed_state) = filled();
     let whole = contents(&disk);
     for segment in [0, 1] {
-        let (disk, around) = (disk.crash(|_| Fate::Kept), around);
+        let (disk, checkpointed_state) = (disk.crash(|_| Fate::Kept), checkpointed_state);
         let file = files(&disk, ".log")[segment].clone();
         let (position, size, base, last) = batches(&disk, &file)[1];
         let lost = read(&disk, &file)[position..position + size].to_vec();
         change(&disk, &file, |bytes| bytes[position + 70] ^= 1);
         let damaged = read(&disk, &file)[position..position + size].to_vec();
-        let report = check(&disk, &around);
+        let report = check(&disk, &checkpointed_state);
         assert_eq!(meanings(&report), [Meaning::Damaged], "{:?}", report.findings);
         let finding = &report.findings[0];
         assert_eq!((&finding.file, finding.position), (&file, Some(position as u64)));
         assert_eq!(range(finding), (base, Some(last + 1)));
         assert_eq!(finding.problem, "its checksum is wrong");
-        let after = repair(&disk, &around);
+        let after = repair(&disk, &checkpointed_state);
         assert_eq!(meanings(&after), [Meaning::KeptAside]);
         assert_eq!(after.gaps, 1);
         let kept = format!("{}.damaged-{position}", file.display());
@@ -187,7 +190,7 @@ fn a_flipped_bit_in_the_middle_loses_only_its_batch() {
 
 #[test]
 fn a_corrupt_header_is_inferred_from_the_adjacent_batches() {
-    let (disk, around) = filled();
+    let (disk, checkpointed_state) = filled();
     let whole = contents(&disk);
     // Base offset, length, epoch, format: the checksum covers none of them.
     for (at, bit) in [(7, 1), (7, 0x40), (5, 1), (11, 4), (9, 1), (15, 2), (12, 1), (16, 1)] {
@@ -198,13 +201,13 @@ fn a_corrupt_header_is_inferred_from_the_adjacent_batches() {
             let number = if number == 2 { all.len() - 1 } else { number };
             let (position, _, base, last) = all[number];
             change(&disk, &file, |bytes| bytes[position + at] ^= bit);
-            let report = check(&disk, &around);
+            let report = check(&disk, &checkpointed_state);
             let place = format!("byte {at}, batch {number}: {:?}", report.findings);
             assert_eq!(meanings(&report), [Meaning::WrongHeader], "{place}");
             let finding = &report.findings[0];
             assert_eq!(finding.position, Some(position as u64), "{place}");
             assert_eq!(range(finding), (base, Some(last + 1)), "{place}");
-            repair(&disk, &around);
+            repair(&disk, &checkpointed_state);
             assert!(contents(&disk) == whole, "{place}: nothing is lost");
         }
     }
@@ -212,12 +215,12 @@ fn a_corrupt_header_is_inferred_from_the_adjacent_batches() {
 
 #[test]
 fn zeros_over_several_batches_lose_only_those_batches() {
-    let (disk, around) = filled();
+    let (disk, checkpointed_state) = filled();
     let file = files(&disk, ".log")[1].clone();
     let all = batches(&disk, &file);
     let (from, to) = (all[1].0 + 20, all[3].0 + 30);
     change(&disk, &file, |bytes| bytes[from..to].fill(0));
-    let report = check(&disk, &around);
+    let report = check(&disk, &checkpointed_state);
     let places: Vec<_> = report.findings.iter().map(|one| (one.position, range(one))).collect();
     let (first, behind) = (all[1], all[4]);
     assert_eq!(meanings(&report)[0], Meaning::Damaged);
@@ -226,34 +229,37 @@ fn zeros_over_several_batches_lose_only_those_batches() {
     let end: u64 = report.findings.iter().map(|one| one.bytes.unwrap()).sum();
     assert_eq!(end, (behind.0 - first.0) as u64, "up to the next whole batch: {places:?}");
     assert_eq!(places.last().unwrap().1.1, Some(behind.2), "{places:?}");
-    let after = repair(&disk, &around);
+    let after = repair(&disk, &checkpointed_state);
     assert_eq!(after.severity(), Some(Severity::Note), "{:?}", after.findings);
     assert_eq!(after.batches, 14 * 4 - 3);
 }
 
 #[test]
 fn a_torn_tail_is_harmless_beyond_the_recovery_point_and_damage_below() {
-    let (disk, around) = filled();
+    let (disk, checkpointed_state) = filled();
     let file = files(&disk, ".log").pop().unwrap();
     let (position, size, base, last) = *batches(&disk, &file).last().unwrap();
     for cut in [1, size / 2, size - 1] {
         let disk = disk.crash(|_| Fate::Kept);
         change(&disk, &file, |bytes| bytes.truncate(position + size - cut));
-        let unclean =
-            Surroundings { clean_stop: false, recovery_point: Some(EndOffset(base)), ..around };
+        let unclean = CheckpointedState {
+            clean_stop: false,
+            recovery_point: Some(EndOffset(base)),
+            ..checkpointed_state
+        };
         let report = check(&disk, &unclean);
         assert_eq!(meanings(&report)[0], Meaning::TornTail, "{:?}", report.findings);
         assert_eq!(report.findings[0].position, Some(position as u64));
         assert_eq!(range(&report.findings[0]), (base, None));
         assert_eq!(report.severity(), Some(Severity::Minor));
-        let report = check(&disk, &around);
+        let report = check(&disk, &checkpointed_state);
         assert_eq!(meanings(&report)[0], Meaning::Damaged, "{:?}", report.findings);
         assert_eq!(range(&report.findings[0]), (base, Some(last + 1)));
         repair(&disk, &unclean);
     }
     // After a truncation between two batches, no batch is corrupt, but one is missing.
     change(&disk, &file, |bytes| bytes.truncate(position));
-    let report = check(&disk, &around);
+    let report = check(&disk, &checkpointed_state);
     assert!(meanings(&report).contains(&Meaning::Missing), "{:?}", report.findings);
     let missing = report.findings.iter().find(|one| one.meaning == Meaning::Missing).unwrap();
     assert_eq!((missing.position, range(missing)), (Some(position as u64), (base, Some(last + 1))));
@@ -261,18 +267,18 @@ fn a_torn_tail_is_harmless_beyond_the_recovery_point_and_damage_below() {
 
 #[test]
 fn a_damaged_transaction_index_checksum_is_rebuilt() {
-    let (disk, around) = filled();
+    let (disk, checkpointed_state) = filled();
     let file = files(&disk, ".txncrc").remove(0);
     let sound = read(&disk, &file);
     change(&disk, &file, |bytes| bytes[11] ^= 1);
-    assert_eq!(meanings(&check(&disk, &around)), [Meaning::Rebuildable]);
-    assert_eq!(repair(&disk, &around).findings, []);
+    assert_eq!(meanings(&check(&disk, &checkpointed_state)), [Meaning::Rebuildable]);
+    assert_eq!(repair(&disk, &checkpointed_state).findings, []);
     assert_eq!(read(&disk, &file), sound);
 }
 
 #[test]
 fn inconsistent_indexes_snapshots_and_epochs_are_rebuilt() {
-    let (disk, around) = filled();
+    let (disk, checkpointed_state) = filled();
     let sound = everything(&disk);
     let kinds = [".index", ".timeindex", ".txnindex", ".snapshot", "leader-epoch-checkpoint"];
     for kind in kinds {
@@ -294,11 +300,11 @@ fn inconsistent_indexes_snapshots_and_epochs_are_rebuilt() {
                     _ if kind == ".snapshot" => continue,
                     _ => disk.run(&DiskTask::Unlink(file.clone())).unwrap(),
                 }
-                let report = check(&disk, &around);
+                let report = check(&disk, &checkpointed_state);
                 let place = format!("{}, {how}: {:?}", file.display(), report.findings);
                 assert_eq!(meanings(&report), [Meaning::Rebuildable], "{place}");
                 assert_eq!(report.findings[0].file, file, "{place}");
-                let after = repair(&disk, &around);
+                let after = repair(&disk, &checkpointed_state);
                 assert_eq!(after.findings, [], "{place}");
                 let now: Vec<_> = everything(&disk).into_iter().map(|(name, _)| name).collect();
                 let then: Vec<_> = sound.iter().map(|(name, _)| name.clone()).collect();
@@ -310,10 +316,10 @@ fn inconsistent_indexes_snapshots_and_epochs_are_rebuilt() {
 
 #[test]
 fn a_log_whose_first_records_were_deleted_has_no_findings() {
-    let (disk, around) = filled();
+    let (disk, checkpointed_state) = filled();
     let known = Checkpointed {
-        recovery_point: around.recovery_point.unwrap(),
-        known_end: around.recovery_point.unwrap(),
+        recovery_point: checkpointed_state.recovery_point.unwrap(),
+        known_end: checkpointed_state.recovery_point.unwrap(),
         ..Default::default()
     };
     let mut log = open_on(&disk, small(), OpenKind::AfterCleanStop(known)).unwrap();
@@ -321,59 +327,59 @@ fn a_log_whose_first_records_were_deleted_has_no_findings() {
     log.delete_records(Offset(5), log.log_end()).unwrap();
     assert_eq!(log.log_start(), Offset(5));
     let known = log.close_clean().unwrap();
-    let around = Surroundings { log_start: known.log_start, ..around };
-    assert_eq!(check(&disk, &around).findings, []);
+    let checkpointed_state = CheckpointedState { log_start: known.log_start, ..checkpointed_state };
+    assert_eq!(check(&disk, &checkpointed_state).findings, []);
 }
 
 #[test]
 fn leftover_files_are_reported_and_removed() {
-    let (disk, around) = filled();
+    let (disk, checkpointed_state) = filled();
     let log = files(&disk, ".log")[1].clone();
     let name = |suffix: &str| PathBuf::from(format!("{}{suffix}", log.display()));
     // A broker keeps `.deleted` files for a while, so they are not reported.
     write(&disk, &name(".deleted"), b"x");
     write(&disk, &name(".cleaned"), b"x");
-    write(&disk, &folder().join("partition.metadata.tmp"), b"x");
-    write(&disk, &folder().join("00000000000000004711.index"), b"");
+    write(&disk, &partition_dir().join("partition.metadata.tmp"), b"x");
+    write(&disk, &partition_dir().join("00000000000000004711.index"), b"");
     write(&disk, &name(".damaged-17"), b"xy");
-    let report = check(&disk, &around);
+    let report = check(&disk, &checkpointed_state);
     let mut found = meanings(&report);
     found.sort();
     let left = Meaning::Leftover;
     assert_eq!(found, [Meaning::KeptAside, left, left, left], "{:?}", report.findings);
     let kept = report.findings.iter().find(|one| one.meaning == Meaning::KeptAside).unwrap();
     assert_eq!((kept.position, kept.bytes), (Some(17), Some(2)));
-    let after = repair(&disk, &around);
+    let after = repair(&disk, &checkpointed_state);
     assert_eq!(meanings(&after), [Meaning::KeptAside]);
 }
 
 #[test]
 fn an_interrupted_swap_is_completed() {
-    let (disk, around) = filled();
+    let (disk, checkpointed_state) = filled();
     let whole = contents(&disk);
     let log = files(&disk, ".log")[1].clone();
     let swap = PathBuf::from(format!("{}.swap", log.display()));
     write(&disk, &swap, &read(&disk, &log));
     change(&disk, &log, |bytes| bytes[90] ^= 1);
-    assert_eq!(check(&disk, &around).severity(), Some(Severity::Damage));
-    let after = repair(&disk, &around);
+    assert_eq!(check(&disk, &checkpointed_state).severity(), Some(Severity::Damage));
+    let after = repair(&disk, &checkpointed_state);
     assert_eq!(after.findings, []);
     assert!(contents(&disk) == whole);
 }
 
 #[test]
 fn unreadable_partition_metadata_is_reported_and_not_repaired() {
-    let (disk, around) = filled();
-    write(&disk, &folder().join("partition.metadata"), b"version: 7\n");
-    let report = check(&disk, &around);
+    let (disk, checkpointed_state) = filled();
+    write(&disk, &partition_dir().join("partition.metadata"), b"version: 7\n");
+    let report = check(&disk, &checkpointed_state);
     assert_eq!(meanings(&report), [Meaning::Damaged]);
-    let plan = plan_repair(&disk, &folder(), &around, &mut |_| {}).unwrap();
+    let plan = plan_repair(&disk, &partition_dir(), &checkpointed_state, &mut |_| {}).unwrap();
     assert_eq!((plan.steps().len(), plan.left().len()), (0, 1), "nobody here knows it");
 }
 
 #[test]
 fn malformed_records_with_a_valid_checksum_are_reported_and_kept() {
-    let (disk, around) = filled();
+    let (disk, checkpointed_state) = filled();
     let file = files(&disk, ".log")[0].clone();
     let (position, size, base, last) = batches(&disk, &file)[1];
     change(&disk, &file, |bytes| {
@@ -382,10 +388,10 @@ fn malformed_records_with_a_valid_checksum_are_reported_and_kept() {
         let crc = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, checked) as u32;
         bytes[position + 17..position + 21].copy_from_slice(&crc.to_be_bytes());
     });
-    let report = check(&disk, &around);
+    let report = check(&disk, &checkpointed_state);
     assert_eq!(meanings(&report), [Meaning::Unreadable], "{:?}", report.findings);
     assert_eq!(range(&report.findings[0]), (base, Some(last + 1)));
-    let plan = plan_repair(&disk, &folder(), &around, &mut |_| {}).unwrap();
+    let plan = plan_repair(&disk, &partition_dir(), &checkpointed_state, &mut |_| {}).unwrap();
     assert_eq!(plan.steps(), [], "they are what was appended");
 }
 
@@ -397,12 +403,12 @@ fn a_single_segment_can_be_checked() {
     let report = check_segment(&disk, &file, deep, &mut |_| {}).unwrap();
     assert_eq!(report.findings, []);
     assert_eq!(report.segments, 1);
-    assert!(check_segment(&disk, &folder().join("x.log"), deep, &mut |_| {}).is_err());
+    assert!(check_segment(&disk, &partition_dir().join("x.log"), deep, &mut |_| {}).is_err());
 }
 
 #[test]
 fn a_repair_can_be_repeated_after_a_power_loss_at_any_step() {
-    let (disk, around) = filled();
+    let (disk, checkpointed_state) = filled();
     let file = files(&disk, ".log")[1].clone();
     let all = batches(&disk, &file);
     change(&disk, &file, |bytes| bytes[all[2].0 + 80] ^= 1);
@@ -410,14 +416,16 @@ fn a_repair_can_be_repeated_after_a_power_loss_at_any_step() {
     change(&disk, &files(&disk, ".timeindex")[0], |bytes| bytes[3] ^= 1);
     let disk = disk.crash(|_| Fate::Kept);
     let clean = disk.crash(|_| Fate::Kept);
-    let plan = |disk: &MemoryDisk| plan_repair(disk, &folder(), &around, &mut |_| {}).unwrap();
+    let plan = |disk: &MemoryDisk| {
+        plan_repair(disk, &partition_dir(), &checkpointed_state, &mut |_| {}).unwrap()
+    };
     plan(&clean).execute(&clean, &mut |_| {}).unwrap();
     let expected = everything(&clean);
     for stop in 1.. {
         let broken = disk.crash(|_| Fate::Kept);
         let from = broken.operations() + stop;
         broken.plan_failures(|plan| plan.all_from = Some(from));
-        let failed = plan_repair(&broken, &folder(), &around, &mut |_| {})
+        let failed = plan_repair(&broken, &partition_dir(), &checkpointed_state, &mut |_| {})
             .and_then(|plan| plan.execute(&broken, &mut |_| {}))
             .is_err();
         for fate in [Fate::Lost, Fate::Kept] {
@@ -436,9 +444,9 @@ fn a_repair_can_be_repeated_after_a_power_loss_at_any_step() {
     }
 }
 
-fn open_folder(disk: &MemoryDisk) -> LogFolder {
-    let options = FolderOptions::new(BrokerId(1), None, Uuid([9; 16]));
-    LogFolder::open(Arc::new(disk.clone()), Path::new("/data"), options).unwrap()
+fn open_log_dir(disk: &MemoryDisk) -> LogDir {
+    let options = LogDirOptions::new(BrokerId(1), None, Uuid([9; 16]));
+    LogDir::open(Arc::new(disk.clone()), Path::new("/data"), options).unwrap()
 }
 
 #[test]
@@ -446,7 +454,7 @@ fn the_journal_does_not_expect_records_that_a_repair_removed() {
     let disk = memory_disk();
     let config = Arc::new(small());
     let of = |partition| LogIdentity { partition: PartitionIndex(partition), ..identity() };
-    let before = open_folder(&disk);
+    let before = open_log_dir(&disk);
     let mut logs: Vec<Log> = [3, 4, 5]
         .map(|partition| before.open_log(of(partition), Arc::clone(&config), T0).unwrap())
         .into();
@@ -462,16 +470,16 @@ fn the_journal_does_not_expect_records_that_a_repair_removed() {
     }
     // Lose power twice. The journal is replayed after the first loss.
     let disk = disk.crash(|_| Fate::Lost);
-    drop(open_folder(&disk));
+    drop(open_log_dir(&disk));
     let disk = disk.crash(|_| Fate::Lost);
     let file = files(&disk, ".log")[0].clone();
     let (position, ..) = *batches(&disk, &file).last().unwrap();
     change(&disk, &file, |bytes| bytes[position + 80] ^= 1);
     let disk = disk.crash(|_| Fate::Kept);
     {
-        let opened = open_folder(&disk);
-        let around = Surroundings::default();
-        let plan = plan_repair(&disk, &folder(), &around, &mut |_| {}).unwrap();
+        let opened = open_log_dir(&disk);
+        let checkpointed_state = CheckpointedState::default();
+        let plan = plan_repair(&disk, &partition_dir(), &checkpointed_state, &mut |_| {}).unwrap();
         let mended = plan.execute(&disk, &mut |_| {}).unwrap();
         assert_eq!(mended.end, EndOffset(4));
         opened.forget_end(&identity()).unwrap();
@@ -481,7 +489,7 @@ fn the_journal_does_not_expect_records_that_a_repair_removed() {
     // Add a torn write at the position of the lost batch.
     change(&disk, &file, |bytes| bytes.extend([7; 50]));
     let disk = disk.crash(|_| Fate::Kept);
-    let opened = open_folder(&disk);
+    let opened = open_log_dir(&disk);
     let log = opened.open_log(identity(), config, T0).unwrap();
     assert_eq!(log.log_end(), EndOffset(4), "it is cut, and no damage");
 }
@@ -533,16 +541,16 @@ fn apply(bytes: &mut Vec<u8>, damage: &Damage) {
 /// Checks that after any damage a repair finishes, a second one has nothing to do, the log opens, and every untouched
 /// batch is still there.
 fn repair_damaged(damages: &[(usize, Damage)], clean: bool) -> Result<(), TestCaseError> {
-    let (disk, around) = filled();
-    let around = if clean { around } else { Surroundings::default() };
+    let (disk, checkpointed_state) = filled();
+    let checkpointed_state = if clean { checkpointed_state } else { CheckpointedState::default() };
     let mut untouched = Vec::new();
     let (mut damaged, mut touched) = (Vec::new(), Vec::new());
     let logs = files(&disk, ".log").into_iter();
     let before: Vec<_> =
         logs.map(|file| (batches(&disk, &file), read(&disk, &file), file)).collect();
     for (number, damage) in damages {
-        let entries = disk.list(&folder()).unwrap();
-        let path = folder().join(&entries[number % entries.len()].name);
+        let entries = disk.list(&partition_dir()).unwrap();
+        let path = partition_dir().join(&entries[number % entries.len()].name);
         match damage {
             Damage::Remove => disk.run(&DiskTask::Unlink(path)).unwrap(),
             damage => change(&disk, &path, |bytes| apply(bytes, damage)),
@@ -563,9 +571,9 @@ fn repair_damaged(damages: &[(usize, Damage)], clean: bool) -> Result<(), TestCa
         }));
         damaged.push(now);
     }
-    let plan = plan_repair(&disk, &folder(), &around, &mut |_| {}).unwrap();
+    let plan = plan_repair(&disk, &partition_dir(), &checkpointed_state, &mut |_| {}).unwrap();
     let after = plan.execute(&disk, &mut |_| {}).unwrap();
-    let again = plan_repair(&disk, &folder(), &around, &mut |_| {}).unwrap();
+    let again = plan_repair(&disk, &partition_dir(), &checkpointed_state, &mut |_| {}).unwrap();
     prop_assert_eq!(again.steps(), &[][..]);
     let left = contents(&disk);
     // If an intact copy of a batch overlaps this batch, the repair may keep either one.
@@ -604,22 +612,22 @@ fn repair_damaged(damages: &[(usize, Damage)], clean: bool) -> Result<(), TestCa
 /// The index of a file in its directory listing.
 fn number_of(name: &str) -> usize {
     let (disk, _) = filled();
-    disk.list(&folder()).unwrap().iter().position(|entry| entry.name == name).unwrap()
+    disk.list(&partition_dir()).unwrap().iter().position(|entry| entry.name == name).unwrap()
 }
 
 #[test]
 fn a_wrong_epoch_of_the_first_batch_does_not_spread() {
-    let (disk, around) = filled();
+    let (disk, checkpointed_state) = filled();
     let whole = contents(&disk);
     let file = files(&disk, ".log")[0].clone();
     for (at, bit) in [(12, 1), (13, 0x80), (15, 1), (15, 0x40)] {
-        for around in [around, Surroundings::default()] {
+        for checkpointed_state in [checkpointed_state, CheckpointedState::default()] {
             let disk = disk.crash(|_| Fate::Kept);
             change(&disk, &file, |bytes| bytes[at] ^= bit);
-            let report = check(&disk, &around);
+            let report = check(&disk, &checkpointed_state);
             assert_eq!(meanings(&report), [Meaning::WrongHeader], "{:?}", report.findings);
             assert_eq!(report.findings[0].position, Some(0));
-            repair(&disk, &around);
+            repair(&disk, &checkpointed_state);
             assert!(contents(&disk) == whole, "byte {at}: every batch is as it was");
         }
     }
@@ -627,13 +635,13 @@ fn a_wrong_epoch_of_the_first_batch_does_not_spread() {
 
 #[test]
 fn a_wrong_epoch_before_a_damaged_batch_does_not_spread() {
-    let (disk, around) = filled();
+    let (disk, checkpointed_state) = filled();
     let segment = files(&disk, ".log").len() - 2;
     let file = files(&disk, ".log")[segment].clone();
     let all = batches(&disk, &file);
     // Also damage the following batch. At the end of the segment, that is the next segment's first batch.
     for number in [0, 1, all.len() - 1] {
-        for around in [around, Surroundings::default()] {
+        for checkpointed_state in [checkpointed_state, CheckpointedState::default()] {
             let disk = disk.crash(|_| Fate::Kept);
             let whole = contents(&disk);
             change(&disk, &file, |bytes| bytes[all[number].0 + 14] ^= 1);
@@ -643,7 +651,7 @@ fn a_wrong_epoch_before_a_damaged_batch_does_not_spread() {
             };
             change(&disk, &behind, |bytes| bytes[at + 16] ^= 0x80);
             change(&disk, &behind, |bytes| bytes[at + 70] ^= 1);
-            repair(&disk, &around);
+            repair(&disk, &checkpointed_state);
             let left = contents(&disk);
             assert_eq!(left.len(), whole.len() - 1, "batch {number}");
             assert!(left.iter().all(|batch| whole.contains(batch)), "batch {number}");
@@ -667,7 +675,7 @@ fn a_snapshot_past_the_log_end_is_not_rebuilt() {
     // The last segment is empty, and the previous one has lost its last batch.
     let (disk, _) = filled();
     let name = "00000000000000000051.log";
-    let (last, ..) = *batches(&disk, &folder().join(name)).last().unwrap();
+    let (last, ..) = *batches(&disk, &partition_dir().join(name)).last().unwrap();
     let damages = [
         (number_of(name), Damage::Cut { at: last }),
         (number_of("00000000000000000074.log"), Damage::Cut { at: 0 }),
@@ -719,10 +727,10 @@ fn a_repair_makes_records_durable_after_a_failed_sync() {
     disk.plan_failures(|plan| plan.sync_lost = Some(next));
     assert!(log.begin_sync().unwrap().run(&disk).is_err());
     let disk = disk.kill();
-    let around = Surroundings { recovery_point, ..Surroundings::default() };
-    let plan = plan_repair(&disk, &folder(), &around, &mut |_| {}).unwrap();
+    let checkpointed_state = CheckpointedState { recovery_point, ..CheckpointedState::default() };
+    let plan = plan_repair(&disk, &partition_dir(), &checkpointed_state, &mut |_| {}).unwrap();
     assert_eq!(plan.execute(&disk, &mut |_| {}).unwrap().end, EndOffset(4));
-    assert_eq!(check(&disk.crash(|_| Fate::Lost), &around).end, EndOffset(4));
+    assert_eq!(check(&disk.crash(|_| Fate::Lost), &checkpointed_state).end, EndOffset(4));
 }
 
 /// A replica that has moved to another log directory has such snapshots.
@@ -739,9 +747,11 @@ fn a_later_snapshot_may_have_producers_of_deleted_records_that_the_first_lacks()
     });
     log.delete_records(Offset(1), EndOffset(2)).unwrap();
     log.apply_retention(T0, EndOffset(2)).unwrap();
-    let first = folder().join("00000000000000000001.snapshot");
+    let first = partition_dir().join("00000000000000000001.snapshot");
     write_whole_durably(&disk, &first, &read_whole(&copy, &first, 100).unwrap().unwrap()).unwrap();
-    let (around, options) = Default::default();
-    let report = check_partition(&disk, &folder(), &around, options, &mut |_| {}).unwrap();
+    let (checkpointed_state, options) = Default::default();
+    let report =
+        check_partition(&disk, &partition_dir(), &checkpointed_state, options, &mut |_| {})
+            .unwrap();
     assert_eq!((report.first, report.findings), (Offset(1), vec![]));
 }

@@ -166,13 +166,13 @@ pub fn memory_disk() -> MemoryDisk {
     disk.crash(|_| Fate::Kept)
 }
 
-pub fn folder() -> PathBuf {
+pub fn partition_dir() -> PathBuf {
     PathBuf::from("/data/orders-3")
 }
 
 pub fn open_on(disk: &MemoryDisk, config: LogConfig, kind: OpenKind) -> Result<Log, OpenError> {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
-    Log::open(disk, &folder(), identity(), Arc::new(config), T0, kind)
+    Log::open(disk, &partition_dir(), identity(), Arc::new(config), T0, kind)
 }
 
 pub fn new_log(config: LogConfig) -> (MemoryDisk, Log) {

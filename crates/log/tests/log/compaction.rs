@@ -188,9 +188,9 @@ fn a_producer_continues_after_its_records_are_compacted_away() {
     assert_eq!(found(&log), expect(&[(4, "a"), (5, "b")]));
     assert_gapless(&log);
     // Delete the snapshots, so that producer state must be rebuilt from the batches.
-    for file in disk.list(&folder()).unwrap() {
+    for file in disk.list(&partition_dir()).unwrap() {
         if file.name.ends_with(".snapshot") {
-            disk.run(&DiskTask::Unlink(folder().join(file.name))).unwrap();
+            disk.run(&DiskTask::Unlink(partition_dir().join(file.name))).unwrap();
         }
     }
     let mut log = open_on(&disk, compacted(), OpenKind::UNKNOWN).unwrap();
@@ -374,7 +374,7 @@ fn small_segments_are_merged_and_large_ones_are_not() {
     put(&mut log, &[("new", Some("1"))], BatchOptions::default());
     close(&mut log, &disk);
     clean(&mut log, &mut map(), NOW).unwrap();
-    let files = disk.list(&folder()).unwrap();
+    let files = disk.list(&partition_dir()).unwrap();
     let replaced = files.iter().filter(|file| file.name.ends_with(".log.deleted"));
     let replaced: Vec<&str> = replaced.map(|file| &file.name[..20]).collect();
     assert_eq!(replaced, ["00000000000000000010", "00000000000000000012"]);
@@ -401,7 +401,7 @@ fn damage_stops_the_compaction_and_nothing_else() {
     put(&mut log, &[("a", Some("1"))], BatchOptions::default());
     put(&mut log, &[("a", Some("2"))], BatchOptions::default());
     close(&mut log, &disk);
-    let path = folder().join("00000000000000000000.log");
+    let path = partition_dir().join("00000000000000000000.log");
     let file = disk.open(&path, OpenMode::ReadWrite).unwrap();
     let second = log.size_bytes() / 2;
     let mut byte = [0];
@@ -416,7 +416,8 @@ fn damage_stops_the_compaction_and_nothing_else() {
     file.write_at(&[&byte], second + 70).unwrap();
     assert_eq!(found(&log), expect(&[(0, "a"), (1, "a")]));
     put(&mut log, &[("a", Some("3"))], BatchOptions::default());
-    let left: Vec<String> = disk.list(&folder()).unwrap().into_iter().map(|one| one.name).collect();
+    let left: Vec<String> =
+        disk.list(&partition_dir()).unwrap().into_iter().map(|one| one.name).collect();
     assert!(!left.iter().any(|name| name.contains("cleaned")), "{left:?}");
 }
 
@@ -428,7 +429,7 @@ fn a_compaction_does_not_spread_a_damaged_epoch() {
         put(&mut log, &[(key, Some("1"))], BatchOptions::default());
         close(&mut log, &disk);
     }
-    assert!(disk.flip_bit(&folder().join("00000000000000000000.log"), EPOCH * 8));
+    assert!(disk.flip_bit(&partition_dir().join("00000000000000000000.log"), EPOCH * 8));
     let error = clean(&mut log, &mut map(), NOW).unwrap_err();
     let CleanError::Unreadable { offset, .. } = error else { panic!("{error}") };
     log.check_around(offset).unwrap();
@@ -646,7 +647,8 @@ fn messages_from_before_kafka_0_11_are_compacted_too() {
         old_message(6, 1, "d", Some("1")),
     ]
     .concat();
-    let file = disk.open(&folder().join("00000000000000000000.log"), OpenMode::Truncate).unwrap();
+    let file =
+        disk.open(&partition_dir().join("00000000000000000000.log"), OpenMode::Truncate).unwrap();
     file.write_at(&[&bytes], 0).unwrap();
     file.sync().unwrap();
     let known = Checkpointed {
@@ -690,7 +692,9 @@ fn a_check_accepts_an_index_that_names_compacted_records() {
     clean(&mut log, &mut map(), NOW).unwrap();
     close(&mut log, &disk);
     assert_eq!(found(&log), []);
-    let (around, options) = Default::default();
-    let report = check::check_partition(&disk, &folder(), &around, options, &mut |_| {}).unwrap();
+    let (checkpointed_state, options) = Default::default();
+    let report =
+        check::check_partition(&disk, &partition_dir(), &checkpointed_state, options, &mut |_| {})
+            .unwrap();
     assert_eq!(report.findings, []);
 }

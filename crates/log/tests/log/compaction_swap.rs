@@ -109,7 +109,8 @@ fn with_far_offsets(keys: &[(i64, &str)]) -> (MemoryDisk, Log) {
         };
         bytes.extend_from_slice(batch(&[(key, Some("1"))], options).bytes());
     }
-    let file = disk.open(&folder().join("00000000000000000000.log"), OpenMode::Truncate).unwrap();
+    let file =
+        disk.open(&partition_dir().join("00000000000000000000.log"), OpenMode::Truncate).unwrap();
     file.write_at(&[&bytes], 0).unwrap();
     file.sync().unwrap();
     let end = EndOffset(keys.last().unwrap().0 + 1);
@@ -257,7 +258,7 @@ fn the_log_may_change_at_any_step_of_a_swap() {
         put(&mut log, &[("d", Some("1"))], BatchOptions::default());
         close(&mut log, &disk);
         clean(&mut log, &mut map, NOW).unwrap();
-        let files = disk.list(&folder()).unwrap();
+        let files = disk.list(&partition_dir()).unwrap();
         let is_clean = |name: &str| !name.ends_with(".swap") && !name.ends_with(".cleaned");
         assert!(files.iter().all(|file| is_clean(&file.name)), "{name} at {moments}: {files:?}");
         assert_gapless(&log);
@@ -285,7 +286,7 @@ fn a_full_disk_fails_the_compaction_but_not_the_log() {
         if taken.is_ok() {
             break;
         }
-        let files = disk.list(&folder()).unwrap();
+        let files = disk.list(&partition_dir()).unwrap();
         let is_there = |end: &str| files.iter().any(|file| file.name.ends_with(end));
         // Once the `.log.swap` file exists, the swap is committed and cannot be undone.
         let counts = is_there(".log.swap");

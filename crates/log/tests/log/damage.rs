@@ -37,9 +37,9 @@ fn damage() -> impl Strategy<Value = Damage> {
 }
 
 fn apply(disk: &MemoryDisk, file: usize, damage: &Damage) {
-    let entries = disk.list(&folder()).unwrap();
+    let entries = disk.list(&partition_dir()).unwrap();
     let Some(entry) = entries.get(file % entries.len()) else { return };
-    let path = folder().join(&entry.name);
+    let path = partition_dir().join(&entry.name);
     let mut bytes = read_whole(disk, &path, 1 << 20).unwrap().unwrap().to_vec();
     match damage {
         Damage::Flip { at, bit } if !bytes.is_empty() => {
@@ -118,11 +118,11 @@ proptest! {
 #[test]
 fn a_full_recovery_finds_a_flipped_bit() {
     let (disk, _, all) = filled();
-    let logs: Vec<_> = disk.list(&folder()).unwrap();
+    let logs: Vec<_> = disk.list(&partition_dir()).unwrap();
     for entry in logs.iter().filter(|entry| entry.name.ends_with(".log")) {
         for bit in (0..entry.length as usize * 8).step_by(5) {
             let disk = disk.crash(|_| Fate::Kept);
-            let path = folder().join(&entry.name);
+            let path = partition_dir().join(&entry.name);
             let file = disk.open(&path, OpenMode::ReadWrite).unwrap();
             let mut byte = [0];
             file.read_at(&mut byte, bit as u64 / 8).unwrap();
@@ -147,7 +147,7 @@ fn a_flipped_bit_in_an_index_hides_no_record() {
         append(&mut log, &records(3, 60)).unwrap();
     }
     let known = log.close_clean().unwrap();
-    let path = folder().join("00000000000000000000.index");
+    let path = partition_dir().join("00000000000000000000.index");
     let length = read_whole(&disk, &path, 1 << 20).unwrap().unwrap().len();
     assert!(length >= 80);
     for bit in (0..length * 8).step_by(17) {
@@ -174,7 +174,7 @@ fn reads_succeed_if_an_index_is_corrupted_after_its_check() {
         append(&mut log, &records(1, 60)).unwrap();
     }
     let known = log.close_clean().unwrap();
-    let path = folder().join("00000000000000000000.index");
+    let path = partition_dir().join("00000000000000000000.index");
     let length = read_whole(&disk, &path, 1 << 20).unwrap().unwrap().len();
     assert!(length >= 16);
     for position_end in (7..length).step_by(8) {
@@ -195,9 +195,9 @@ fn reads_succeed_if_an_index_is_corrupted_after_its_check() {
 #[test]
 fn a_log_that_lost_all_segments_after_a_clean_stop_is_damaged_and_not_empty() {
     let (disk, known, _) = filled();
-    for entry in disk.list(&folder()).unwrap() {
+    for entry in disk.list(&partition_dir()).unwrap() {
         if entry.name.ends_with(".log") {
-            disk.run(&DiskTask::Unlink(folder().join(&entry.name))).unwrap();
+            disk.run(&DiskTask::Unlink(partition_dir().join(&entry.name))).unwrap();
         }
     }
     let mut log = open_on(&disk, small(), OpenKind::AfterCleanStop(known)).unwrap();

@@ -114,7 +114,7 @@ fn corrupt_indexes_and_batches_are_reported() {
         append(&mut log, &records(1, 100)).unwrap();
     }
     log.close_clean().unwrap();
-    let path = |extension: &str| folder().join(format!("00000000000000000000.{extension}"));
+    let path = |extension: &str| partition_dir().join(format!("00000000000000000000.{extension}"));
     assert_eq!(check_offset_index(&disk, &path("index")).unwrap(), []);
     assert_eq!(check_time_index(&disk, &path("timeindex")).unwrap(), []);
     let index = disk.open(&path("index"), OpenMode::ReadWrite).unwrap();

@@ -23,7 +23,7 @@ fn filled() -> (MemoryDisk, Checkpointed, Vec<u8>, String) {
 }
 
 fn path() -> std::path::PathBuf {
-    folder().join("leader-epoch-checkpoint")
+    partition_dir().join("leader-epoch-checkpoint")
 }
 
 fn file(disk: &MemoryDisk) -> String {
@@ -117,7 +117,7 @@ fn a_batch_with_an_out_of_order_epoch_is_damaged() {
     let disk = disk.crash(|_| Fate::Kept);
     for base in [0, 1, 2] {
         let disk = disk.crash(|_| Fate::Kept);
-        let path = folder().join(format!("{base:020}.log"));
+        let path = partition_dir().join(format!("{base:020}.log"));
         let file = disk.open(&path, OpenMode::ReadWrite).unwrap();
         file.write_at(&[&[0, 0, 0x20]], 12).unwrap();
         let log = open_on(&disk, config(), OpenKind::AfterCleanStop(known)).unwrap();

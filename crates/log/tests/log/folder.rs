@@ -2,19 +2,19 @@
 
 use crate::common::*;
 use headwater_log::check::{
-    Meaning, Severity, Surroundings, check_folder, check_whole_folder, plan_repair,
+    CheckpointedState, Meaning, Severity, check_log_dir, check_whole_log_dir, plan_repair,
 };
 use headwater_log::*;
 use headwater_types::*;
 use std::path::Path;
 use std::sync::Arc;
 
-fn options() -> FolderOptions {
-    FolderOptions::new(BrokerId(1), None, Uuid([9; 16]))
+fn options() -> LogDirOptions {
+    LogDirOptions::new(BrokerId(1), None, Uuid([9; 16]))
 }
 
-fn open(disk: &MemoryDisk, options: FolderOptions) -> Result<LogFolder, FolderError> {
-    LogFolder::open(Arc::new(disk.clone()), Path::new("/data"), options)
+fn open(disk: &MemoryDisk, options: LogDirOptions) -> Result<LogDir, LogDirError> {
+    LogDir::open(Arc::new(disk.clone()), Path::new("/data"), options)
 }
 
 fn checkpoint(log: &Log) -> (LogIdentity, PartitionCheckpoint) {
@@ -38,8 +38,8 @@ fn a_partially_created_partition_is_removed_unless_it_has_a_segment() {
         disk.create_folder(path.parent().unwrap()).unwrap();
         disk.open(&path, OpenMode::Truncate).unwrap();
     }
-    let folder = open(&disk, options()).unwrap();
-    let found: Vec<_> = folder.found().iter().map(|found| found.partition.0).collect();
+    let log_dir = open(&disk, options()).unwrap();
+    let found: Vec<_> = log_dir.found().iter().map(|found| found.partition.0).collect();
     assert_eq!(found, [1]);
     assert!(disk.list(Path::new("/data/t-0")).is_err());
 }
@@ -47,26 +47,26 @@ fn a_partially_created_partition_is_removed_unless_it_has_a_segment() {
 #[test]
 fn a_log_directory_keeps_its_identity() {
     let disk = memory_disk();
-    let folder = open(&disk, options()).unwrap();
-    assert_eq!(folder.directory_id(), Uuid([9; 16]));
-    assert_eq!(folder.cluster_id(), None);
-    folder.adopt_cluster("c1").unwrap();
-    assert!(matches!(folder.adopt_cluster("c2"), Err(FolderError::Foreign { .. })));
+    let log_dir = open(&disk, options()).unwrap();
+    assert_eq!(log_dir.directory_id(), Uuid([9; 16]));
+    assert_eq!(log_dir.cluster_id(), None);
+    log_dir.adopt_cluster("c1").unwrap();
+    assert!(matches!(log_dir.adopt_cluster("c2"), Err(LogDirError::Foreign { .. })));
     let second = open(&disk, options());
-    assert!(matches!(second, Err(FolderError::InUse { .. })));
+    assert!(matches!(second, Err(LogDirError::InUse { .. })));
     assert!(second.unwrap_err().to_string().contains("/data is in use by another broker"));
-    drop(folder);
+    drop(log_dir);
     let disk = disk.crash(|_| Fate::Lost);
-    let other_id = FolderOptions { new_directory_id: Uuid([8; 16]), ..options() };
-    let folder = open(&disk, other_id).unwrap();
-    assert_eq!(folder.directory_id(), Uuid([9; 16]));
-    assert_eq!(folder.cluster_id().as_deref(), Some("c1"));
-    drop(folder);
+    let other_id = LogDirOptions { new_directory_id: Uuid([8; 16]), ..options() };
+    let log_dir = open(&disk, other_id).unwrap();
+    assert_eq!(log_dir.directory_id(), Uuid([9; 16]));
+    assert_eq!(log_dir.cluster_id().as_deref(), Some("c1"));
+    drop(log_dir);
     for foreign in [
-        FolderOptions { node: BrokerId(2), ..options() },
-        FolderOptions { cluster_id: Some("c2".into()), ..options() },
+        LogDirOptions { node: BrokerId(2), ..options() },
+        LogDirOptions { cluster_id: Some("c2".into()), ..options() },
     ] {
-        assert!(matches!(open(&disk, foreign), Err(FolderError::Foreign { .. })));
+        assert!(matches!(open(&disk, foreign), Err(LogDirError::Foreign { .. })));
     }
 }
 
@@ -85,28 +85,28 @@ fn a_directory_with_foreign_contents_is_rejected() {
 #[test]
 fn a_clean_shutdown_marker_is_valid_for_one_start() {
     let disk = memory_disk();
-    let folder = open(&disk, options()).unwrap();
-    assert_eq!(folder.clean_stop(), None);
-    let mut log = folder.open_log(identity(), Arc::new(small()), T0).unwrap();
+    let log_dir = open(&disk, options()).unwrap();
+    assert_eq!(log_dir.clean_shutdown(), None);
+    let mut log = log_dir.open_log(identity(), Arc::new(small()), T0).unwrap();
     for _ in 0..5 {
         append(&mut log, &records(3, 200)).unwrap();
     }
     log.close_clean().unwrap();
-    folder.close_clean(&[checkpoint(&log)], 42).unwrap();
-    drop(folder);
+    log_dir.close_clean(&[checkpoint(&log)], 42).unwrap();
+    drop(log_dir);
     let disk = disk.crash(|_| Fate::Lost);
-    let folder = open(&disk, options()).unwrap();
-    assert_eq!(folder.clean_stop(), Some(CleanStop { broker_epoch: 42 }));
-    let found = folder.found();
+    let log_dir = open(&disk, options()).unwrap();
+    assert_eq!(log_dir.clean_shutdown(), Some(CleanShutdown { broker_epoch: 42 }));
+    let found = log_dir.found();
     assert_eq!(found.len(), 1);
     assert_eq!((found[0].topic.as_str(), found[0].partition), ("orders", PartitionIndex(3)));
     assert_eq!(found[0].topic_id, Some(identity().topic_id));
-    assert_eq!(folder.checkpoint("orders", PartitionIndex(3)).recovery_point, EndOffset(15));
-    let log = folder.open_log(identity(), Arc::new(small()), T0).unwrap();
+    assert_eq!(log_dir.checkpoint("orders", PartitionIndex(3)).recovery_point, EndOffset(15));
+    let log = log_dir.open_log(identity(), Arc::new(small()), T0).unwrap();
     assert_eq!(log.log_end(), EndOffset(15));
-    drop(folder);
-    let folder = open(&disk.crash(|_| Fate::Lost), options()).unwrap();
-    assert_eq!(folder.clean_stop(), None);
+    drop(log_dir);
+    let log_dir = open(&disk.crash(|_| Fate::Lost), options()).unwrap();
+    assert_eq!(log_dir.clean_shutdown(), None);
 }
 
 /// Open files of closed segments are cached by path for the next reader.
@@ -114,44 +114,44 @@ fn a_clean_shutdown_marker_is_valid_for_one_start() {
 fn a_new_log_does_not_read_the_files_of_a_deleted_log_with_the_same_name() {
     let place = tempfile::tempdir().unwrap();
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::start(DiskOptions::default()).unwrap());
-    let folder = LogFolder::open(Arc::clone(&disk), place.path(), options()).unwrap();
+    let log_dir = LogDir::open(Arc::clone(&disk), place.path(), options()).unwrap();
     for (topic_id, value_size) in [(Uuid([7; 16]), 10), (Uuid([8; 16]), 20)] {
         let identity = LogIdentity { topic_id, ..identity() };
-        let mut log = folder.open_log(identity.clone(), Arc::new(small()), T0).unwrap();
+        let mut log = log_dir.open_log(identity.clone(), Arc::new(small()), T0).unwrap();
         let spec = records(1, value_size);
         append(&mut log, &spec).unwrap();
         log.roll(T0).unwrap();
         sync(&mut log, &*disk);
         assert_eq!(read_all(&log, Offset(0)), spec.placed(0, 0));
-        folder.delete_log(&identity, topic_id).unwrap();
+        log_dir.delete_log(&identity, topic_id).unwrap();
     }
 }
 
 #[test]
 fn a_new_log_inherits_nothing_from_a_deleted_log_with_the_same_name() {
     let disk = memory_disk();
-    let folder = open(&disk, options()).unwrap();
-    let mut log = folder.open_log(identity(), Arc::new(small()), T0).unwrap();
+    let log_dir = open(&disk, options()).unwrap();
+    let mut log = log_dir.open_log(identity(), Arc::new(small()), T0).unwrap();
     append(&mut log, &records(3, 200)).unwrap();
     sync(&mut log, &disk);
-    folder.write_checkpoints(&[checkpoint(&log)]).unwrap();
-    folder.delete_log(&identity(), Uuid([3; 16])).unwrap();
+    log_dir.write_checkpoints(&[checkpoint(&log)]).unwrap();
+    log_dir.delete_log(&identity(), Uuid([3; 16])).unwrap();
     drop(log);
     let names: Vec<String> =
         disk.list(Path::new("/data")).unwrap().into_iter().map(|entry| entry.name).collect();
     assert!(names.contains(&"orders-3.03030303030303030303030303030303-delete".into()));
     let next = LogIdentity { topic_id: Uuid([8; 16]), ..identity() };
-    let mut log = folder.open_log(next.clone(), Arc::new(small()), T0).unwrap();
+    let mut log = log_dir.open_log(next.clone(), Arc::new(small()), T0).unwrap();
     assert_eq!(log.log_end(), EndOffset(0));
     append(&mut log, &records(1, 1)).unwrap();
-    assert_eq!(folder.checkpoint("orders", PartitionIndex(3)), PartitionCheckpoint::default());
-    drop(folder);
+    assert_eq!(log_dir.checkpoint("orders", PartitionIndex(3)), PartitionCheckpoint::default());
+    drop(log_dir);
     // The old recovery point is gone, regardless of which writes reached the disk.
     for fate in [Fate::Lost, Fate::Kept] {
-        let folder = open(&disk.crash(|_| fate), options()).unwrap();
-        assert_eq!(folder.checkpoint("orders", PartitionIndex(3)), PartitionCheckpoint::default());
-        folder.remove_deleted().unwrap();
-        let entries = folder.disk().list(Path::new("/data")).unwrap();
+        let log_dir = open(&disk.crash(|_| fate), options()).unwrap();
+        assert_eq!(log_dir.checkpoint("orders", PartitionIndex(3)), PartitionCheckpoint::default());
+        log_dir.remove_deleted().unwrap();
+        let entries = log_dir.disk().list(Path::new("/data")).unwrap();
         assert!(entries.iter().all(|entry| !entry.name.ends_with("-delete")));
     }
 }
@@ -159,12 +159,12 @@ fn a_new_log_inherits_nothing_from_a_deleted_log_with_the_same_name() {
 #[test]
 fn the_cleaner_offset_is_checkpointed_as_in_kafka() {
     let disk = memory_disk();
-    let folder = open(&disk, options()).unwrap();
+    let log_dir = open(&disk, options()).unwrap();
     let config = Arc::new(LogConfig { cleanup_compact: true, ..small() });
-    let mut log = folder.open_log(identity(), Arc::clone(&config), T0).unwrap();
+    let mut log = log_dir.open_log(identity(), Arc::clone(&config), T0).unwrap();
     append(&mut log, &records(3, 200)).unwrap();
     crate::compaction::close(&mut log, &disk);
-    folder.write_checkpoints(&[checkpoint(&log)]).unwrap();
+    log_dir.write_checkpoints(&[checkpoint(&log)]).unwrap();
     let file = || {
         let path = Path::new("/data/cleaner-offset-checkpoint");
         String::from_utf8(read_whole(&disk, path, 1000).unwrap().unwrap().to_vec()).unwrap()
@@ -173,11 +173,11 @@ fn the_cleaner_offset_is_checkpointed_as_in_kafka() {
     crate::compaction::clean(&mut log, &mut crate::compaction::map(), T0).unwrap();
     append(&mut log, &records(1, 200)).unwrap();
     crate::compaction::close(&mut log, &disk);
-    folder.write_checkpoints(&[checkpoint(&log)]).unwrap();
+    log_dir.write_checkpoints(&[checkpoint(&log)]).unwrap();
     assert_eq!(file(), "0\n2\norders 3 3\n#crc32=3a7ef428 0 0\n");
-    drop((log, folder));
-    let folder = open(&disk.crash(|_| Fate::Lost), options()).unwrap();
-    let mut log = folder.open_log(identity(), config, T0).unwrap();
+    drop((log, log_dir));
+    let log_dir = open(&disk.crash(|_| Fate::Lost), options()).unwrap();
+    let mut log = log_dir.open_log(identity(), config, T0).unwrap();
     assert_eq!(log.cleaned_to(), Offset(3));
     log.truncate_to(EndOffset(1), T0).unwrap();
     // The whole batch that contained the offset is removed.
@@ -199,9 +199,9 @@ fn checkpoints_of_partitions_that_are_gone_are_dropped() {
         (known, None, "0\n2\nghost 3 7\n#crc32=18321434 0 0\n"),
     ] {
         let disk = memory_disk();
-        let folder = open(&disk, options()).unwrap();
-        folder.write_checkpoints(&[(ghost.clone(), checkpoint)]).unwrap();
-        drop(folder);
+        let log_dir = open(&disk, options()).unwrap();
+        log_dir.write_checkpoints(&[(ghost.clone(), checkpoint)]).unwrap();
+        drop(log_dir);
         match gone {
             Some(path) if path.ends_with("-delete") => {
                 disk.create_folder(Path::new(path)).unwrap();
@@ -223,25 +223,25 @@ fn other(topic: &str, id: u8) -> LogIdentity {
 
 /// Where a log's durable end was last recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum KnownTo {
+enum EndRecordedIn {
     Journal,
     Checkpoint,
     CleanStop,
 }
 
 /// A disk with a log of six records and a second log.
-fn left(known_to: KnownTo) -> MemoryDisk {
+fn disk_with_two_logs(known_to: EndRecordedIn) -> MemoryDisk {
     let disk = memory_disk();
-    let folder = open(&disk, options()).unwrap();
+    let log_dir = open(&disk, options()).unwrap();
     let beside = other("beside", 5);
-    let open_log = |identity| folder.open_log(identity, Arc::new(small()), T0).unwrap();
+    let open_log = |identity| log_dir.open_log(identity, Arc::new(small()), T0).unwrap();
     let mut logs = [identity(), beside].map(open_log);
     for _ in 0..2 {
         for log in &mut logs {
             append(log, &records(3, 200)).unwrap();
         }
         let plans = logs.each_mut().map(|log| log.begin_sync().unwrap());
-        disk.run(&folder.commit_task(&plans)).unwrap();
+        disk.run(&log_dir.commit_task(&plans)).unwrap();
         for (log, plan) in logs.iter_mut().zip(plans) {
             log.complete_sync(plan, Ok(())).unwrap();
         }
@@ -253,44 +253,44 @@ fn left(known_to: KnownTo) -> MemoryDisk {
         })
     };
     match known_to {
-        KnownTo::Journal => {}
-        KnownTo::Checkpoint => folder.write_checkpoints(&close()).unwrap(),
-        KnownTo::CleanStop => folder.close_clean(&close(), 7).unwrap(),
+        EndRecordedIn::Journal => {}
+        EndRecordedIn::Checkpoint => log_dir.write_checkpoints(&close()).unwrap(),
+        EndRecordedIn::CleanStop => log_dir.close_clean(&close(), 7).unwrap(),
     }
-    drop(folder);
+    drop(log_dir);
     let found = disk.crash(|_| Fate::Lost);
     // Replay the journal into the logs' files.
-    if known_to != KnownTo::CleanStop {
+    if known_to != EndRecordedIn::CleanStop {
         drop(open(&found, options()).unwrap());
     }
     found.crash(|_| Fate::Kept)
 }
 
-fn lose_folder(disk: &MemoryDisk) -> MemoryDisk {
+fn lose_dir(disk: &MemoryDisk) -> MemoryDisk {
     disk.run(&DiskTask::RemoveFolder("/data/orders-3".into())).unwrap();
     disk.crash(|_| Fate::Kept)
 }
 
 #[test]
 fn a_log_whose_directory_is_missing_is_not_treated_as_new() {
-    for known_to in [KnownTo::Journal, KnownTo::Checkpoint, KnownTo::CleanStop] {
-        let mut disk = lose_folder(&left(known_to));
-        let report = check_folder(&disk, Path::new("/data")).unwrap();
+    for known_to in [EndRecordedIn::Journal, EndRecordedIn::Checkpoint, EndRecordedIn::CleanStop] {
+        let mut disk = lose_dir(&disk_with_two_logs(known_to));
+        let report = check_log_dir(&disk, Path::new("/data")).unwrap();
         let found: Vec<_> = report.findings.iter().map(|finding| finding.meaning).collect();
         // A crash may have kept a checkpoint from being rewritten.
         let expected: &[_] = if report.clean_stop { &[Meaning::Missing] } else { &[] };
         assert_eq!(found, expected, "{known_to:?}");
         // The next start also reports the missing records, and so does a start after a power loss.
         for fate in [Fate::Kept, Fate::Lost, Fate::Kept] {
-            let folder = open(&disk, options()).unwrap();
-            assert!(folder.expects_log(&identity()), "{known_to:?}");
-            let mut log = folder.open_log(identity(), Arc::new(small()), T0).unwrap();
+            let log_dir = open(&disk, options()).unwrap();
+            assert!(log_dir.expects_log(&identity()), "{known_to:?}");
+            let mut log = log_dir.open_log(identity(), Arc::new(small()), T0).unwrap();
             let damage = log.damage().unwrap_or_else(|| panic!("{known_to:?}"));
             assert_eq!(damage.offset, Offset(0));
             assert_eq!(log.log_end(), EndOffset(6));
             append(&mut log, &records(1, 10)).expect_err("a damaged log takes nothing");
-            folder.write_checkpoints(&[checkpoint(&log)]).unwrap();
-            drop(folder);
+            log_dir.write_checkpoints(&[checkpoint(&log)]).unwrap();
+            drop(log_dir);
             disk = disk.crash(|_| fate);
         }
     }
@@ -299,22 +299,24 @@ fn a_log_whose_directory_is_missing_is_not_treated_as_new() {
 /// By running the repair, the operator accepts the loss of the records.
 #[test]
 fn a_repair_restarts_a_log_whose_directory_is_missing() {
-    for known_to in [KnownTo::Journal, KnownTo::Checkpoint, KnownTo::CleanStop] {
-        let disk = lose_folder(&left(known_to));
+    for known_to in [EndRecordedIn::Journal, EndRecordedIn::Checkpoint, EndRecordedIn::CleanStop] {
+        let disk = lose_dir(&disk_with_two_logs(known_to));
         // It makes no difference whether an earlier start has detected the loss.
         for was_started in [false, true] {
             let disk = disk.crash(|_| Fate::Kept);
-            let folder = open(&disk, options()).unwrap();
+            let log_dir = open(&disk, options()).unwrap();
             if was_started {
-                drop(folder.open_log(identity(), Arc::new(small()), T0).unwrap());
+                drop(log_dir.open_log(identity(), Arc::new(small()), T0).unwrap());
             }
-            let known_end = folder.known_end(&identity());
+            let known_end = log_dir.known_end(&identity());
             assert_eq!(known_end, EndOffset(6));
-            let around = check_folder(&disk, Path::new("/data")).unwrap();
-            let around = around.surroundings("orders", PartitionIndex(3));
-            let around = Surroundings { recovery_point: Some(known_end), ..around };
+            let checkpointed_state = check_log_dir(&disk, Path::new("/data")).unwrap();
+            let checkpointed_state =
+                checkpointed_state.checkpointed_state("orders", PartitionIndex(3));
+            let checkpointed_state =
+                CheckpointedState { recovery_point: Some(known_end), ..checkpointed_state };
             let path = Path::new("/data/orders-3");
-            let plan = plan_repair(&disk, path, &around, &mut |_| {}).unwrap();
+            let plan = plan_repair(&disk, path, &checkpointed_state, &mut |_| {}).unwrap();
             let new_end = plan.new_end().unwrap();
             let what = "start empty at offset 6: offsets 0..5 are lost";
             assert_eq!(new_end.to_string(), what);
@@ -322,13 +324,13 @@ fn a_repair_restarts_a_log_whose_directory_is_missing() {
             let mended = plan.execute(&disk, &mut |_| {}).unwrap();
             assert_eq!(mended.end, known_end);
             assert!(mended.severity() < Some(Severity::Damage), "{:?}", mended.findings);
-            folder.forget_end(&identity()).unwrap();
+            log_dir.forget_end(&identity()).unwrap();
             let point = PartitionCheckpoint { recovery_point: mended.end, ..Default::default() };
-            folder.write_checkpoints(&[(identity(), point)]).unwrap();
-            drop(folder);
+            log_dir.write_checkpoints(&[(identity(), point)]).unwrap();
+            drop(log_dir);
             // A consumer can resume at its committed offset.
-            let folder = open(&disk.crash(|_| Fate::Kept), options()).unwrap();
-            let mut log = folder.open_log(identity(), Arc::new(small()), T0).unwrap();
+            let log_dir = open(&disk.crash(|_| Fate::Kept), options()).unwrap();
+            let mut log = log_dir.open_log(identity(), Arc::new(small()), T0).unwrap();
             assert_eq!(log.damage(), None, "{known_to:?}");
             assert_eq!(log.log_start(), Offset(6));
             assert_eq!(append(&mut log, &records(1, 10)).unwrap().first, Offset(6));
@@ -339,13 +341,13 @@ fn a_repair_restarts_a_log_whose_directory_is_missing() {
 #[test]
 fn a_partition_that_was_never_written_is_not_reported_missing() {
     let disk = memory_disk();
-    let folder = open(&disk, options()).unwrap();
-    let mut log = folder.open_log(identity(), Arc::new(small()), T0).unwrap();
+    let log_dir = open(&disk, options()).unwrap();
+    let mut log = log_dir.open_log(identity(), Arc::new(small()), T0).unwrap();
     log.close_clean().unwrap();
-    folder.close_clean(&[checkpoint(&log)], 7).unwrap();
-    drop(folder);
+    log_dir.close_clean(&[checkpoint(&log)], 7).unwrap();
+    drop(log_dir);
     assert!(disk.list(Path::new("/data/orders-3")).is_err(), "it has no directory");
-    assert_eq!(check_whole_folder(&disk, Path::new("/data")).unwrap(), []);
+    assert_eq!(check_whole_log_dir(&disk, Path::new("/data")).unwrap(), []);
 }
 
 /// The broker crashes before it writes checkpoints again.
@@ -353,22 +355,22 @@ fn a_partition_that_was_never_written_is_not_reported_missing() {
 fn a_deleted_or_moved_partition_is_not_reported_missing() {
     for moved in [false, true] {
         let disk = memory_disk();
-        let folder = open(&disk, options()).unwrap();
-        let mut log = folder.open_log(identity(), Arc::new(small()), T0).unwrap();
+        let log_dir = open(&disk, options()).unwrap();
+        let mut log = log_dir.open_log(identity(), Arc::new(small()), T0).unwrap();
         append(&mut log, &records(3, 200)).unwrap();
         sync(&mut log, &disk);
         let said = [checkpoint(&log)];
-        folder.write_checkpoints(&said).unwrap();
+        log_dir.write_checkpoints(&said).unwrap();
         // A checkpoint writer has already read the log's offsets, and writes them after the log is gone.
-        let turn = folder.take_checkpoint_turn();
+        let turn = log_dir.lock_checkpoints();
         match moved {
-            true => folder.hand_over(&identity(), Uuid([3; 16])).unwrap(),
-            false => folder.delete_log(&identity(), identity().topic_id).unwrap(),
+            true => log_dir.hand_over(&identity(), Uuid([3; 16])).unwrap(),
+            false => log_dir.delete_log(&identity(), identity().topic_id).unwrap(),
         }
         let at_once = disk.crash(|_| Fate::Lost);
         turn.write(&said).unwrap();
         for disk in [at_once, disk.crash(|_| Fate::Lost)] {
-            let report = check_folder(&disk, Path::new("/data")).unwrap();
+            let report = check_log_dir(&disk, Path::new("/data")).unwrap();
             assert_eq!((report.lost_partitions(), &report.findings[..]), (&[][..], &[][..]));
             assert!(!open(&disk, options()).unwrap().expects_log(&identity()), "moved: {moved}");
         }
@@ -379,14 +381,14 @@ fn a_deleted_or_moved_partition_is_not_reported_missing() {
 fn a_partially_created_partition_directory_is_not_damage_after_a_clean_stop() {
     let disk = memory_disk();
     let path = Path::new("/data/orders-3/partition.metadata");
-    let folder = open(&disk, options()).unwrap();
+    let log_dir = open(&disk, options()).unwrap();
     disk.create_folder(Path::new("/data/orders-3")).unwrap();
     disk.open(path, OpenMode::Create).unwrap();
     // The log was not opened between the crash and the shutdown.
-    folder.close_clean(&[], 7).unwrap();
-    drop(folder);
-    let folder = open(&disk, options()).unwrap();
-    let mut log = folder.open_log(identity(), Arc::new(small()), T0).unwrap();
+    log_dir.close_clean(&[], 7).unwrap();
+    drop(log_dir);
+    let log_dir = open(&disk, options()).unwrap();
+    let mut log = log_dir.open_log(identity(), Arc::new(small()), T0).unwrap();
     assert_eq!(log.log_end(), EndOffset(0));
     append(&mut log, &records(1, 1)).unwrap();
     let text = read_whole(&disk, path, 1000).unwrap().unwrap();
@@ -397,12 +399,15 @@ fn a_partially_created_partition_directory_is_not_damage_after_a_clean_stop() {
 fn a_log_directory_that_fails_to_open_keeps_its_clean_shutdown_marker() {
     let disk = memory_disk();
     open(&disk, options()).unwrap().close_clean(&[], 7).unwrap();
-    let folder = Path::new("/data/recovery-point-offset-checkpoint");
-    disk.run(&DiskTask::Unlink(folder.into())).unwrap();
-    disk.create_folder(folder).unwrap();
+    let log_dir = Path::new("/data/recovery-point-offset-checkpoint");
+    disk.run(&DiskTask::Unlink(log_dir.into())).unwrap();
+    disk.create_folder(log_dir).unwrap();
     open(&disk, options()).unwrap_err();
-    disk.run(&DiskTask::RemoveFolder(folder.into())).unwrap();
-    assert_eq!(open(&disk, options()).unwrap().clean_stop(), Some(CleanStop { broker_epoch: 7 }));
+    disk.run(&DiskTask::RemoveFolder(log_dir.into())).unwrap();
+    assert_eq!(
+        open(&disk, options()).unwrap().clean_shutdown(),
+        Some(CleanShutdown { broker_epoch: 7 })
+    );
 }
 
 #[test]
@@ -428,40 +433,40 @@ fn a_new_log_directory_may_contain_file_system_and_git_entries() {
 fn only_a_log_directory_without_partitions_is_formatted() {
     let disk = memory_disk();
     let path = Path::new("/data");
-    let id = |byte| FolderOptions { new_directory_id: Uuid([byte; 16]), ..options() };
-    LogFolder::format(&disk, path, id(3)).unwrap();
+    let id = |byte| LogDirOptions { new_directory_id: Uuid([byte; 16]), ..options() };
+    LogDir::format(&disk, path, id(3)).unwrap();
     // A start on an empty mount point leaves this state. Formatting makes it the lost log directory's replacement.
     drop(open(&disk, id(9)).unwrap());
-    LogFolder::format(&disk, path, id(4)).unwrap();
+    LogDir::format(&disk, path, id(4)).unwrap();
     assert_eq!(open(&disk, id(9)).unwrap().directory_id(), Uuid([4; 16]));
-    let survey = survey_folder(&disk, path).unwrap();
+    let survey = inspect_log_dir(&disk, path).unwrap();
     assert_eq!((survey.partitions, survey.has_own_files), (0, false));
     open(&disk, id(9)).unwrap().adopt_cluster("c").unwrap();
-    let survey = survey_folder(&disk.crash(|_| Fate::Lost), path).unwrap();
+    let survey = inspect_log_dir(&disk.crash(|_| Fate::Lost), path).unwrap();
     assert_eq!((survey.cluster_id.as_deref(), survey.has_own_files), (Some("c"), true));
     disk.create_folder(&path.join("orders-0")).unwrap();
-    let survey = survey_folder(&disk, path).unwrap();
+    let survey = inspect_log_dir(&disk, path).unwrap();
     assert!(survey.has_identity);
     assert_eq!((survey.partitions, survey.metadata), (1, MetadataLog::Missing));
-    let refused = LogFolder::format(&disk, path, id(5)).unwrap_err();
+    let refused = LogDir::format(&disk, path, id(5)).unwrap_err();
     assert!(refused.to_string().contains("only an empty directory"), "{refused}");
 }
 
 #[test]
 fn a_replacement_log_directory_is_flagged_as_new_until_that_is_acknowledged() {
     let path = Path::new("/data");
-    let begins_anew = |disk: &MemoryDisk| open(disk, options()).unwrap().begins_anew();
+    let begins_anew = |disk: &MemoryDisk| open(disk, options()).unwrap().is_replacement();
     let disk = memory_disk();
-    let folder = open(&disk, options()).unwrap();
-    assert!(!folder.begins_anew(), "it has an id that nobody knows");
-    folder.adopt_cluster("c").unwrap();
-    drop(folder);
+    let log_dir = open(&disk, options()).unwrap();
+    assert!(!log_dir.is_replacement(), "it has an id that nobody knows");
+    log_dir.adopt_cluster("c").unwrap();
+    drop(log_dir);
     assert!(!begins_anew(&disk), "it was used");
-    LogFolder::format(&disk, path, options()).unwrap();
+    LogDir::format(&disk, path, options()).unwrap();
     assert!(begins_anew(&disk));
     let disk = disk.crash(|_| Fate::Lost);
     assert!(begins_anew(&disk), "nobody was told before the crash");
-    open(&disk, options()).unwrap().note_begun().unwrap();
+    open(&disk, options()).unwrap().clear_replacement().unwrap();
     assert!(!begins_anew(&disk.crash(|_| Fate::Lost)));
 
     // An operator copies `meta.properties` into an empty directory.
@@ -475,27 +480,27 @@ fn a_replacement_log_directory_is_flagged_as_new_until_that_is_acknowledged() {
 
 #[test]
 fn a_log_without_a_directory_is_new_if_no_records_are_expected() {
-    for known_to in [KnownTo::Journal, KnownTo::Checkpoint, KnownTo::CleanStop] {
+    for known_to in [EndRecordedIn::Journal, EndRecordedIn::Checkpoint, EndRecordedIn::CleanStop] {
         let open_new = |disk: &MemoryDisk, identity: LogIdentity| {
-            let folder = open(disk, options()).unwrap();
-            let expected = folder.expects_log(&identity);
-            let mut log = folder.open_log(identity, Arc::new(small()), T0).unwrap();
+            let log_dir = open(disk, options()).unwrap();
+            let expected = log_dir.expects_log(&identity);
+            let mut log = log_dir.open_log(identity, Arc::new(small()), T0).unwrap();
             assert_eq!((log.log_start(), log.log_end()), (Offset(0), EndOffset(0)));
             assert!(!expected && log.damage().is_none(), "{known_to:?}");
             append(&mut log, &records(1, 10)).unwrap();
         };
         // The log never held a record.
         let never = other("never", 6);
-        open_new(&left(known_to), never);
+        open_new(&disk_with_two_logs(known_to), never);
         // Another topic has the name by now.
         let renewed = LogIdentity { topic_id: Uuid([8; 16]), ..identity() };
-        open_new(&lose_folder(&left(known_to)), renewed);
+        open_new(&lose_dir(&disk_with_two_logs(known_to)), renewed);
         // The log was deleted or moved to another log directory, and now returns.
         for fate in [Fate::Lost, Fate::Kept] {
-            let disk = left(known_to);
-            let folder = open(&disk, options()).unwrap();
-            folder.hand_over(&identity(), identity().topic_id).unwrap();
-            drop(folder);
+            let disk = disk_with_two_logs(known_to);
+            let log_dir = open(&disk, options()).unwrap();
+            log_dir.hand_over(&identity(), identity().topic_id).unwrap();
+            drop(log_dir);
             open_new(&disk.crash(|_| fate), identity());
         }
     }
@@ -505,22 +510,22 @@ fn a_log_without_a_directory_is_new_if_no_records_are_expected() {
 fn a_new_log_directory_and_its_new_parents_are_durable() {
     let disk = memory_disk();
     let path = Path::new("/data/deep/deeper");
-    drop(LogFolder::open(Arc::new(disk.clone()), path, options()).unwrap());
+    drop(LogDir::open(Arc::new(disk.clone()), path, options()).unwrap());
     let disk = disk.crash(|_| Fate::Lost);
-    let other_id = FolderOptions { new_directory_id: Uuid([8; 16]), ..options() };
-    let folder = LogFolder::open(Arc::new(disk), path, other_id).unwrap();
-    assert_eq!(folder.directory_id(), Uuid([9; 16]));
+    let other_id = LogDirOptions { new_directory_id: Uuid([8; 16]), ..options() };
+    let log_dir = LogDir::open(Arc::new(disk), path, other_id).unwrap();
+    assert_eq!(log_dir.directory_id(), Uuid([9; 16]));
 }
 
 /// The disk after a clean stop, with a log that holds the offsets 1 to 4.
 fn stopped_with_records() -> MemoryDisk {
     let disk = memory_disk();
-    let folder = open(&disk, options()).unwrap();
-    let mut log = folder.open_log(identity(), Arc::new(small()), T0).unwrap();
+    let log_dir = open(&disk, options()).unwrap();
+    let mut log = log_dir.open_log(identity(), Arc::new(small()), T0).unwrap();
     append(&mut log, &records(5, 20)).unwrap();
     log.close_clean().unwrap();
     let (identity, known) = checkpoint(&log);
-    folder
+    log_dir
         .close_clean(&[(identity, PartitionCheckpoint { log_start: Offset(1), ..known })], 7)
         .unwrap();
     disk.crash(|_| Fate::Lost)
@@ -532,12 +537,12 @@ fn a_corrupt_digit_in_a_checkpoint_loses_no_record_and_is_recorded() {
         let disk = stopped_with_records();
         let digit = "0\n2\norders 3 ".len() as u64;
         assert!(disk.flip_bit(&Path::new("/data").join(name), digit * 8 + 1));
-        let folder = open(&disk, options()).unwrap();
-        assert_eq!(folder.damaged_files(), [name]);
-        let log = folder.open_log(identity(), Arc::new(small()), T0).unwrap();
+        let log_dir = open(&disk, options()).unwrap();
+        assert_eq!(log_dir.damaged_files(), [name]);
+        let log = log_dir.open_log(identity(), Arc::new(small()), T0).unwrap();
         assert!(log.log_start() <= Offset(1) && log.damage().is_none(), "{name}");
         assert_eq!(log.log_end(), EndOffset(5));
-        folder.write_checkpoints(&[checkpoint(&log)]).unwrap();
+        log_dir.write_checkpoints(&[checkpoint(&log)]).unwrap();
         let again = open(&disk.crash(|_| Fate::Lost), options()).unwrap();
         assert_eq!((again.damaged_files().len(), again.unsynced_at_open()), (0, None));
     }
@@ -548,9 +553,9 @@ fn a_wrong_letter_in_a_topic_id_makes_a_damaged_log_and_not_an_empty_one() {
     let disk = stopped_with_records();
     let letter = "version: 0\ntopic_id: ".len() as u64;
     assert!(disk.flip_bit(Path::new("/data/orders-3/partition.metadata"), letter * 8));
-    let folder = open(&disk, options()).unwrap();
-    assert!(folder.expects_log(&identity()));
-    let log = folder.open_log(identity(), Arc::new(small()), T0).unwrap();
+    let log_dir = open(&disk, options()).unwrap();
+    assert!(log_dir.expects_log(&identity()));
+    let log = log_dir.open_log(identity(), Arc::new(small()), T0).unwrap();
     assert_eq!((log.damage().is_some(), log.log_end()), (true, EndOffset(5)));
     assert!(disk.list(Path::new("/data")).unwrap().iter().any(|one| one.name.ends_with("-stray")));
 }
@@ -559,9 +564,9 @@ fn a_wrong_letter_in_a_topic_id_makes_a_damaged_log_and_not_an_empty_one() {
 fn strays_with_the_same_topic_id_are_all_kept() {
     let disk = memory_disk();
     for round in 0..9 {
-        let folder = open(&disk, options()).unwrap();
+        let log_dir = open(&disk, options()).unwrap();
         let identity = LogIdentity { topic_id: Uuid([1 + round % 2; 16]), ..identity() };
-        let mut log = folder.open_log(identity, Arc::new(small()), T0).unwrap();
+        let mut log = log_dir.open_log(identity, Arc::new(small()), T0).unwrap();
         append(&mut log, &records(1, 1)).unwrap();
     }
     let entries = disk.list(Path::new("/data")).unwrap();
@@ -580,7 +585,7 @@ fn a_new_topic_does_not_inherit_records_whose_topic_id_is_torn() {
     log.close_clean().unwrap();
     before.write_checkpoints(&[checkpoint(&log)]).unwrap();
     let disk = disk.kill();
-    disk.open(&folder().join("partition.metadata"), OpenMode::Truncate).unwrap();
+    disk.open(&partition_dir().join("partition.metadata"), OpenMode::Truncate).unwrap();
     let after = open(&disk, options()).unwrap();
     assert_eq!(after.found()[0].topic_id, Some(identity().topic_id));
     let successor = LogIdentity { topic_id: Uuid([77; 16]), ..identity() };
@@ -591,9 +596,9 @@ fn a_new_topic_does_not_inherit_records_whose_topic_id_is_torn() {
 #[test]
 fn a_log_directory_from_an_interrupted_start_is_durable_after_the_next_start() {
     let open = |disk: &MemoryDisk, id| {
-        let options = FolderOptions::new(BrokerId(1), None, Uuid([id; 16]));
-        let folder = LogFolder::open(Arc::new(disk.clone()), Path::new("/var/lib/data"), options);
-        folder.map(|folder| folder.directory_id())
+        let options = LogDirOptions::new(BrokerId(1), None, Uuid([id; 16]));
+        let log_dir = LogDir::open(Arc::new(disk.clone()), Path::new("/var/lib/data"), options);
+        log_dir.map(|log_dir| log_dir.directory_id())
     };
     for operations in 0.. {
         let disk = MemoryDisk::new();
@@ -612,10 +617,10 @@ fn a_log_directory_from_an_interrupted_start_is_durable_after_the_next_start() {
 fn a_denied_sync_of_a_parent_directory_is_ignored_unless_it_has_a_new_entry() {
     let created = ["/data", "/new"].map(Path::new).map(|path| {
         let (trial, disk) = (memory_disk(), memory_disk());
-        create_folder_durably(&trial, path).unwrap();
+        create_dir_durably(&trial, path).unwrap();
         let refusal = (trial.operations() - 1, std::io::ErrorKind::PermissionDenied);
         disk.plan_failures(|plan| plan.by_ordinal.extend([refusal]));
-        create_folder_durably(&disk, path).is_ok()
+        create_dir_durably(&disk, path).is_ok()
     });
     assert_eq!(created, [true, false]);
 }

@@ -58,7 +58,7 @@ fn an_epoch_without_records_begins_at_the_end_of_the_log() {
 fn a_log_without_files_writes_its_epoch_with_its_first_record() {
     let (disk, mut log) = new_log(small());
     log.begin_leadership(LeaderEpoch(2)).unwrap();
-    assert!(disk.list(&folder()).is_err(), "it makes no folder");
+    assert!(disk.list(&partition_dir()).is_err(), "it makes no folder");
     assert_eq!(epoch_end(&log, 2), Some((2, 0)));
     led(&mut log, 2, 1);
     assert_eq!(epoch_end(&log, 2), Some((2, 1)));
@@ -192,7 +192,9 @@ fn a_follower_indexes_each_batch_as_its_leader_did() {
     follower.1.append_fetched(batches, LeaderEpoch(1), T0).unwrap();
     let [led, followed] = [leader, follower].map(|(disk, mut log)| {
         log.close_clean().unwrap();
-        read_whole(&disk, &folder().join("00000000000000000000.index"), 1 << 20).unwrap().unwrap()
+        read_whole(&disk, &partition_dir().join("00000000000000000000.index"), 1 << 20)
+            .unwrap()
+            .unwrap()
     });
     assert_eq!((followed.len(), followed), (19 * 8, led));
 }
@@ -226,7 +228,7 @@ fn a_copy_of_truncated_records_does_not_fill_the_disk() {
     }
     let all = read_all(&log, Offset(2));
     for (room, end) in [(100, None), (3000, Some(6)), (1 << 20, Some(30))] {
-        let space = disk.space(&folder()).unwrap();
+        let space = disk.space(&partition_dir()).unwrap();
         disk.plan_failures(|plan| {
             plan.capacity_bytes = Some(space.total_bytes - space.usable_bytes + room)
         });

@@ -134,7 +134,9 @@ fn duplicates_are_detected_after_a_restart_despite_a_damaged_earlier_header() {
         }
         let known = log.close_clean().unwrap();
         let second = from_producer(1, 0, 0, 1).bytes().len() as u64;
-        assert!(disk.flip_bit(&folder().join("00000000000000000000.log"), (second + byte) * 8));
+        assert!(
+            disk.flip_bit(&partition_dir().join("00000000000000000000.log"), (second + byte) * 8)
+        );
         let mut log = open_on(&disk, small(), OpenKind::AfterCleanStop(known)).unwrap();
         let repeat = append(&mut log, &from_producer(1, 0, 5, 1)).unwrap();
         assert_eq!((repeat.duplicate, repeat.first), (true, Offset(5)));

@@ -6,7 +6,7 @@ use headwater_types::*;
 use std::path::PathBuf;
 
 fn first_file(ending: &str) -> PathBuf {
-    folder().join(format!("{:020}.{ending}", 0))
+    partition_dir().join(format!("{:020}.{ending}", 0))
 }
 
 fn synced_to(end: i64) -> Checkpointed {
@@ -125,7 +125,7 @@ fn a_torn_epoch_checkpoint_is_replaced_in_an_empty_log_too() {
     let (disk, mut log) = new_log(dense());
     log.truncate_fully_and_start_at(Offset(5), T0).unwrap();
     let known = log.close_clean().unwrap();
-    let path = folder().join("leader-epoch-checkpoint");
+    let path = partition_dir().join("leader-epoch-checkpoint");
     write_whole_durably(&disk, &path, b"").unwrap();
     open_on(&disk, dense(), OpenKind::AfterCleanStop(known)).unwrap();
     assert_eq!(read_whole(&disk, &path, 100).unwrap().unwrap(), "0\n0\n");

@@ -1,7 +1,9 @@
 //! A log that loses one file either notices the loss, or serves all that it had.
 
 use crate::common::*;
-use headwater_log::check::{CheckOptions, Severity, Surroundings, check_partition, plan_repair};
+use headwater_log::check::{
+    CheckOptions, CheckpointedState, Severity, check_partition, plan_repair,
+};
 use headwater_log::*;
 use headwater_types::*;
 
@@ -36,7 +38,7 @@ fn filled(is_compacted: bool) -> (MemoryDisk, Log, Checkpointed) {
 }
 
 fn names(disk: &MemoryDisk) -> impl Iterator<Item = String> {
-    disk.list(&folder()).unwrap().into_iter().map(|entry| entry.name)
+    disk.list(&partition_dir()).unwrap().into_iter().map(|entry| entry.name)
 }
 
 fn bases(disk: &MemoryDisk) -> Vec<i64> {
@@ -47,7 +49,7 @@ fn bases(disk: &MemoryDisk) -> Vec<i64> {
 fn without(disk: &MemoryDisk, prefix: &str) -> MemoryDisk {
     let disk = disk.crash(|_| Fate::Kept);
     for name in names(&disk).filter(|name| name.starts_with(prefix)) {
-        disk.run(&DiskTask::Unlink(folder().join(name))).unwrap();
+        disk.run(&DiskTask::Unlink(partition_dir().join(name))).unwrap();
     }
     disk.crash(|_| Fate::Kept)
 }
@@ -61,13 +63,18 @@ fn kinds(known: Checkpointed) -> [OpenKind; 3] {
     ]
 }
 
-fn around(known: Checkpointed) -> Surroundings {
-    Surroundings { recovery_point: Some(known.recovery_point), ..Surroundings::default() }
+fn checkpointed_state_of(known: Checkpointed) -> CheckpointedState {
+    CheckpointedState { recovery_point: Some(known.recovery_point), ..CheckpointedState::default() }
 }
 
 fn verify_finds_damage(disk: &MemoryDisk, known: Checkpointed) -> bool {
-    let report =
-        check_partition(disk, &folder(), &around(known), CheckOptions::default(), &mut |_| {});
+    let report = check_partition(
+        disk,
+        &partition_dir(),
+        &checkpointed_state_of(known),
+        CheckOptions::default(),
+        &mut |_| {},
+    );
     report.unwrap().severity() == Some(Severity::Damage)
 }
 
@@ -125,7 +132,8 @@ fn losing_any_other_file_loses_no_data() {
 fn a_lost_first_segment_causes_no_truncation_without_checkpoints() {
     let (disk, whole, _) = filled(false);
     let disk = without(&disk, &format!("{:020}.", whole.log_start().0));
-    let plan = plan_repair(&disk, &folder(), &Surroundings::default(), &mut |_| {}).unwrap();
+    let plan =
+        plan_repair(&disk, &partition_dir(), &CheckpointedState::default(), &mut |_| {}).unwrap();
     assert_eq!(plan.lost(), []);
     plan.execute(&disk, &mut |_| {}).unwrap();
     for _start in 0..2 {
@@ -141,7 +149,7 @@ fn a_lost_first_segment_causes_no_truncation_without_checkpoints() {
 fn a_segment_that_is_put_back_is_served_again() {
     let (before, whole, known) = filled(false);
     for name in names(&before).filter(|name| name.ends_with(".log")) {
-        let (disk, path) = (without(&before, &name), folder().join(&name));
+        let (disk, path) = (without(&before, &name), partition_dir().join(&name));
         open_on(&disk, small(), OpenKind::AfterCleanStop(known)).unwrap().close_clean().unwrap();
         write_whole_durably(&disk, &path, &read_whole(&before, &path, 1 << 20).unwrap().unwrap())
             .unwrap();
@@ -159,7 +167,9 @@ fn a_repair_gives_up_a_lost_segment_and_nothing_else() {
             if was_opened {
                 open_on(&disk, config(is_compacted), OpenKind::AfterCrash(known)).unwrap();
             }
-            let plan = plan_repair(&disk, &folder(), &around(known), &mut |_| {}).unwrap();
+            let plan =
+                plan_repair(&disk, &partition_dir(), &checkpointed_state_of(known), &mut |_| {})
+                    .unwrap();
             let lost: Vec<_> =
                 plan.lost().iter().map(|lost| [lost.first.0, lost.end.unwrap().0]).collect();
             assert_eq!(lost, [pair]);
@@ -215,7 +225,7 @@ fn retention_does_not_move_a_replicas_start_past_lost_records_that_may_be_recent
 #[test]
 fn segments_deleted_by_an_earlier_release_or_by_kafka_are_not_reported_lost() {
     let (disk, whole, known) = filled(false);
-    let name = |first: i64| folder().join(format!("{COVERAGE}v1-{first:020}"));
+    let name = |first: i64| partition_dir().join(format!("{COVERAGE}v1-{first:020}"));
     disk.rename(&name(whole.log_start().0), &name(0)).unwrap();
     assert!(!verify_finds_damage(&disk, known));
     let checkpointed = Checkpointed { log_start: whole.log_start(), ..known };

@@ -33,7 +33,7 @@ fn a_fetch_reads_one_block_of_the_index_and_notices_damage_in_it() {
             assert_eq!(firsts(&log, from), [from, from + 2]);
         }
         // Reading the whole index would find this damage and trigger a scan of the segment.
-        let index = folder().join("00000000000000000000.txnindex");
+        let index = partition_dir().join("00000000000000000000.txnindex");
         assert!(disk.flip_bit(&index, 17 * 8));
         let before = disk.operations();
         assert_eq!(firsts(&log, 300), [300, 302]);

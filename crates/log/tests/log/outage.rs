@@ -18,13 +18,13 @@ fn filled() -> (MemoryDisk, Checkpointed, u64) {
 }
 
 fn bases(disk: &MemoryDisk) -> Vec<i64> {
-    let entries = disk.list(&folder()).unwrap();
+    let entries = disk.list(&partition_dir()).unwrap();
     let names = entries.iter().filter_map(|entry| entry.name.strip_suffix(".log"));
     names.map(|name| name.parse().unwrap()).collect()
 }
 
 fn log_file(base: i64) -> std::path::PathBuf {
-    folder().join(format!("{base:020}.log"))
+    partition_dir().join(format!("{base:020}.log"))
 }
 
 /// Flips a bit of a byte of a batch.
@@ -160,7 +160,7 @@ fn a_durable_batch_with_a_wrong_base_offset_is_damaged() {
 fn a_raised_epoch_is_damage_even_without_the_epoch_checkpoint() {
     const EPOCH: u64 = 12;
     let (disk, known, batch_bytes) = filled();
-    disk.run(&DiskTask::Unlink(folder().join("leader-epoch-checkpoint"))).unwrap();
+    disk.run(&DiskTask::Unlink(partition_dir().join("leader-epoch-checkpoint"))).unwrap();
     let journaled = Checkpointed { recovery_point: EndOffset(0), ..known };
     for offset in 0..BATCHES - 1 {
         for kind in [OpenKind::AfterCleanStop(known), OpenKind::AfterCrash(journaled)] {
@@ -204,7 +204,7 @@ fn retention_continues_and_records_the_damage_that_it_removes() {
     let damage = log.damage().unwrap();
     log.apply_retention(T0 + 1001, log.log_end()).unwrap();
     assert_eq!((log.log_start(), log.damage()), (Offset(BATCHES), None));
-    let note = folder().join("headwater-damage");
+    let note = partition_dir().join("headwater-damage");
     for _ in 0..2 {
         let text = read_whole(&disk, &note, 1000).unwrap().expect("it stays");
         assert_eq!(text, format!("removed: {damage}\n").as_bytes());

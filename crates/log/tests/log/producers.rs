@@ -52,17 +52,17 @@ struct Event {
 
 /// A producer's state, derived from its batches.
 #[derive(Clone, Debug, Default, PartialEq)]
-struct Known {
+struct ProducerState {
     epoch: i16,
     next_sequence: i32,
     coordinator_epoch: i32,
     open: Option<i64>,
     /// The batches of the current epoch, oldest first.
-    batches: Vec<Event2>,
+    batches: Vec<SentBatch>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-struct Event2 {
+struct SentBatch {
     first: i64,
     sequence: i32,
     count: usize,
@@ -71,15 +71,18 @@ struct Event2 {
 
 type Aborted = Vec<(i64, i64, i64)>;
 
-fn replay(events: &[Event]) -> (BTreeMap<i64, Known>, Aborted) {
-    let mut known: BTreeMap<i64, Known> = BTreeMap::new();
+fn replay(events: &[Event]) -> (BTreeMap<i64, ProducerState>, Aborted) {
+    let mut known: BTreeMap<i64, ProducerState> = BTreeMap::new();
     let mut aborted = Vec::new();
     for event in events {
         let Some((id, epoch, sequence)) = event.spec.producer else { continue };
-        let entry =
-            known.entry(id).or_insert(Known { epoch, coordinator_epoch: -1, ..Known::default() });
+        let entry = known.entry(id).or_insert(ProducerState {
+            epoch,
+            coordinator_epoch: -1,
+            ..ProducerState::default()
+        });
         if entry.epoch != epoch {
-            *entry = Known { epoch, open: entry.open, ..Known::default() };
+            *entry = ProducerState { epoch, open: entry.open, ..ProducerState::default() };
         }
         match event.spec.marker {
             Some((kind, coordinator)) => {
@@ -93,7 +96,7 @@ fn replay(events: &[Event]) -> (BTreeMap<i64, Known>, Aborted) {
                 let transactional = event.spec.attributes & 0x10 != 0;
                 entry.next_sequence = sequence + count as i32;
                 let first = event.first;
-                entry.batches.push(Event2 { first, sequence, count, transactional });
+                entry.batches.push(SentBatch { first, sequence, count, transactional });
                 if transactional {
                     entry.open.get_or_insert(event.first);
                 }
@@ -121,8 +124,8 @@ impl World {
         self.events.push(Event { first: appended.first.0, last: appended.last.0, spec });
     }
 
-    fn known(&self, producer: usize) -> Known {
-        let new = Known { coordinator_epoch: -1, ..Known::default() };
+    fn known(&self, producer: usize) -> ProducerState {
+        let new = ProducerState { coordinator_epoch: -1, ..ProducerState::default() };
         replay(&self.events).0.get(&(producer as i64)).cloned().unwrap_or(new)
     }
 
@@ -134,17 +137,17 @@ impl World {
     fn step(&mut self, step: &Step) {
         match *step {
             Step::Plain { producer, count } => {
-                let Known { epoch, next_sequence, open, .. } = self.known(producer);
+                let ProducerState { epoch, next_sequence, open, .. } = self.known(producer);
                 if open.is_none() {
                     self.append(from_producer(producer as i64, epoch, next_sequence, count));
                 }
             }
             Step::Transactional { producer, count } => {
-                let Known { epoch, next_sequence, .. } = self.known(producer);
+                let ProducerState { epoch, next_sequence, .. } = self.known(producer);
                 self.append(transactional(producer as i64, epoch, next_sequence, count));
             }
             Step::End { producer, commit, bump } => {
-                let Known { epoch, coordinator_epoch, .. } = self.known(producer);
+                let ProducerState { epoch, coordinator_epoch, .. } = self.known(producer);
                 let epoch = epoch + i16::from(bump);
                 let coordinator = coordinator_epoch.max(0);
                 self.append(marker(producer as i64, epoch, i16::from(commit), coordinator));
@@ -182,7 +185,7 @@ impl World {
     fn repeat(&mut self, producer: usize, back: usize) {
         let known = self.known(producer);
         let Some(place) = known.batches.len().checked_sub(back + 1) else { return };
-        let Event2 { first, sequence, count, transactional: is_transactional } =
+        let SentBatch { first, sequence, count, transactional: is_transactional } =
             known.batches[place].clone();
         let spec = match is_transactional {
             true => transactional(producer as i64, known.epoch, sequence, count),
@@ -204,13 +207,13 @@ impl World {
 
     fn check(&self) {
         let (known, aborted) = replay(&self.events);
-        let found: BTreeMap<i64, Known> = self
+        let found: BTreeMap<i64, ProducerState> = self
             .log
             .active_producers()
             .into_iter()
             .map(|found| {
                 let batches = known.get(&found.producer.0).map(|known| known.batches.clone());
-                let known = Known {
+                let known = ProducerState {
                     epoch: found.epoch.0,
                     next_sequence: found.last_sequence + 1,
                     coordinator_epoch: found.coordinator_epoch,

@@ -6,7 +6,7 @@ use headwater_types::*;
 use std::path::{Path, PathBuf};
 
 fn file(base: i64, extension: &str) -> PathBuf {
-    folder().join(format!("{base:020}.{extension}"))
+    partition_dir().join(format!("{base:020}.{extension}"))
 }
 
 fn overwrite(disk: &MemoryDisk, path: &Path, content: &[u8]) {
@@ -65,7 +65,7 @@ fn a_tail_torn_at_any_byte_is_truncated() {
 }
 
 fn log_bases(disk: &MemoryDisk) -> Vec<i64> {
-    let entries = disk.list(&folder()).unwrap();
+    let entries = disk.list(&partition_dir()).unwrap();
     let names = entries.iter().filter_map(|entry| entry.name.strip_suffix(".log"));
     names.map(|name| name.parse().unwrap()).collect()
 }
@@ -149,7 +149,7 @@ fn corrupt_indexes_do_not_change_reads() {
         let disk = disk.crash(|_| Fate::Kept);
         disk.run(&DiskTask::Unlink(file(*base, "index"))).unwrap();
         disk.run(&DiskTask::Unlink(file(*base, "timeindex"))).unwrap();
-        disk.run(&DiskTask::Unlink(folder().join("leader-epoch-checkpoint"))).unwrap();
+        disk.run(&DiskTask::Unlink(partition_dir().join("leader-epoch-checkpoint"))).unwrap();
         let mut log = open_on(&disk, small(), OpenKind::AfterCleanStop(known)).unwrap();
         assert_eq!(read_all(&log, Offset(0)), all);
         assert_eq!(log.latest_epoch(), Some(LeaderEpoch(0)));
@@ -164,7 +164,7 @@ fn damaged_snapshots_and_epochs_are_rebuilt() {
     let known = log.close_clean().unwrap();
     for name in ["leader-epoch-checkpoint", "00000000000000000090.snapshot"] {
         let disk = disk.crash(|_| Fate::Kept);
-        overwrite(&disk, &folder().join(name), b"0\n1\nnonsense");
+        overwrite(&disk, &partition_dir().join(name), b"0\n1\nnonsense");
         let log = open_on(&disk, small(), OpenKind::AfterCleanStop(known)).unwrap();
         assert_eq!(log.active_producers()[0].last_sequence, 59);
         assert_eq!(log.epoch_end(LeaderEpoch(0)).unwrap().end, EndOffset(90));
@@ -178,7 +178,7 @@ fn a_directory_of_another_topic_is_rejected() {
     let other = LogIdentity { topic_id: Uuid([8; 16]), ..identity() };
     let disk: std::sync::Arc<dyn Disk> = std::sync::Arc::new(disk);
     let config = std::sync::Arc::new(small());
-    let opened = Log::open(disk, &folder(), other, config, T0, OpenKind::UNKNOWN);
+    let opened = Log::open(disk, &partition_dir(), other, config, T0, OpenKind::UNKNOWN);
     assert!(matches!(opened, Err(OpenError::OtherTopic { .. })));
 }
 
@@ -263,7 +263,8 @@ fn a_gap_between_segments_is_data_loss_unless_compaction_can_explain_it() {
     let own = open_on(&disk.crash(|_| Fate::Kept), compacted.clone(), OpenKind::AfterCrash(known))
         .unwrap();
     assert!(own.damage().is_some(), "only Apache Kafka's compaction leaves gaps");
-    copy.run(&DiskTask::Unlink(folder().join(format!("headwater-segments-v1-{:020}", 0)))).unwrap();
+    copy.run(&DiskTask::Unlink(partition_dir().join(format!("headwater-segments-v1-{:020}", 0))))
+        .unwrap();
     let log = open_on(&copy, compacted.clone(), OpenKind::AfterCrash(known)).unwrap();
     assert_eq!((log.log_end(), log.damage()), (all, None));
     for config in [small(), compacted] {
@@ -297,8 +298,8 @@ fn a_power_cut_after_a_recovery_tears_neither_the_topic_id_nor_a_rebuilt_index()
     }
     let known = log.close_clean().unwrap();
     append(&mut log, &records(1, 1)).unwrap();
-    let paths =
-        ["00000000000000000000.timeindex", "partition.metadata"].map(|name| folder().join(name));
+    let paths = ["00000000000000000000.timeindex", "partition.metadata"]
+        .map(|name| partition_dir().join(name));
     let read =
         |disk: &MemoryDisk| paths.each_ref().map(|path| read_whole(disk, path, 1000).unwrap());
     let whole = read(&disk);
@@ -324,7 +325,7 @@ fn a_time_index_without_its_closing_entry_hides_no_record() {
     let (disk, mut log) = new_log(small());
     append(&mut log, &records(1, 1)).unwrap();
     let known = log.close_clean().unwrap();
-    disk.open(&folder().join("00000000000000000000.timeindex"), OpenMode::Truncate).unwrap();
+    disk.open(&partition_dir().join("00000000000000000000.timeindex"), OpenMode::Truncate).unwrap();
     let log = open_on(&disk, small(), OpenKind::AfterCleanStop(known)).unwrap();
     let found = log.offset_for_timestamp(T0, log.log_end()).unwrap();
     assert_eq!(found.map(|found| found.offset), Some(Offset(0)));
@@ -338,7 +339,7 @@ fn a_recovery_does_not_continue_a_time_index_of_zeros() {
         append(&mut log, &records(1, 1)).unwrap();
     }
     let known = log.close_clean().unwrap();
-    let path = folder().join("00000000000000000000.timeindex");
+    let path = partition_dir().join("00000000000000000000.timeindex");
     let whole = read_whole(&disk, &path, 1000).unwrap();
     disk.open(&path, OpenMode::Truncate).unwrap().set_length(12).unwrap();
     open_on(&disk, config, OpenKind::AfterCrash(known)).unwrap().close_clean().unwrap();
@@ -353,7 +354,7 @@ fn a_clean_stop_syncs_the_epochs_that_a_killed_process_has_written() {
         append(&mut log, &records(1, 1)).unwrap();
     }
     let known = log.close_clean().unwrap();
-    let path = folder().join("leader-epoch-checkpoint");
+    let path = partition_dir().join("leader-epoch-checkpoint");
     let whole = read_whole(&disk, &path, 1000).unwrap().unwrap();
     disk.run(&DiskTask::Unlink(path.clone())).unwrap();
     disk.open(&path, OpenMode::Create).unwrap().write_at(&[&whole], 0).unwrap();

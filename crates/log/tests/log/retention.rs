@@ -21,7 +21,7 @@ fn one_batch_each() -> LogConfig {
 }
 
 fn names(disk: &MemoryDisk, ending: &str) -> usize {
-    let entries = disk.list(&folder()).unwrap();
+    let entries = disk.list(&partition_dir()).unwrap();
     entries.iter().filter(|entry| entry.name.ends_with(ending)).count()
 }
 

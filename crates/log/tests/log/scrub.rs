@@ -8,7 +8,7 @@ use headwater_types::*;
 use std::path::PathBuf;
 
 fn log_file(base: i64) -> PathBuf {
-    folder().join(format!("{base:020}.log"))
+    partition_dir().join(format!("{base:020}.log"))
 }
 
 /// Several segments of batches with one record each.
@@ -48,7 +48,7 @@ fn flip(disk: &MemoryDisk, file: &std::path::Path, at: u64, bit: u32) {
 
 fn sealed_bytes(disk: &MemoryDisk) -> u64 {
     let mut logs: Vec<u64> = disk
-        .list(&folder())
+        .list(&partition_dir())
         .unwrap()
         .into_iter()
         .filter(|entry| entry.name.ends_with(".log"))
@@ -135,7 +135,7 @@ fn an_index_entry_that_points_inside_a_batch_is_found_before_a_read_uses_it() {
     let (disk, mut log) = filled();
     let known = log.close_clean().unwrap();
     // Make the second entry point into the middle of a batch.
-    flip(&disk, &folder().join("00000000000000000000.index"), 15, 3);
+    flip(&disk, &partition_dir().join("00000000000000000000.index"), 15, 3);
     let log = open_on(&disk, small(), OpenKind::AfterCleanStop(known)).unwrap();
     assert_eq!(scrub(&log, 500).2, None);
     for offset in 0..10 {

@@ -18,14 +18,14 @@ struct Written {
 }
 
 /// A log on a disk that was stopped cleanly, and all that was written to it.
-struct Subject {
+struct Fixture {
     disk: MemoryDisk,
     known: Checkpointed,
     batches: Vec<Written>,
 }
 
 fn log_file(segment: i64) -> PathBuf {
-    folder().join(format!("{segment:020}.log"))
+    partition_dir().join(format!("{segment:020}.log"))
 }
 
 fn content(disk: &MemoryDisk, path: &Path) -> Vec<u8> {
@@ -38,7 +38,7 @@ fn overwrite(disk: &MemoryDisk, path: &Path, bytes: &[u8]) {
 }
 
 /// Three leader epochs, transactions, records of many sizes, several segments.
-fn subject(config: LogConfig, count: i32) -> Subject {
+fn new_fixture(config: LogConfig, count: i32) -> Fixture {
     let (disk, mut log) = new_log(config);
     let mut batches: Vec<Written> = Vec::new();
     let (mut segment, mut position) = (0, 0);
@@ -63,10 +63,10 @@ fn subject(config: LogConfig, count: i32) -> Subject {
         position += batches.last().unwrap().bytes.len();
     }
     let known = log.close_clean().unwrap();
-    Subject { disk, known, batches }
+    Fixture { disk, known, batches }
 }
 
-impl Subject {
+impl Fixture {
     fn end(&self) -> i64 {
         self.batches.last().unwrap().last + 1
     }
@@ -123,7 +123,7 @@ fn config() -> LogConfig {
 const SECTOR_BYTES: usize = 512;
 
 #[derive(Clone, Debug)]
-enum Way {
+enum DamageKind {
     Flip {
         at: usize,
         bit: u8,
@@ -153,48 +153,48 @@ enum Way {
     },
 }
 
-fn way() -> impl Strategy<Value = Way> {
+fn damage_kind() -> impl Strategy<Value = DamageKind> {
     let at = any::<usize>;
     prop_oneof![
-        3 => (at(), 0..8u8).prop_map(|(at, bit)| Way::Flip { at, bit }),
-        2 => (at(), 1..600usize).prop_map(|(at, length)| Way::Zero { at, length }),
-        2 => at().prop_map(|at| Way::Cut { at }),
-        1 => prop::collection::vec(any::<u8>(), 1..200).prop_map(|bytes| Way::Append { bytes }),
-        1 => Just(Way::Empty),
-        1 => Just(Way::Remove),
-        2 => Just(Way::Swap),
-        1 => Just(Way::CopyOfNext),
+        3 => (at(), 0..8u8).prop_map(|(at, bit)| DamageKind::Flip { at, bit }),
+        2 => (at(), 1..600usize).prop_map(|(at, length)| DamageKind::Zero { at, length }),
+        2 => at().prop_map(|at| DamageKind::Cut { at }),
+        1 => prop::collection::vec(any::<u8>(), 1..200).prop_map(|bytes| DamageKind::Append { bytes }),
+        1 => Just(DamageKind::Empty),
+        1 => Just(DamageKind::Remove),
+        2 => Just(DamageKind::Swap),
+        1 => Just(DamageKind::CopyOfNext),
         2 => (at(), at(), 1..3usize)
-            .prop_map(|(from, to, sectors)| Way::Misdirected { from, to, sectors }),
+            .prop_map(|(from, to, sectors)| DamageKind::Misdirected { from, to, sectors }),
     ]
 }
 
 /// Damages a segment's log file. Returns the position before which the file is unchanged.
-fn damage(disk: &MemoryDisk, segment: i64, next: i64, way: &Way) -> usize {
+fn damage(disk: &MemoryDisk, segment: i64, next: i64, way: &DamageKind) -> usize {
     let path = log_file(segment);
     let before = content(disk, &path);
     let mut bytes = before.clone();
     let size = bytes.len();
     match way {
-        Way::Flip { at, bit } => bytes[at % size] ^= 1 << bit,
-        Way::Zero { at, length } => {
+        DamageKind::Flip { at, bit } => bytes[at % size] ^= 1 << bit,
+        DamageKind::Zero { at, length } => {
             let at = at % size;
             bytes[at..(at + length).min(size)].fill(0);
         }
-        Way::Cut { at } => bytes.truncate(at % size),
-        Way::Append { bytes: more } => bytes.extend(more),
-        Way::Empty => bytes.clear(),
-        Way::Remove => {
+        DamageKind::Cut { at } => bytes.truncate(at % size),
+        DamageKind::Append { bytes: more } => bytes.extend(more),
+        DamageKind::Empty => bytes.clear(),
+        DamageKind::Remove => {
             disk.run(&DiskTask::Unlink(path)).unwrap();
             return 0;
         }
-        Way::Swap => {
+        DamageKind::Swap => {
             let other = content(disk, &log_file(next));
             overwrite(disk, &log_file(next), &bytes);
             bytes = other;
         }
-        Way::CopyOfNext => bytes = content(disk, &log_file(next)),
-        Way::Misdirected { from, to, sectors } => {
+        DamageKind::CopyOfNext => bytes = content(disk, &log_file(next)),
+        DamageKind::Misdirected { from, to, sectors } => {
             let sector = |at: &usize| at % size / SECTOR_BYTES * SECTOR_BYTES;
             let (from, to) = (sector(from), sector(to));
             let length = (sectors * SECTOR_BYTES).min(size - from.max(to));
@@ -222,20 +222,20 @@ proptest! {
     #[test]
     fn damage_in_closed_segments_is_never_served(
         which in any::<prop::sample::Index>(),
-        way in way(),
+        way in damage_kind(),
         crashed in any::<bool>(),
         before_open in any::<bool>(),
         max_bytes in prop_oneof![Just(1usize), Just(700), Just(1 << 20)],
     ) {
-        let subject = subject(config(), 120);
-        let segments = subject.segments();
+        let fixture = new_fixture(config(), 120);
+        let segments = fixture.segments();
         let index = which.index(segments.len() - 1);
         let (segment, next) = (segments[index], segments[index + 1]);
-        let disk = subject.copy();
+        let disk = fixture.copy();
         let kind = if crashed {
-            OpenKind::AfterCrash(subject.known)
+            OpenKind::AfterCrash(fixture.known)
         } else {
-            OpenKind::AfterCleanStop(subject.known)
+            OpenKind::AfterCleanStop(fixture.known)
         };
         let mut position = 0;
         if before_open {
@@ -246,30 +246,30 @@ proptest! {
             position = damage(&disk, segment, next, &way);
         }
         // A missing first segment looks like one that was deleted on purpose.
-        let is_gone = matches!(way, Way::Remove) && index == 0 && before_open;
+        let is_gone = matches!(way, DamageKind::Remove) && index == 0 && before_open;
         // Find the segment's first changed batch.
         let whole = |batch: &&Written| {
             batch.segment != segment || batch.position + batch.bytes.len() > position
         };
-        let in_segment = subject.batches.iter().filter(|batch| batch.segment == segment);
+        let in_segment = fixture.batches.iter().filter(|batch| batch.segment == segment);
         let sound = in_segment.clone().find(whole).map_or(next, |batch| batch.base);
-        let behind = subject.batches.iter().find(|batch| batch.segment > next);
-        let behind = behind.map_or(subject.end(), |batch| batch.segment);
+        let behind = fixture.batches.iter().find(|batch| batch.segment > next);
+        let behind = behind.map_or(fixture.end(), |batch| batch.segment);
         let damaged = match way {
             _ if is_gone => 0..next,
-            Way::Swap => sound..behind,
+            DamageKind::Swap => sound..behind,
             _ => sound..next,
         };
-        let refused = subject.check(&log, damaged.clone(), max_bytes);
+        let refused = fixture.check(&log, damaged.clone(), max_bytes);
         // Bytes appended to a closed segment hide no records.
-        let is_added = matches!(way, Way::Append { .. });
+        let is_added = matches!(way, DamageKind::Append { .. });
         prop_assert_eq!(refused > 0, sound < next && !is_added || is_gone);
         let found = log.damage();
         if found.is_some() {
             prop_assert!(log.truncate_to(EndOffset(0), T0).is_err());
         }
-        let end = subject.end();
-        if matches!(way, Way::Swap) && behind == end {
+        let end = fixture.end();
+        if matches!(way, DamageKind::Swap) && behind == end {
             prop_assert!(append(&mut log, &records(1, 1)).is_err(), "nothing sound follows");
             return Ok(());
         }
@@ -285,7 +285,7 @@ proptest! {
                 let again = log.damage().expect("it is looked at again");
                 prop_assert!(again.offset <= found.offset);
             }
-            subject.check(&log, damaged.clone(), max_bytes);
+            fixture.check(&log, damaged.clone(), max_bytes);
             prop_assert_eq!(append_one(&mut log), end + 1);
         }
     }
@@ -294,36 +294,36 @@ proptest! {
 /// After a bit flips anywhere in any log file, the log serves every batch except the affected one.
 #[test]
 fn a_flipped_bit_anywhere_is_detected() {
-    let subject = subject(config(), 120);
+    let fixture = new_fixture(config(), 120);
     let wanted = if cfg!(debug_assertions) { 400 } else { 20_000 };
-    let bits: usize = subject.batches.iter().map(|batch| batch.bytes.len() * 8).sum();
+    let bits: usize = fixture.batches.iter().map(|batch| batch.bytes.len() * 8).sum();
     let mut done = 0;
     while done < wanted {
         // A step that is coprime with the number of bits visits all of them.
         let bit = done * (bits / wanted * 2 + 7919) % bits;
         done += 1;
         let (mut left, mut index) = (bit / 8, 0);
-        while left >= subject.batches[index].bytes.len() {
-            left -= subject.batches[index].bytes.len();
+        while left >= fixture.batches[index].bytes.len() {
+            left -= fixture.batches[index].bytes.len();
             index += 1;
         }
-        let hit = &subject.batches[index];
-        let disk = subject.copy();
+        let hit = &fixture.batches[index];
+        let disk = fixture.copy();
         let file = disk.open(&log_file(hit.segment), OpenMode::ReadWrite).unwrap();
         let at = (hit.position + left) as u64;
         let mut byte = [0];
         file.read_at(&mut byte, at).unwrap();
         file.write_at(&[&[byte[0] ^ 1 << (bit % 8)]], at).unwrap();
         let kind = match done % 2 {
-            0 => OpenKind::AfterCleanStop(subject.known),
-            _ => OpenKind::AfterCrash(subject.known),
+            0 => OpenKind::AfterCleanStop(fixture.known),
+            _ => OpenKind::AfterCrash(fixture.known),
         };
         let log = open_on(&disk, config(), kind).unwrap();
         let limit = ReadLimit { max_bytes: 1, at_least_one: true, upper: log.log_end() };
         let read = log.read(Offset(hit.last), limit);
         // After a crash, the last segment's epochs are taken from its batches. So a raised epoch at its end is not
         // detected, because no lower epoch follows.
-        let is_last = hit.segment == *subject.segments().last().unwrap();
+        let is_last = hit.segment == *fixture.segments().last().unwrap();
         if is_last && (12..16).contains(&left) && done % 2 == 1 && read.is_ok() {
             assert_eq!(log.damage(), None);
             continue;
@@ -341,11 +341,11 @@ fn a_flipped_bit_anywhere_is_detected() {
         assert_eq!(damage.offset.0, hit.base, "byte {left}");
         assert_eq!(damage.position, hit.position as u64);
         if done % 50 == 0 {
-            let refused = subject.check(&log, hit.base..hit.last + 1, 900);
+            let refused = fixture.check(&log, hit.base..hit.last + 1, 900);
             assert_eq!(refused as i64, hit.last + 1 - hit.base, "byte {left} of {}", hit.base);
         } else if index > 0 {
-            let read = log.read(Offset(subject.batches[index - 1].base), limit).unwrap();
-            assert_eq!(bytes_of(&read), subject.batches[index - 1].bytes);
+            let read = log.read(Offset(fixture.batches[index - 1].base), limit).unwrap();
+            assert_eq!(bytes_of(&read), fixture.batches[index - 1].bytes);
             assert_eq!(read.next.0, hit.base);
         }
     }
@@ -370,7 +370,7 @@ fn chunks_are_checked_one_by_one() {
     let known = log.close_clean().unwrap();
     let limit = |log: &Log| ReadLimit { max_bytes: 1, at_least_one: true, upper: log.log_end() };
     let bases: Vec<i64> = disk
-        .list(&folder())
+        .list(&partition_dir())
         .unwrap()
         .iter()
         .filter_map(|entry| entry.name.strip_suffix(".log"))
@@ -429,7 +429,7 @@ fn an_index_that_points_inside_a_batch_is_rebuilt() {
         let expected = read_all(&log, Offset(0));
         let known = log.close_clean().unwrap();
         let disk = disk.crash(|_| Fate::Kept);
-        let path = folder().join("00000000000000000000.index");
+        let path = partition_dir().join("00000000000000000000.index");
         let mut entry = 1u32.to_be_bytes().to_vec();
         entry.extend((at as u32).to_be_bytes());
         overwrite(&disk, &path, &entry);
@@ -499,7 +499,7 @@ fn an_index_file_is_not_trusted_after_it_was_rebuilt_in_memory() {
         append(&mut log, &records(1, 150)).unwrap();
     }
     let known = log.close_clean().unwrap();
-    let path = folder().join("00000000000000000000.index");
+    let path = partition_dir().join("00000000000000000000.index");
     let mut index = content(&disk, &path);
     // Make the second entry point into the middle of a batch.
     index[15] ^= 8;

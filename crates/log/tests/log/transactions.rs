@@ -226,7 +226,7 @@ fn too_high_a_last_stable_offset_in_an_old_index_hides_no_abort() {
         append(&mut log, &batch).unwrap();
     }
     let known = log.close_clean().unwrap();
-    let path = folder().join("00000000000000000000.txnindex");
+    let path = partition_dir().join("00000000000000000000.txnindex");
     disk.open(&path, OpenMode::ReadWrite).unwrap().write_at(&[&6i64.to_be_bytes()], 26).unwrap();
     disk.run(&DiskTask::Unlink(path.with_extension("txncrc"))).unwrap();
     let log = open_on(&disk, small(), OpenKind::AfterCleanStop(known)).unwrap();
@@ -243,7 +243,7 @@ fn the_snapshot_of_a_torn_checkpoint_hides_no_abort_from_the_second_recovery() {
     let known = log.close_clean().unwrap();
     // The power fails before the index of aborts and the recovery point are durable.
     for ending in ["txnindex", "txncrc"] {
-        disk.run(&DiskTask::Unlink(folder().join(format!("{:020}.{ending}", 0)))).unwrap();
+        disk.run(&DiskTask::Unlink(partition_dir().join(format!("{:020}.{ending}", 0)))).unwrap();
     }
     let mut disk = disk.crash(|_| Fate::Kept);
     for kind in [OpenKind::UNKNOWN, OpenKind::AfterCrash(known)] {

@@ -49,11 +49,11 @@ impl Disk for SlowDisk {
     fn forget_shared(&self, path: &Path) {
         self.disk.forget_shared(path);
     }
-    fn list(&self, folder: &Path) -> Result<Vec<FolderEntry>, DiskError> {
-        self.disk.list(folder)
+    fn list(&self, dir: &Path) -> Result<Vec<DirEntry>, DiskError> {
+        self.disk.list(dir)
     }
-    fn create_folder(&self, folder: &Path) -> Result<(), DiskError> {
-        self.disk.create_folder(folder)
+    fn create_folder(&self, dir: &Path) -> Result<(), DiskError> {
+        self.disk.create_folder(dir)
     }
     fn rename(&self, from: &Path, to: &Path) -> Result<(), DiskError> {
         self.disk.rename(from, to)
@@ -80,14 +80,14 @@ impl Disk for SlowDisk {
     }
 }
 
-fn of(partition: i32) -> LogIdentity {
+fn identity_of(partition: i32) -> LogIdentity {
     LogIdentity { partition: PartitionIndex(partition), ..identity() }
 }
 
-fn open_folder(disk: &Arc<SlowDisk>) -> LogFolder {
-    let options = FolderOptions::new(BrokerId(1), None, Uuid([9; 16]));
+fn open_log_dir(disk: &Arc<SlowDisk>) -> LogDir {
+    let options = LogDirOptions::new(BrokerId(1), None, Uuid([9; 16]));
     let disk: Arc<dyn Disk> = Arc::clone(disk) as _;
-    LogFolder::open(disk, Path::new("/data"), options).unwrap()
+    LogDir::open(disk, Path::new("/data"), options).unwrap()
 }
 
 /// Runs `slow`, and runs `meanwhile` while `slow` is blocked in a directory sync.
@@ -106,22 +106,23 @@ fn during(disk: &SlowDisk, slow: impl FnOnce() + Send, meanwhile: impl FnOnce())
 #[test]
 fn a_new_log_does_not_wait_for_the_syncs_of_a_deletion() {
     let disk = Arc::new(SlowDisk::new());
-    let folder = open_folder(&disk);
-    let mut log = folder.open_log(of(0), Arc::new(small()), T0).unwrap();
+    let dir = open_log_dir(&disk);
+    let mut log = dir.open_log(identity_of(0), Arc::new(small()), T0).unwrap();
     append(&mut log, &records(1, 10)).unwrap();
     sync(&mut log, &*disk);
-    let delete = || folder.delete_log(&of(0), Uuid([1; 16])).unwrap();
+    let delete = || dir.delete_log(&identity_of(0), Uuid([1; 16])).unwrap();
     during(&disk, delete, || {
-        folder.open_log(of(1), Arc::new(small()), T0).unwrap();
+        dir.open_log(identity_of(1), Arc::new(small()), T0).unwrap();
     });
 }
 
 #[test]
 fn a_new_log_does_not_wait_for_checkpoints() {
     let disk = Arc::new(SlowDisk::new());
-    let folder = open_folder(&disk);
-    let write = || folder.write_checkpoints(&[(of(0), PartitionCheckpoint::default())]).unwrap();
+    let dir = open_log_dir(&disk);
+    let write =
+        || dir.write_checkpoints(&[(identity_of(0), PartitionCheckpoint::default())]).unwrap();
     during(&disk, write, || {
-        folder.open_log(of(1), Arc::new(small()), T0).unwrap();
+        dir.open_log(identity_of(1), Arc::new(small()), T0).unwrap();
     });
 }

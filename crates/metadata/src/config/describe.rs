@@ -234,20 +234,20 @@ fn broker_synonyms(name: &str, layers: Layers<'_>) -> Vec<Synonym> {
     for (layer, source) in given {
         for name in names {
             if let Some(text) = layer.get(*name) {
-                found.push(synonym(name, shown(name, text), source));
+                found.push(synonym(name, visible_value(name, text), source));
             }
         }
     }
     for name in names {
         let default = ConfigTable::get().broker(name).and_then(ConfigSpec::default_text);
         if let Some(text) = default {
-            found.push(synonym(name, shown(name, text), ConfigSource::Default));
+            found.push(synonym(name, visible_value(name, text), ConfigSource::Default));
         }
     }
     found.into_iter().skip_while(|synonym| synonym.name != name).collect()
 }
 
-fn shown(name: &str, text: &str) -> Option<String> {
+fn visible_value(name: &str, text: &str) -> Option<String> {
     let sensitive = spec_of(name).is_none_or(ConfigSpec::sensitive);
     (!sensitive).then(|| text.to_owned())
 }

@@ -15,7 +15,7 @@ use std::str::FromStr;
 const TEXT_BYTES_MAX: usize = 8192;
 
 /// Begins the file, and names the version of its format. An encoded [`Extension::AlterScram`] follows.
-const FILE_HEAD: &[u8] = b"headwater first users 1\n";
+const FILE_HEADER: &[u8] = b"headwater first users 1\n";
 
 const EXPECTED: &str =
     "expected SCRAM-SHA-256=[name=NAME,password=PASSWORD], or the same with SCRAM-SHA-512";
@@ -104,12 +104,12 @@ impl FirstUser {
     }
 
     pub fn to_file(users: Vec<ScramChange>) -> Vec<u8> {
-        [FILE_HEAD, &OpenCommand::from(Extension::AlterScram(users)).encode()].concat()
+        [FILE_HEADER, &OpenCommand::from(Extension::AlterScram(users)).encode()].concat()
     }
 
     /// `None` if the file is damaged, or of a newer version.
     pub fn from_file(bytes: &[u8]) -> Option<Vec<ScramChange>> {
-        let command = OpenCommand::decode(bytes.strip_prefix(FILE_HEAD)?).ok()?;
+        let command = OpenCommand::decode(bytes.strip_prefix(FILE_HEADER)?).ok()?;
         let OpenCommand::Extension(Extension::AlterScram(users)) = command else {
             return None;
         };

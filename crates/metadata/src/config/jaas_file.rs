@@ -1,6 +1,6 @@
 //! Finds and reads the JAAS file that the options of a Java process name.
 
-use super::outside::Outside;
+use super::external::ExternalSources;
 use super::server::ServerConfig;
 use headwater_security::jaas;
 use std::collections::BTreeMap;
@@ -16,9 +16,9 @@ impl ServerConfig {
 }
 
 /// The options `-DNAME=VALUE`.
-fn properties(outside: &Outside) -> BTreeMap<&str, &str> {
+fn properties(external: &ExternalSources) -> BTreeMap<&str, &str> {
     let quotes = ['"', '\''];
-    let options = VARIABLES.iter().filter_map(|name| outside.variable(name));
+    let options = VARIABLES.iter().filter_map(|name| external.variable(name));
     let pairs = options.flat_map(str::split_whitespace).filter_map(|option| {
         let (name, value) =
             option.trim_start_matches(quotes).strip_prefix("-D")?.split_once('=')?;
@@ -28,16 +28,16 @@ fn properties(outside: &Outside) -> BTreeMap<&str, &str> {
 }
 
 /// The path of the file. Java also takes a URL, and a second `=`.
-pub(super) fn named(outside: &Outside) -> Option<String> {
-    let path = properties(outside).remove("java.security.auth.login.config")?;
+pub(super) fn configured_path(external: &ExternalSources) -> Option<String> {
+    let path = properties(external).remove("java.security.auth.login.config")?;
     Some(path.trim_start_matches('=').trim_start_matches("file:").to_owned())
 }
 
 /// Reads the file. As in Java, `${NAME}` in it stands for the option `-DNAME`. A listener refuses any other `${NAME}`.
-pub(super) fn read(path: &str, outside: &Outside) -> Result<jaas::File, String> {
+pub(super) fn read(path: &str, external: &ExternalSources) -> Result<jaas::File, String> {
     let mut text =
-        outside.text(path).map_err(|why| format!("java.security.auth.login.config: {why}"))?;
-    for (name, value) in properties(outside) {
+        external.text(path).map_err(|why| format!("java.security.auth.login.config: {why}"))?;
+    for (name, value) in properties(external) {
         text = text
             .replace(&format!("${{{name}}}"), &value.replace('\\', "\\\\").replace('"', "\\\""));
     }

@@ -4,7 +4,7 @@
 //! table's default. Layers hold strings that were already validated against the table, so a value that does not parse
 //! is treated as unset.
 
-use super::secrets::Hidden;
+use super::secrets::Redacted;
 use super::server::ServerConfig;
 use super::spec::{ConfigSpec, Value};
 use super::table::ConfigTable;
@@ -31,8 +31,8 @@ impl<'a> fmt::Debug for Layers<'a> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Layers")
             .field("server", self.server)
-            .field("cluster_default", &Hidden(self.cluster_default.clone()))
-            .field("broker", &Hidden(self.broker.clone()))
+            .field("cluster_default", &Redacted(self.cluster_default.clone()))
+            .field("broker", &Redacted(self.broker.clone()))
             .finish()
     }
 }

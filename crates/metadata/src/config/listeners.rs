@@ -260,7 +260,7 @@ pub(super) fn parse_listeners(
     if names.len() != listeners.len() {
         return Err(ListenerError::SameName { config, listeners: text.trim().to_owned() });
     }
-    if ports == Ports::Distinct && !ports_fit(&listeners) {
+    if ports == Ports::Distinct && !are_ports_distinct(&listeners) {
         return Err(ListenerError::SamePort { config, listeners: text.trim().to_owned() });
     }
     Ok(listeners)
@@ -301,7 +301,7 @@ fn parse_one(
 }
 
 /// Whether all ports are distinct. Port 0 may repeat, and one IPv4 and one IPv6 address may share a port.
-fn ports_fit(listeners: &[Listener]) -> bool {
+fn are_ports_distinct(listeners: &[Listener]) -> bool {
     let mut hosts_by_port: BTreeMap<u16, Vec<&str>> = BTreeMap::new();
     for listener in listeners.iter().filter(|l| l.port != 0) {
         hosts_by_port.entry(listener.port).or_default().push(&listener.host);

@@ -10,19 +10,18 @@
 //! [`describe_topic`] (DescribeConfigs), and [`TableRules`] (the validation of clients' changes).
 
 mod broker;
-mod demands;
+mod constraints;
+mod containers;
 mod describe;
-mod doubts;
+mod external;
 mod first_users;
-mod given;
 mod groups;
-mod images;
 mod jaas_file;
 mod layers;
+mod lints;
+mod listener_settings;
 mod listeners;
-mod notes;
-mod of_listener;
-mod outside;
+mod merged;
 mod problem;
 mod protections;
 mod providers;
@@ -40,32 +39,32 @@ mod tests;
 mod tiering;
 mod topic;
 mod typed;
+mod warnings;
 
 pub use broker::BrokerConfig;
 pub use describe::{
     ConfigSource, DescribedConfig, Synonym, describe_broker, describe_client_metrics,
     describe_cluster_default, describe_group, describe_topic,
 };
-pub use doubts::Doubt;
 #[doc(hidden)]
 pub use first_users::FirstUser;
 pub use layers::{Layers, Overrides};
+pub use lints::LintWarning;
+pub use listener_settings::ListenerSettings;
 pub use listeners::{Listener, ListenerError, SecurityProtocol};
-pub use notes::Warning;
-pub use of_listener::ListenerSettings;
 pub use problem::ConfigProblem;
 pub use quorum::{QuorumSettings, VoterAddress};
 pub use reference::reference_markdown;
 pub use rules::{BrokerScope, TableRules, validate_broker_configs};
-pub(crate) use secrets::Hidden;
+pub(crate) use secrets::Redacted;
 #[doc(hidden)]
 pub use secrets::printable;
 pub use server::{
-    Faults, MetricsListener, Role, ServerConfig, ServerConfigBuilder, ServerConfigError,
+    MetricsListener, Role, ServerConfig, ServerConfigBuilder, ServerConfigError, ServerConfigErrors,
 };
 #[doc(hidden)]
 pub use share::{ShareGroupConfig, ShareStart};
-pub use sources::{Place, SourceError};
+pub use sources::{SourceError, SourceLocation};
 pub use spec::{
     Check, ConfigSpec, ConfigType, DefaultValue, Importance, Status, UpdateMode, Value,
 };
@@ -79,3 +78,9 @@ pub use topic::{
     CleanupPolicy, CompressionType, Durability, RecordValidation, SubjectNameStrategy,
     TimestampType, TopicConfig,
 };
+pub use warnings::Warning;
+
+// Former names, which released programs use.
+pub use self::LintWarning as Doubt;
+pub use self::ServerConfigErrors as Faults;
+pub use self::SourceLocation as Place;

@@ -3,13 +3,13 @@
 //! Ignoring one of them would remove a protection that the user configured, so the broker refuses to start. The broker
 //! checks key stores and login modules when it reads them.
 
-use super::doubts::Doubt;
+use super::lints::LintWarning;
+use super::listener_settings::{CLIENT_AUTH, find_spec, strip_listener};
 use super::listeners::{SecurityProtocol, parse_protocol_map};
-use super::of_listener::{CLIENT_AUTH, row_of, strip_listener};
 use super::providers::has_reference;
 use super::rules::PER_LISTENER_ONLY;
 use super::server::{ServerConfig, ServerConfigError};
-use super::sources::{Place, Setting};
+use super::sources::{Setting, SourceLocation};
 use super::spec::ConfigType;
 use headwater_security::acl::Policy;
 use headwater_settings::internal::PROVIDERS;
@@ -27,7 +27,7 @@ const PROTECTIONS: &[(&str, &str)] = &[
 
 /// Java components that a secured node cannot replace: the setting, the values that change nothing, and the suggested
 /// fix.
-const JAVA_PARTS: &[(&str, &[&str], &str)] = &[
+const JAVA_PLUGINS: &[(&str, &[&str], &str)] = &[
     (
         "principal.builder.class",
         &["org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"],
@@ -48,23 +48,25 @@ const USE_STORES: &str = "use stores of the type JKS, PKCS12 or PEM";
 
 /// Rejects an unsupported protection setting, unless its value is empty.
 pub(super) fn check(setting: &Setting) -> Result<(), ServerConfigError> {
-    match missing(&setting.name, &setting.value) {
-        Some(why) => Err(ServerConfigError::NotYetSupported(format!("{}: {why}", setting.place))),
+    match unsupported_reason(&setting.name, &setting.value) {
+        Some(why) => {
+            Err(ServerConfigError::NotYetSupported(format!("{}: {why}", setting.location)))
+        }
         None => Ok(()),
     }
 }
 
 /// Rejects a multi-line private key whose lines were parsed as separate settings. Otherwise the warnings about unknown
 /// names would print the key.
-pub(super) fn torn_key(setting: &Setting) -> Option<ServerConfigError> {
+pub(super) fn split_key_error(setting: &Setting) -> Option<ServerConfigError> {
     let Setting { name, value, .. } = setting;
     let is_torn = name == "-----END" && value.contains("PRIVATE KEY");
     is_torn.then(|| {
-        setting.fault("a private key spans several lines: end each but the last with \\n\\")
+        setting.error("a private key spans several lines: end each but the last with \\n\\")
     })
 }
 
-fn missing(name: &str, value: &str) -> Option<String> {
+fn unsupported_reason(name: &str, value: &str) -> Option<String> {
     let (_, without) = PROTECTIONS.iter().find(|(protection, _)| *protection == name)?;
     let why = format!(
         "{name} is not yet supported, and without it {without}: remove it if that is acceptable"
@@ -74,7 +76,7 @@ fn missing(name: &str, value: &str) -> Option<String> {
 
 /// Returns an error message if this is a security setting that a running broker cannot apply.
 pub(super) fn needs_restart(name: &str, value: &str) -> Option<String> {
-    let row = row_of(name).filter(|_| !value.trim().is_empty())?;
+    let row = find_spec(name).filter(|_| !value.trim().is_empty())?;
     let is_refused = match row.name {
         store if PER_LISTENER_ONLY.contains(&store) => has_reference(value),
         "listeners" | PROTOCOL_MAP => value.contains("SSL") || value.contains("SASL"),
@@ -99,13 +101,15 @@ pub(super) fn check_node(
 ) -> Vec<ServerConfigError> {
     let policy = Policy::from_settings(&|name| server.setting(name));
     let refusal = policy.as_ref().err().zip(settings.get(AUTHORIZER));
-    let mut faults = Vec::from_iter(refusal.map(|(why, setting)| setting.fault(why)));
+    let mut errors = Vec::from_iter(refusal.map(|(why, setting)| setting.error(why)));
     let mut listeners = server.listeners_in_use();
     let has_https = server
         .setting("metrics.ssl.enable")
         .is_some_and(|text| !text.eq_ignore_ascii_case("false"));
     listeners.extend(has_https.then(|| server.listener_settings("metrics")));
-    let mut doubt = |place: &Place, text| server.doubts.push(Doubt { place: place.clone(), text });
+    let mut doubt = |location: &SourceLocation, text| {
+        server.doubts.push(LintWarning { place: location.clone(), text })
+    };
     let has_tls = has_https || listeners.iter().any(|one| one.protocol().uses_tls());
     let has_sasl = listeners.iter().any(|one| one.protocol().uses_sasl());
     for (name, protocol, is_used) in
@@ -113,7 +117,7 @@ pub(super) fn check_node(
     {
         if let Some(setting) = settings.get(name).filter(|_| !is_used) {
             doubt(
-                &setting.place,
+                &setting.location,
                 format!(
                     "{name} is set, but none of the listeners uses {protocol}: see {PROTOCOL_MAP}"
                 ),
@@ -127,14 +131,14 @@ pub(super) fn check_node(
         {
             let name = &setting.name;
             doubt(
-                &setting.place,
+                &setting.location,
                 format!(
                     "{name} has no effect without {AUTHORIZER}: every client may do everything"
                 ),
             );
         }
         if !has_tls && !has_sasl {
-            return faults;
+            return errors;
         }
     }
     if let Some(setting) = settings.get(CLIENT_AUTH).filter(|one| one.value.trim() == "required") {
@@ -144,7 +148,7 @@ pub(super) fn check_node(
             let text = format!(
                 "as in Kafka, {CLIENT_AUTH} does not count on a SASL_SSL listener: set listener.name.{name}.{CLIENT_AUTH}"
             );
-            doubt(&setting.place, text);
+            doubt(&setting.location, text);
         }
     }
     // The nodes of a cluster may share one file, so the map may name listeners of other nodes.
@@ -154,21 +158,21 @@ pub(super) fn check_node(
         let name = &setting.name;
         let is_for = |listener: &str| strip_listener(name, listener).is_some();
         if !name.starts_with("listener.name.") || listeners.iter().any(|one| is_for(one.name())) {
-            faults.extend(check_value(setting).err().map(|why| setting.fault(why)));
+            errors.extend(check_value(setting).err().map(|why| setting.error(why)));
         } else if !mapped.keys().any(|one| is_for(one)) {
             let text = format!("{name} names no listener: correct the name, or remove the setting");
             match name.ends_with(CLIENT_AUTH) && setting.value.trim() == "required" {
-                true => faults.push(setting.fault(text)),
-                false => doubt(&setting.place, text),
+                true => errors.push(setting.error(text)),
+                false => doubt(&setting.location, text),
             }
         }
     }
-    faults
+    errors
 }
 
 /// Checks one setting of a node that uses TLS, SASL or an authorizer.
 fn check_value(Setting { name, value, .. }: &Setting) -> Result<(), String> {
-    let (Some(row), value) = (row_of(name), value.trim()) else {
+    let (Some(row), value) = (find_spec(name), value.trim()) else {
         // Catch a misspelt `ssl.client.auth`, such as a prefix without a listener name. Confluent's settings are
         // exempt, because they are for its HTTP ports.
         return match name.contains("client.auth")
@@ -185,7 +189,7 @@ fn check_value(Setting { name, value, .. }: &Setting) -> Result<(), String> {
     if row.kind == ConfigType::Password && has_reference(value) {
         return Err(format!("{name} refers to a provider that {PROVIDERS} does not list"));
     }
-    match JAVA_PARTS.iter().find(|(part, ..)| *part == row.name) {
+    match JAVA_PLUGINS.iter().find(|(part, ..)| *part == row.name) {
         Some((_, usual, remedy)) if !usual.iter().any(|one| one.eq_ignore_ascii_case(value)) => {
             Err(format!(
                 "{name}={value} needs Java, which Headwater does not run: remove it, and {remedy}"

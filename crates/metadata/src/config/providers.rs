@@ -1,6 +1,6 @@
 //! Applies `config.providers` to the broker's settings.
 
-use super::outside::Outside;
+use super::external::ExternalSources;
 use super::server::{ServerConfig, ServerConfigError};
 use super::sources::Setting;
 use headwater_settings::internal::{PROVIDERS, Providers, Secrets};
@@ -9,22 +9,22 @@ use std::collections::BTreeMap;
 /// Replaces all references to the listed providers, and returns the errors.
 pub(super) fn resolve(
     settings: &mut BTreeMap<String, Setting>,
-    outside: &Outside,
+    external: &ExternalSources,
 ) -> Vec<ServerConfigError> {
     let Some(list) = settings.get(PROVIDERS) else { return Vec::new() };
     let given = settings.values().map(|it| (it.name.clone(), it.value.clone())).collect();
     let providers = match Providers::parse(&given) {
         Ok(providers) => providers,
-        Err(finding) => return vec![list.fault(finding)],
+        Err(finding) => return vec![list.error(finding)],
     };
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     for setting in settings.values_mut() {
-        match providers.replace(&setting.value, outside, |_| Ok(())) {
+        match providers.replace(&setting.value, external, |_| Ok(())) {
             Ok(value) => setting.value = value,
-            Err(why) => faults.push(setting.fault(format!("{}: {why}", setting.name))),
+            Err(why) => errors.push(setting.error(format!("{}: {why}", setting.name))),
         }
     }
-    faults
+    errors
 }
 
 impl ServerConfig {
@@ -42,7 +42,7 @@ impl ServerConfig {
         let given: BTreeMap<String, String> = given.collect();
         let providers = Providers::parse(&given).map_err(|finding| finding.to_string())?;
         let mut secrets = Secrets::default();
-        let resolved = providers.resolve(settings, &self.outside, &mut secrets);
+        let resolved = providers.resolve(settings, &self.external, &mut secrets);
         let resolved = resolved.map_err(|finding| finding.to_string())?;
         for (name, text) in settings {
             if has_reference(text) && resolved.get(name) == Some(text) {

@@ -1,8 +1,8 @@
 //! The metadata quorum, as configured by `controller.quorum.*` and `process.roles`.
 
-use super::doubts::Doubt;
-use super::given::Given;
+use super::lints::LintWarning;
 use super::listeners::Listener;
+use super::merged::MergedSettings;
 use super::server::{Role, ServerConfig, ServerConfigError};
 use super::spec::split_list;
 use headwater_types::BrokerId;
@@ -54,11 +54,11 @@ pub struct QuorumSettings {
 }
 
 impl QuorumSettings {
-    pub(super) fn of(given: &Given) -> Self {
+    pub(super) fn of(merged: &MergedSettings) -> Self {
         // An invalid duration is reported separately.
-        let ms = |name| given.int(name).map_or(0, i64::unsigned_abs);
+        let ms = |name| merged.int(name).map_or(0, i64::unsigned_abs);
         Self {
-            auto_join_enable: given.is_on("controller.quorum.auto.join.enable"),
+            auto_join_enable: merged.is_enabled("controller.quorum.auto.join.enable"),
             election_backoff_max_ms: ms("controller.quorum.election.backoff.max.ms"),
             election_timeout_ms: ms("controller.quorum.election.timeout.ms"),
             fetch_timeout_ms: ms("controller.quorum.fetch.timeout.ms"),
@@ -102,19 +102,20 @@ impl ServerConfig {
     }
 
     /// The number of brokers that the settings imply: the number of voters on a node with both roles, otherwise one.
-    pub fn promised_brokers(&self) -> usize {
+    #[doc(alias = "promised_brokers")]
+    pub fn expected_brokers(&self) -> usize {
         if self.roles.len() == 1 { 1 } else { self.voters.len().max(1) }
     }
 
     /// Whether an address is certainly that of this node's controller.
     fn is_own_controller(&self, address: &VoterAddress) -> bool {
         let mut own = self.controller_listeners.iter().chain(&self.advertised_controller);
-        own.any(|own| leads_to(address, own))
+        own.any(|own| is_address_of(address, own))
     }
 }
 
 /// Whether an address is certainly that of a listener of this node.
-fn leads_to(address: &VoterAddress, own: &Listener) -> bool {
+fn is_address_of(address: &VoterAddress, own: &Listener) -> bool {
     let both = [own.host.as_str(), address.host.as_str()];
     let is_host = own.host == address.host
         || (is_wildcard(&own.host) && is_loopback(&address.host))
@@ -126,20 +127,20 @@ fn leads_to(address: &VoterAddress, own: &Listener) -> bool {
 /// addresses certainly points at such a listener. Otherwise it is a warning, because other machines may use other
 /// ports, and a single node needs no address.
 pub(super) fn check_ports(
-    given: &Given,
+    merged: &MergedSettings,
     voters: &Voters,
     bootstrap: &BTreeSet<VoterAddress>,
     clients: &[&Listener],
     controllers: &[Listener],
-) -> Result<Vec<Doubt>, ServerConfigError> {
-    let mut doubts = Vec::new();
-    let is_connected = given.roles().len() == 1 || !controllers.is_empty();
+) -> Result<Vec<LintWarning>, ServerConfigError> {
+    let mut lints = Vec::new();
+    let is_connected = merged.roles().len() == 1 || !controllers.is_empty();
     for (name, mut all) in
         [(VOTERS, Vec::from_iter(voters.values())), (BOOTSTRAP, Vec::from_iter(bootstrap))]
     {
         let must_connect = is_connected && all.len() > 1;
         all.retain(|one| controllers.iter().all(|own| own.port != one.port));
-        let certain = all.iter().find(|one| clients.iter().any(|own| leads_to(one, own)));
+        let certain = all.iter().find(|one| clients.iter().any(|own| is_address_of(one, own)));
         let likely = all.iter().find(|one| clients.iter().any(|own| own.port == one.port));
         let Some(address) = certain.or(likely) else { continue };
         let own =
@@ -149,13 +150,13 @@ pub(super) fn check_ports(
              controller listener{own}",
             address.port
         );
-        let doubt = Doubt { place: given.place(name), text };
+        let lint = LintWarning { place: merged.location(name), text };
         if certain.is_some() && must_connect {
-            return Err(ServerConfigError::Demand(doubt.to_string()));
+            return Err(ServerConfigError::Demand(lint.to_string()));
         }
-        doubts.push(doubt);
+        lints.push(lint);
     }
-    Ok(doubts)
+    Ok(lints)
 }
 
 fn is_loopback(host: &str) -> bool {
@@ -194,21 +195,23 @@ pub(super) fn advertised_controller(
 }
 
 /// Reads `controller.quorum.bootstrap.servers`.
-pub(super) fn parse_bootstrap(given: &Given) -> Result<BTreeSet<VoterAddress>, ServerConfigError> {
-    let servers = split_list(given.text(BOOTSTRAP).unwrap_or_default());
+pub(super) fn parse_bootstrap(
+    merged: &MergedSettings,
+) -> Result<BTreeSet<VoterAddress>, ServerConfigError> {
+    let servers = split_list(merged.text(BOOTSTRAP).unwrap_or_default());
     let servers: Option<_> = servers.iter().map(|one| parse_address(one)).collect();
-    servers.ok_or_else(|| given.bad(BOOTSTRAP, "expected host:port, e.g. localhost:9093"))
+    servers.ok_or_else(|| merged.invalid(BOOTSTRAP, "expected host:port, e.g. localhost:9093"))
 }
 
 /// A node with a single role must have only that role's listeners, and an explicit node id. A broker also needs the
 /// quorum's addresses.
 pub(super) fn check_roles(
-    given: &Given,
+    merged: &MergedSettings,
     clients: &[Listener],
     controllers: &[Listener],
 ) -> Result<(), ServerConfigError> {
-    let is_unset = |name| given.text(name).is_none_or(str::is_empty);
-    let roles = given.roles();
+    let is_unset = |name| merged.text(name).is_none_or(str::is_empty);
+    let roles = merged.roles();
     let text = match (roles.contains(&Role::Broker), roles.contains(&Role::Controller)) {
         (true, false) if is_unset(VOTERS) && is_unset(BOOTSTRAP) => format!("a node that is only a broker needs {BOOTSTRAP} or {VOTERS}"),
         (true, false) if !controllers.is_empty() => "a node that is only a broker has no controller listener: remove it from listeners".to_owned(),
@@ -216,48 +219,51 @@ pub(super) fn check_roles(
         (true, false) | (false, true) if is_unset("node.id") && is_unset("broker.id") => "a node with one role needs the line node.id=N with its number".to_owned(),
         _ => return Ok(()),
     };
-    Err(ServerConfigError::Demand(format!("{}: {text}", given.place("process.roles"))))
+    Err(ServerConfigError::Demand(format!("{}: {text}", merged.location("process.roles"))))
 }
 
 /// Reads `id@host:port,id@host:port`. A controller must be one of them, and any other node must not.
-pub(super) fn parse_voters(given: &Given, node_id: BrokerId) -> Result<Voters, ServerConfigError> {
-    let is_controller = given.roles().contains(&Role::Controller);
-    let parts = split_list(given.text(VOTERS).unwrap_or_default());
+pub(super) fn parse_voters(
+    merged: &MergedSettings,
+    node_id: BrokerId,
+) -> Result<Voters, ServerConfigError> {
+    let is_controller = merged.roles().contains(&Role::Controller);
+    let parts = split_list(merged.text(VOTERS).unwrap_or_default());
     let mut voters = Voters::new();
     for part in &parts {
         let Some((id, address)) = parse_voter(part) else {
-            return Err(given.bad(VOTERS, "expected id@host:port, e.g. 1@localhost:9093"));
+            return Err(merged.invalid(VOTERS, "expected id@host:port, e.g. 1@localhost:9093"));
         };
         // A single node never uses its own voter address.
         if parts.len() > 1 || !is_controller {
-            check_reachable(&address).map_err(|why| given.bad(VOTERS, &why))?;
+            check_reachable(&address).map_err(|why| merged.invalid(VOTERS, &why))?;
         }
         if voters.insert(id, address).is_some() {
-            return Err(given.bad(VOTERS, &format!("the id {id} appears twice")));
+            return Err(merged.invalid(VOTERS, &format!("the id {id} appears twice")));
         }
     }
     let addresses: BTreeSet<&VoterAddress> = voters.values().collect();
     if addresses.len() != voters.len() {
-        return Err(given.bad(VOTERS, "two voters have the same address"));
+        return Err(merged.invalid(VOTERS, "two voters have the same address"));
     }
     if !is_controller && voters.contains_key(&node_id) {
         let why = format!("node {node_id} is only a broker, so it must not be one of the voters");
-        return Err(given.bad(VOTERS, &why));
+        return Err(merged.invalid(VOTERS, &why));
     }
     if is_controller && !voters.is_empty() && !voters.contains_key(&node_id) {
         let ids: Vec<String> = voters.keys().map(ToString::to_string).collect();
         return Err(ServerConfigError::Demand(format!(
             "{}: If process.roles contains the 'controller' role, the node id {node_id} must be \
              included in the set of voters {VOTERS}=Set({})",
-            given.place(VOTERS),
+            merged.location(VOTERS),
             ids.join(", ")
         )));
     }
-    if voters.len() > 1 && given.text("node.id").or(given.text("broker.id")).is_none() {
+    if voters.len() > 1 && merged.text("node.id").or(merged.text("broker.id")).is_none() {
         return Err(ServerConfigError::Demand(format!(
             "{}: {VOTERS} names several nodes, and nothing says which of them this one is: add the \
              line node.id=N with its number",
-            given.place(VOTERS)
+            merged.location(VOTERS)
         )));
     }
     Ok(voters)
@@ -297,7 +303,7 @@ fn check_reachable(address: &VoterAddress) -> Result<(), String> {
 
 /// A node with other voters must listen for them.
 pub(super) fn check_controller_listener(
-    given: &Given,
+    merged: &MergedSettings,
     node_id: BrokerId,
     voters: &Voters,
     clients: &[Listener],
@@ -307,9 +313,9 @@ pub(super) fn check_controller_listener(
     else {
         return Ok(());
     };
-    let names = split_list(given.text("controller.listener.names").unwrap_or_default());
+    let names = split_list(merged.text("controller.listener.names").unwrap_or_default());
     let on_my_port = clients.iter().find(|one| one.port == me.port && clients.len() > 1);
-    let listeners = given.text_or_default("listeners");
+    let listeners = merged.text_or_default("listeners");
     let port = me.port;
     let advice = match (names.first(), on_my_port) {
         (None, Some(listener)) => {
@@ -323,6 +329,6 @@ pub(super) fn check_controller_listener(
     };
     Err(ServerConfigError::Demand(format!(
         "{}: {VOTERS} names other nodes, and this one does not listen for them: {advice}",
-        given.place(VOTERS)
+        merged.location(VOTERS)
     )))
 }

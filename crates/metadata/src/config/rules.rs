@@ -69,11 +69,11 @@ impl ConfigRules for TableRules {
     }
 
     fn is_list(&self, resource: &ConfigResource, name: &str) -> bool {
-        altered(resource, name).is_some_and(|spec| spec.kind == ConfigType::List)
+        spec_for_alter(resource, name).is_some_and(|spec| spec.kind == ConfigType::List)
     }
 
     fn default_value(&self, resource: &ConfigResource, name: &str) -> Option<String> {
-        altered(resource, name)?.default_text().map(str::to_owned)
+        spec_for_alter(resource, name)?.default_text().map(str::to_owned)
     }
 
     fn first_users(&self) -> &[ScramChange] {
@@ -87,7 +87,7 @@ impl ConfigRules for TableRules {
 
 /// The table entry that decides whether an alteration may treat a config as a list. Kafka has no types for group and
 /// client-metrics configs here.
-fn altered(resource: &ConfigResource, name: &str) -> Option<&'static ConfigSpec> {
+fn spec_for_alter(resource: &ConfigResource, name: &str) -> Option<&'static ConfigSpec> {
     match resource.kind {
         ConfigResourceKind::Topic => ConfigTable::get().topic(name),
         ConfigResourceKind::Broker => ConfigTable::get().broker(name),
@@ -225,7 +225,9 @@ pub fn validate_broker_configs(
     if overrides.get(PER_IP).is_some_and(|text| text.trim() == "0")
         && !overrides.contains_key(PER_IP_OVERRIDES)
     {
-        return Err(ConfigProblem::request(format!("requirement failed: {NOBODY_MAY_CONNECT}")));
+        return Err(ConfigProblem::request(format!(
+            "requirement failed: {NO_CONNECTIONS_ALLOWED}"
+        )));
     }
     if scope == BrokerScope::ClusterDefault {
         let per_broker = |name: &&str| match listener_config(name) {
@@ -242,7 +244,7 @@ pub fn validate_broker_configs(
 
 pub(super) const PER_IP: &str = "max.connections.per.ip";
 pub(super) const PER_IP_OVERRIDES: &str = "max.connections.per.ip.overrides";
-pub(super) const NOBODY_MAY_CONNECT: &str = "max.connections.per.ip can be set to zero only if \
+pub(super) const NO_CONNECTIONS_ALLOWED: &str = "max.connections.per.ip can be set to zero only if \
                                              max.connections.per.ip.overrides property is set.";
 
 /// Checks `host:count,host:count`.

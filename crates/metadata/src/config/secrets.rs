@@ -1,7 +1,7 @@
 //! Keeps the passwords among the settings out of `Debug`.
 
 use super::layers::Overrides;
-use super::of_listener::row_of;
+use super::listener_settings::find_spec;
 use super::spec::ConfigSpec;
 use std::fmt;
 
@@ -9,14 +9,14 @@ use std::fmt;
 /// its text is hidden too.
 #[doc(hidden)]
 pub fn printable<'a>(name: &str, text: &'a str) -> &'a str {
-    if row_of(name).is_none_or(ConfigSpec::sensitive) { "[hidden]" } else { text }
+    if find_spec(name).is_none_or(ConfigSpec::sensitive) { "[hidden]" } else { text }
 }
 
 /// Settings or environment variables whose `Debug` shows no secret.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub(crate) struct Hidden(pub Overrides);
+pub(crate) struct Redacted(pub Overrides);
 
-impl fmt::Debug for Hidden {
+impl fmt::Debug for Redacted {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let entries = self.0.iter().map(|(name, text)| (name, printable(name, text)));
         f.debug_map().entries(entries).finish()

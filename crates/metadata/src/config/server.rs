@@ -4,20 +4,20 @@
 //! (see `given`) and returns a fully valid [`ServerConfig`]. This module does not access the disk, network or
 //! environment itself: the caller passes in the text.
 
-use super::doubts::{self, Doubt};
-use super::given::Given;
-use super::images::Images;
+use super::containers::ContainerVariables;
+use super::external::ExternalSources;
 use super::layers::Overrides;
+use super::lints::{self, LintWarning};
 use super::listeners::{Listener, ListenerError, SecurityProtocol};
-use super::notes::Warning;
-use super::outside::Outside;
+use super::merged::MergedSettings;
 use super::problem::ConfigProblem;
 use super::quorum::{QuorumSettings, VoterAddress};
-use super::secrets::Hidden;
+use super::secrets::Redacted;
 use super::sources::{
-    Place, Setting, SourceError, from_assignment, from_environment, from_kafka_environment,
-    from_properties, from_toml, listeners_of_kafkas_images,
+    Setting, SourceError, SourceLocation, container_default_listeners, from_assignment,
+    from_environment, from_kafka_environment, from_properties, from_toml,
 };
+use super::warnings::Warning;
 use super::{protections, providers};
 use headwater_security::sasl::ScramHash;
 use headwater_security::{Secret, jaas};
@@ -60,10 +60,10 @@ pub struct MetricsListener {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ServerConfig {
-    pub(super) given: Hidden,
+    pub(super) given: Redacted,
     pub(super) jaas: jaas::File,
     /// The files and variables of `config.providers`. It is empty without that setting.
-    pub(super) outside: Outside,
+    pub(super) external: ExternalSources,
     /// The passwords of the SCRAM users that a new cluster begins with.
     pub(super) first_users: BTreeMap<(ScramHash, String), Secret>,
     /// Additional initial users, from `--add-scram`.
@@ -111,7 +111,7 @@ pub struct ServerConfig {
     /// Warnings about settings that do not prevent startup.
     pub warnings: Vec<Warning>,
     /// Valid settings that probably do not do what the user intended.
-    pub doubts: Vec<Doubt>,
+    pub doubts: Vec<LintWarning>,
 }
 
 /// A config error that prevents the broker from starting.
@@ -124,7 +124,7 @@ pub enum ServerConfigError {
     #[error("{place}: {problem}")]
     Value {
         /// Where it was given.
-        place: Place,
+        place: SourceLocation,
         /// The validation error.
         problem: ConfigProblem,
     },
@@ -144,18 +144,21 @@ pub enum ServerConfigError {
 
 /// All config errors that prevent the broker from starting.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Faults {
+#[doc(alias = "Faults")]
+pub struct ServerConfigErrors {
     /// The error that [`ServerConfigBuilder::build`] returns.
     pub first: ServerConfigError,
     /// The others.
     pub others: Vec<ServerConfigError>,
 }
 
-impl Faults {
+impl ServerConfigErrors {
     /// Fails if the list is not empty.
-    pub(super) fn check(faults: Vec<ServerConfigError>) -> Result<(), Faults> {
-        let mut faults = faults.into_iter();
-        faults.next().map_or(Ok(()), |first| Err(Faults { first, others: faults.collect() }))
+    pub(super) fn check(errors: Vec<ServerConfigError>) -> Result<(), ServerConfigErrors> {
+        let mut errors = errors.into_iter();
+        errors
+            .next()
+            .map_or(Ok(()), |first| Err(ServerConfigErrors { first, others: errors.collect() }))
     }
 
     /// All errors.
@@ -173,10 +176,10 @@ pub struct ServerConfigBuilder {
     environment: Vec<Setting>,
     assignments: Vec<Setting>,
     /// Variables for Apache Kafka's container images that the caller did not ask to read.
-    unread: Vec<Setting>,
+    ignored_variables: Vec<Setting>,
     /// The names of settings that belong to other parts of the program.
     unchecked: Vec<String>,
-    outside: Outside,
+    external: ExternalSources,
     strict: bool,
 }
 
@@ -185,8 +188,8 @@ impl ServerConfigBuilder {
     /// `advertised.listeners` applies only if the user does not set `listeners`, and one for `log.dirs` only if the
     /// user does not set `log.dir`.
     pub fn preset(mut self, name: &str, value: &str) -> ServerConfigBuilder {
-        let place = Place::Program;
-        self.program.push(Setting { name: name.to_owned(), value: value.to_owned(), place });
+        let location = SourceLocation::Program;
+        self.program.push(Setting { name: name.to_owned(), value: value.to_owned(), location });
         self
     }
 
@@ -235,8 +238,8 @@ impl ServerConfigBuilder {
         variables: impl IntoIterator<Item = (String, String)>,
     ) -> ServerConfigBuilder {
         let variables: Vec<_> = variables.into_iter().collect();
-        self.outside.add_variables(&variables);
-        self.unread.extend(from_kafka_environment(&variables));
+        self.external.add_variables(&variables);
+        self.ignored_variables.extend(from_kafka_environment(&variables));
         self.environment.extend(from_environment(variables));
         self
     }
@@ -249,7 +252,7 @@ impl ServerConfigBuilder {
         variables: impl IntoIterator<Item = (String, String)>,
     ) -> ServerConfigBuilder {
         let variables: Vec<_> = variables.into_iter().collect();
-        self.outside.add_variables(&variables);
+        self.external.add_variables(&variables);
         self.kafka_environment.extend(from_kafka_environment(&variables));
         self
     }
@@ -257,7 +260,7 @@ impl ServerConfigBuilder {
     /// Lets the settings refer to files: those of `config.providers`, the JAAS file, and the password files of
     /// Kafka's images. The usual argument is `|path| std::fs::read(path)`.
     pub fn files(mut self, read: fn(&str) -> std::io::Result<Vec<u8>>) -> ServerConfigBuilder {
-        self.outside.files = Some(read);
+        self.external.files = Some(read);
         self
     }
 
@@ -272,8 +275,8 @@ impl ServerConfigBuilder {
 
     /// Sets one config as the command line would; it wins over every other source.
     pub fn set(mut self, name: &str, value: &str) -> ServerConfigBuilder {
-        let place = Place::Program;
-        self.assignments.push(Setting { name: name.to_owned(), value: value.to_owned(), place });
+        let location = SourceLocation::Program;
+        self.assignments.push(Setting { name: name.to_owned(), value: value.to_owned(), location });
         self
     }
 
@@ -308,14 +311,15 @@ impl ServerConfigBuilder {
     /// # Errors
     /// The first invalid setting, with its source location.
     pub fn build(self) -> Result<ServerConfig, ServerConfigError> {
-        self.build_or_faults().map_err(|faults| faults.first)
+        self.build_or_errors().map_err(|errors| errors.first)
     }
 
     /// Validates all settings, and continues after an error.
     ///
     /// # Errors
     /// Every invalid setting, with its source location.
-    pub fn build_or_faults(mut self) -> Result<ServerConfig, Faults> {
+    #[doc(alias = "build_or_faults")]
+    pub fn build_or_errors(mut self) -> Result<ServerConfig, ServerConfigErrors> {
         let reads_kafka = !self.kafka_environment.is_empty();
         let mut settings: BTreeMap<String, Setting> = BTreeMap::new();
         let stronger = [&self.file, &self.kafka_environment, &self.environment, &self.assignments];
@@ -326,36 +330,38 @@ impl ServerConfigBuilder {
             let replaced = REPLACED_TOGETHER.iter().find(|(name, _)| *name == default.name);
             replaced.is_none_or(|(_, given)| !settings.contains_key(*given))
         });
-        self.program.extend(listeners_of_kafkas_images(&self.kafka_environment));
+        self.program.extend(container_default_listeners(&self.kafka_environment));
         // Among the program's defaults, too, the last value for a name wins.
         for setting in self.program.into_iter().rev() {
             settings.entry(setting.name.clone()).or_insert(setting);
         }
-        let replaced = doubts::replaced_security(&self.file, &settings);
-        Faults::check(self.file.iter().filter_map(protections::torn_key).collect())?;
-        Faults::check(providers::resolve(&mut settings, &self.outside))?;
+        let replaced = lints::replaced_security(&self.file, &settings);
+        ServerConfigErrors::check(
+            self.file.iter().filter_map(protections::split_key_error).collect(),
+        )?;
+        ServerConfigErrors::check(providers::resolve(&mut settings, &self.external))?;
         let unchecked: Vec<_> =
             self.unchecked.iter().filter_map(|name| settings.remove(name)).collect();
-        let images = Images::take(&mut settings, &self.outside);
+        let images = ContainerVariables::take(&mut settings, &self.external);
         let mut config =
-            Given::new(settings.clone()).resolve(self.strict).map_err(|mut faults| {
+            MergedSettings::new(settings.clone()).resolve(self.strict).map_err(|mut errors| {
                 // The file's other settings may not fit the new listeners.
                 let causes =
                     replaced.iter().map(ToString::to_string).map(ServerConfigError::Demand);
-                faults.others.extend(causes);
-                faults
+                errors.others.extend(causes);
+                errors
             })?;
-        let mut faults =
+        let mut errors =
             Vec::from_iter(images.apply(&mut config).err().map(ServerConfigError::Demand));
-        faults.extend(protections::check_node(&mut config, &settings));
-        Faults::check(faults)?;
+        errors.extend(protections::check_node(&mut config, &settings));
+        ServerConfigErrors::check(errors)?;
         config.given.0.extend(unchecked.into_iter().map(|it| (it.name.into(), it.value.into())));
         if settings.contains_key(PROVIDERS) {
-            config.outside = self.outside;
+            config.external = self.external;
         }
         config.doubts.extend(replaced);
         if !reads_kafka {
-            config.doubts.extend(doubts::unread(&self.unread));
+            config.doubts.extend(lints::ignored_variables(&self.ignored_variables));
         }
         Ok(config)
     }
@@ -382,9 +388,9 @@ impl Default for ServerConfig {
             port: 9092,
         };
         ServerConfig {
-            given: Hidden::default(),
+            given: Redacted::default(),
             jaas: jaas::File::default(),
-            outside: Outside::default(),
+            external: ExternalSources::default(),
             first_users: BTreeMap::new(),
             added_users: Vec::new(),
             first_credentials: Vec::new(),
@@ -395,7 +401,7 @@ impl Default for ServerConfig {
             controller_listeners: Vec::new(),
             voters: BTreeMap::new(),
             advertised_controller: None,
-            quorum: QuorumSettings::of(&Given::new(BTreeMap::new())),
+            quorum: QuorumSettings::of(&MergedSettings::new(BTreeMap::new())),
             bootstrap_controllers: BTreeSet::new(),
             inter_broker_listener: "PLAINTEXT".to_owned(),
             log_dirs: vec![PathBuf::from(DEFAULT_LOG_DIR)],

@@ -9,7 +9,8 @@ use std::fmt;
 
 /// Where one setting was found; shown in every warning and error about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Place {
+#[doc(alias = "Place")]
+pub enum SourceLocation {
     /// A file, with the line number if the format provides one.
     File {
         /// The file's name as the user gave it.
@@ -28,14 +29,16 @@ pub enum Place {
     Program,
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for SourceLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Place::File { file, line: Some(line) } => write!(f, "{file}:{line}"),
-            Place::File { file, line: None } => f.write_str(file),
-            Place::Environment { variable } => write!(f, "environment variable {variable}"),
-            Place::CommandLine => f.write_str("--set"),
-            Place::Program => f.write_str("program"),
+            SourceLocation::File { file, line: Some(line) } => write!(f, "{file}:{line}"),
+            SourceLocation::File { file, line: None } => f.write_str(file),
+            SourceLocation::Environment { variable } => {
+                write!(f, "environment variable {variable}")
+            }
+            SourceLocation::CommandLine => f.write_str("--set"),
+            SourceLocation::Program => f.write_str("program"),
         }
     }
 }
@@ -45,19 +48,19 @@ impl fmt::Display for Place {
 pub(super) struct Setting {
     pub name: String,
     pub value: String,
-    pub place: Place,
+    pub location: SourceLocation,
 }
 
 impl Setting {
     /// The reason why a broker cannot start with this setting.
-    pub fn fault(&self, why: impl fmt::Display) -> ServerConfigError {
-        ServerConfigError::Demand(format!("{}: {why}", self.place))
+    pub fn error(&self, why: impl fmt::Display) -> ServerConfigError {
+        ServerConfigError::Demand(format!("{}: {why}", self.location))
     }
 }
 
 impl fmt::Debug for Setting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}={}", self.place, self.name, printable(&self.name, &self.value))
+        write!(f, "{}: {}={}", self.location, self.name, printable(&self.name, &self.value))
     }
 }
 
@@ -68,7 +71,7 @@ pub enum SourceError {
     #[error("{place}: malformed \\uxxxx encoding (write \\\\ for a backslash)")]
     Escape {
         /// The location of the escape.
-        place: Place,
+        place: SourceLocation,
     },
     /// Not TOML.
     #[error("{file}: {what}")]
@@ -100,12 +103,12 @@ pub enum SourceError {
 
 /// Reads a properties text.
 pub(super) fn from_properties(file: &str, text: &str) -> Result<Vec<Setting>, SourceError> {
-    let place = |line| Place::File { file: file.to_owned(), line: Some(line) };
+    let place = |line| SourceLocation::File { file: file.to_owned(), line: Some(line) };
     let entries =
         properties::parse(text).map_err(|bad| SourceError::Escape { place: place(bad.line) })?;
     Ok(entries
         .into_iter()
-        .map(|entry| Setting { name: entry.key, value: entry.value, place: place(entry.line) })
+        .map(|entry| Setting { name: entry.key, value: entry.value, location: place(entry.line) })
         .collect())
 }
 
@@ -149,8 +152,8 @@ fn flatten(
                 .join(","),
             single => scalar(file, &name, single)?,
         };
-        let place = Place::File { file: file.to_owned(), line: None };
-        out.push(Setting { name, value, place });
+        let location = SourceLocation::File { file: file.to_owned(), line: None };
+        out.push(Setting { name, value, location });
     }
     Ok(())
 }
@@ -173,8 +176,8 @@ pub(super) const ENVIRONMENT_PREFIX: &str = "HEADWATER_";
 
 /// The prefix of the variables of Apache Kafka's container images. Bitnami's use `KAFKA_CFG_`.
 pub(super) const KAFKA_PREFIX: &str = "KAFKA_";
-pub(super) const KAFKA_PREFIX_OF_BITNAMI: &str = "KAFKA_CFG_";
-const CLUSTER_ID_OF_BITNAMI: &str = "KAFKA_KRAFT_CLUSTER_ID";
+pub(super) const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
+const BITNAMI_CLUSTER_ID: &str = "KAFKA_KRAFT_CLUSTER_ID";
 
 /// `KAFKA_` variables that those images do not treat as settings either.
 const KAFKA_RESERVED: &[&str] = &[
@@ -215,11 +218,11 @@ pub(super) fn from_environment(
     let mut settings: Vec<Setting> = variables
         .into_iter()
         .filter(|(variable, _)| !ENVIRONMENT_RESERVED.contains(&variable.as_str()))
-        .filter(|(variable, _)| !is_of_kubernetes(variable))
+        .filter(|(variable, _)| !is_kubernetes_variable(variable))
         .filter_map(|(variable, value)| {
             let rest = variable.strip_prefix(ENVIRONMENT_PREFIX)?;
             let name = name_of_variable(rest);
-            Some(Setting { name, value, place: Place::Environment { variable } })
+            Some(Setting { name, value, location: SourceLocation::Environment { variable } })
         })
         .collect();
     settings.sort_by(|a, b| a.name.cmp(&b.name));
@@ -231,17 +234,17 @@ pub(super) fn from_kafka_environment(variables: &[(String, String)]) -> Vec<Sett
     let of = |variable: &str, name: String, value: &str| Setting {
         name,
         value: value.to_owned(),
-        place: Place::Environment { variable: variable.to_owned() },
+        location: SourceLocation::Environment { variable: variable.to_owned() },
     };
     let mut settings: Vec<Setting> = variables
         .iter()
         .filter(|(variable, _)| !KAFKA_RESERVED.contains(&variable.as_str()))
-        .filter(|(variable, _)| !is_of_kubernetes(variable))
+        .filter(|(variable, _)| !is_kubernetes_variable(variable))
         .filter_map(|(variable, value)| {
-            if variable == CLUSTER_ID_OF_BITNAMI {
+            if variable == BITNAMI_CLUSTER_ID {
                 return Some(of(variable, "cluster.id".to_owned(), value));
             }
-            let name = match variable.strip_prefix(KAFKA_PREFIX_OF_BITNAMI) {
+            let name = match variable.strip_prefix(BITNAMI_PREFIX) {
                 // Bitnami's image keeps the underscore in the names of these two listeners.
                 Some(rest) => name_of_variable(rest)
                     .replace("name.sasl.ssl.", "name.sasl_ssl.")
@@ -260,7 +263,7 @@ pub(super) fn from_kafka_environment(variables: &[(String, String)]) -> Vec<Sett
 
 /// The default for `listeners` that Apache Kafka's images derive: if only the advertised addresses are
 /// given, the broker listens on every interface.
-pub(super) fn listeners_of_kafkas_images(environment: &[Setting]) -> Option<Setting> {
+pub(super) fn container_default_listeners(environment: &[Setting]) -> Option<Setting> {
     let advertised = environment.iter().find(|setting| setting.name == "advertised.listeners")?;
     let value = on_every_interface(&advertised.value);
     Some(Setting { name: "listeners".to_owned(), value, ..advertised.clone() })
@@ -277,7 +280,7 @@ fn on_every_interface(listeners: &str) -> String {
 
 /// Matches the variables that Kubernetes sets in every container for a service named `headwater` or
 /// `headwater-something`. No config has such a name.
-fn is_of_kubernetes(variable: &str) -> bool {
+fn is_kubernetes_variable(variable: &str) -> bool {
     let port = |after: &str| after.is_empty() || after.starts_with(|c: char| c.is_ascii_digit());
     variable.contains("_SERVICE_HOST")
         || variable.contains("_SERVICE_PORT")
@@ -302,7 +305,7 @@ pub(super) fn from_assignment(text: &str) -> Result<Setting, SourceError> {
     if name.is_empty() {
         return Err(SourceError::NoEquals { text: text.to_owned() });
     }
-    Ok(Setting { name, value, place: Place::CommandLine })
+    Ok(Setting { name, value, location: SourceLocation::CommandLine })
 }
 
 #[cfg(test)]

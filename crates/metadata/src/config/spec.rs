@@ -406,13 +406,13 @@ fn is_positive_duration(text: &str) -> bool {
         days.is_empty() || days.strip_suffix('D').is_some_and(|n| n.parse::<u32>().is_ok());
     let time_fits = match &time {
         None => !days.is_empty(),
-        Some(time) => takes_units(time),
+        Some(time) => is_duration_time_part(time),
     };
     days_fit && time_fits
 }
 
 /// Hours, minutes and seconds in that order, at least one of them.
-fn takes_units(time: &str) -> bool {
+fn is_duration_time_part(time: &str) -> bool {
     let mut rest = time;
     for unit in ['H', 'M', 'S'] {
         let Some((number, after)) = rest.split_once(unit) else { continue };

@@ -7,7 +7,7 @@ use super::topic::TopicConfig;
 use crate::decide::INTERNAL_TOPICS;
 
 /// A local limit with this value is the same as the total one.
-const AS_TOTAL: i64 = -2;
+const SAME_AS_TOTAL: i64 = -2;
 
 pub(crate) const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
 
@@ -60,7 +60,7 @@ pub(super) fn check(
         ("ms", config.local_retention_ms, config.retention_ms),
         ("bytes", config.local_retention_bytes, config.retention_bytes),
     ] {
-        if local == AS_TOTAL || local == total {
+        if local == SAME_AS_TOTAL || local == total {
             continue;
         }
         if total >= 0 && !(0..=total).contains(&local) {

@@ -166,33 +166,33 @@ typed_config! {
 
 /// A broker config that supplies a topic config's default, and the factor that converts it to the topic config's unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct BrokerName {
+pub(super) struct BrokerSynonym {
     pub name: &'static str,
     pub factor: i64,
 }
 
-const fn same(name: &'static str) -> BrokerName {
-    BrokerName { name, factor: 1 }
+const fn same(name: &'static str) -> BrokerSynonym {
+    BrokerSynonym { name, factor: 1 }
 }
 
 const MINUTE_MS: i64 = 60_000;
 const HOUR_MS: i64 = 3_600_000;
 
-const RETENTION: &[BrokerName] = &[
+const RETENTION: &[BrokerSynonym] = &[
     same("log.retention.ms"),
-    BrokerName { name: "log.retention.minutes", factor: MINUTE_MS },
-    BrokerName { name: "log.retention.hours", factor: HOUR_MS },
+    BrokerSynonym { name: "log.retention.minutes", factor: MINUTE_MS },
+    BrokerSynonym { name: "log.retention.hours", factor: HOUR_MS },
 ];
-const ROLL: &[BrokerName] =
-    &[same("log.roll.ms"), BrokerName { name: "log.roll.hours", factor: HOUR_MS }];
-const JITTER: &[BrokerName] =
-    &[same("log.roll.jitter.ms"), BrokerName { name: "log.roll.jitter.hours", factor: HOUR_MS }];
-const FLUSH: &[BrokerName] =
+const ROLL: &[BrokerSynonym] =
+    &[same("log.roll.ms"), BrokerSynonym { name: "log.roll.hours", factor: HOUR_MS }];
+const JITTER: &[BrokerSynonym] =
+    &[same("log.roll.jitter.ms"), BrokerSynonym { name: "log.roll.jitter.hours", factor: HOUR_MS }];
+const FLUSH: &[BrokerSynonym] =
     &[same("log.flush.interval.ms"), same("log.flush.scheduler.interval.ms")];
 
 /// The broker configs that supply a topic config's default. The first one that is set wins. Empty if there is no
 /// broker-wide default.
-pub(super) fn broker_names(topic_config: &str) -> &'static [BrokerName] {
+pub(super) fn broker_names(topic_config: &str) -> &'static [BrokerSynonym] {
     match topic_config {
         "cleanup.policy" => const { &[same("log.cleanup.policy")] },
         "compression.gzip.level" => const { &[same("compression.gzip.level")] },

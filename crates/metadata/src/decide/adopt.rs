@@ -78,7 +78,7 @@ pub(super) fn adopt(
         }))?;
     }
     emit_records(out, command.id, &command.name, &configs, &images)?;
-    tiers::follow_configs(out, &command.name, context)?;
+    tiers::handle_config_change(out, &command.name, context)?;
     if command.validate_only {
         out.discard();
     }
@@ -94,13 +94,13 @@ pub(super) fn adopt(
 mod tests {
     use super::*;
     use crate::command::{AdoptedPartition, Command, CreateTopics};
-    use crate::decide::tests::{World, broker, create};
+    use crate::decide::tests::{TestCluster, broker, create};
     use headwater_types::{BrokerId, DirectoryId, PartitionIndex, ProducerId, TopicId};
 
-    fn world() -> World {
-        let mut world = World::default();
-        world.run(Command::RegisterBroker(broker(1))).unwrap();
-        world
+    fn world() -> TestCluster {
+        let mut cluster = TestCluster::default();
+        cluster.run(Command::RegisterBroker(broker(1))).unwrap();
+        cluster
     }
 
     fn orders() -> AdoptTopic {
@@ -142,7 +142,7 @@ mod tests {
 
     #[test]
     fn invalid_adoptions_are_rejected() {
-        let code = |world: &mut World, command: AdoptTopic| {
+        let code = |world: &mut TestCluster, command: AdoptTopic| {
             let before = world.records.len();
             let error = world.run(Command::AdoptTopic(command)).unwrap_err();
             assert_eq!(world.records.len(), before);

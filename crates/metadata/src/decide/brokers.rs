@@ -1,7 +1,7 @@
 //! Broker registration, fencing and shutdown, and the allocation of producer ids.
 
-use super::configs::{lift_cordon, record_common_minimum};
-use super::folders::{begin_anew, give_up_folders};
+use super::configs::{record_default_min_isr, uncordon};
+use super::log_dirs::{handle_broker_start, handle_failed_log_dirs};
 use super::partitions::check_broker_epoch;
 use super::reassignments::grow_internal_topics;
 use super::transition::change_partitions;
@@ -50,15 +50,15 @@ pub(super) fn register(
     }
     out.emit(Kind::Broker(registration.to_record()))?;
     if same.is_some() {
-        give_up_folders(out, &registration, context)?;
+        handle_failed_log_dirs(out, &registration, context)?;
     } else {
-        begin_anew(out, &registration, known.as_deref(), context)?;
+        handle_broker_start(out, &registration, known.as_deref(), context)?;
         if fenced {
-            leave(out, command.broker, context)?;
+            handle_deactivated(out, command.broker, context)?;
         } else {
             restart(out, command.broker, context)?;
         }
-        record_common_minimum(out, context)?;
+        record_default_min_isr(out, context)?;
     }
     Ok(CommandReply::BrokerRegistered { epoch })
 }
@@ -138,7 +138,7 @@ pub(super) fn unregister(
 ) -> Result<CommandReply, CommandError> {
     registered(out.image(), broker)?;
     out.emit(Kind::RemoveBroker(RemoveBrokerRecord { broker_id: broker.0 }))?;
-    lift_cordon(out, broker)?;
+    uncordon(out, broker)?;
     change_partitions(
         out,
         context,
@@ -172,7 +172,7 @@ pub(super) fn fence(
     if !registration.fenced {
         registration.fenced = true;
         out.emit(Kind::Broker(registration.to_record()))?;
-        leave(out, broker, context)?;
+        handle_deactivated(out, broker, context)?;
     }
     Ok(CommandReply::Done)
 }
@@ -186,7 +186,7 @@ pub(super) fn unfence(
     if registration.fenced {
         registration.fenced = false;
         out.emit(Kind::Broker(registration.to_record()))?;
-        welcome(out, broker, context)?;
+        handle_activated(out, broker, context)?;
     }
     Ok(CommandReply::Done)
 }
@@ -200,7 +200,7 @@ pub(super) fn controlled_shutdown(
     if !registration.in_controlled_shutdown {
         registration.in_controlled_shutdown = true;
         out.emit(Kind::Broker(registration.to_record()))?;
-        leave(out, broker, context)?;
+        handle_deactivated(out, broker, context)?;
     }
     Ok(CommandReply::Done)
 }
@@ -239,7 +239,7 @@ fn registered(image: &Image, broker: BrokerId) -> Result<BrokerImage, CommandErr
 
 /// After a broker becomes active, elects leaders for leaderless partitions and adds missing replicas of the internal
 /// topics.
-fn welcome(
+fn handle_activated(
     out: &mut Emitter,
     broker: BrokerId,
     context: &DecideContext<'_>,
@@ -249,7 +249,7 @@ fn welcome(
 }
 
 /// Removes an inactive broker from its leaderships and ISRs.
-fn leave(
+fn handle_deactivated(
     out: &mut Emitter,
     broker: BrokerId,
     context: &DecideContext<'_>,
@@ -258,7 +258,7 @@ fn leave(
         out,
         context,
         |_, partition| partition.isr.contains(&broker),
-        |transition| transition.leave(broker),
+        |transition| transition.leave_isr(broker),
     )
 }
 
@@ -275,5 +275,5 @@ fn restart(
         |_, partition| partition.leader == Some(broker),
         |transition| transition.restart_leader = true,
     )?;
-    welcome(out, broker, context)
+    handle_activated(out, broker, context)
 }

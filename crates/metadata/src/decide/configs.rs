@@ -39,7 +39,7 @@ pub(super) fn alter(
         // Configs that the request omits revert to their defaults.
         let dropped = existing.keys().filter(|name| !configs.contains_key(*name));
         touched.extend(dropped.cloned().collect::<Vec<_>>());
-        Ok(Planned { configs, touched })
+        Ok(PlannedConfigs { configs, touched })
     })
 }
 
@@ -64,7 +64,7 @@ pub(super) fn incremental_alter(
                 };
                 touched.push(name);
             }
-            Ok(Planned { configs, touched })
+            Ok(PlannedConfigs { configs, touched })
         },
     )
 }
@@ -76,7 +76,7 @@ const MIN_IN_SYNC: &str = "min.insync.replicas";
 const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 
 /// A resource's configs after the change.
-struct Planned {
+struct PlannedConfigs {
     configs: Configs,
     /// The names that the command mentions or removes.
     touched: Vec<Arc<str>>,
@@ -87,7 +87,7 @@ fn alter_all(
     resources: &[ResourceChanges],
     validate_only: bool,
     context: &mut DecideContext<'_>,
-    plan: impl Fn(&ResourceChanges, &Configs, &DecideContext<'_>) -> ItemResult<Planned>,
+    plan: impl Fn(&ResourceChanges, &Configs, &DecideContext<'_>) -> ItemResult<PlannedConfigs>,
 ) -> Result<CommandReply, CommandError> {
     check_item_count(resources.len())?;
     let duplicates = super::topics::duplicates(resources.iter().map(|changes| &changes.resource));
@@ -113,11 +113,11 @@ fn alter_all(
             Ok((existing, planned)) => {
                 emit_changes(out, resource, &existing, &planned)?;
                 if resource.kind == ConfigResourceKind::Topic {
-                    tiers::follow_configs(out, &resource.name, context)?;
+                    tiers::handle_config_change(out, &resource.name, context)?;
                 }
                 let is_changed = |name: &str| existing.get(name) != planned.configs.get(name);
                 if ELECTION_CONFIGS.iter().any(|name| is_changed(name)) {
-                    follow_configs(out, resource, context)?;
+                    handle_config_change(out, resource, context)?;
                 }
                 results.push((resource.clone(), Ok(())));
             }
@@ -134,7 +134,7 @@ fn emit_changes(
     out: &mut Emitter,
     resource: &ConfigResource,
     existing: &Configs,
-    planned: &Planned,
+    planned: &PlannedConfigs,
 ) -> Result<(), CommandError> {
     let topic_id = match resource.kind {
         ConfigResourceKind::Topic => out.image().topic_id(&resource.name),
@@ -214,11 +214,11 @@ fn changed_value(
     let current = current.unwrap_or_default();
     let mut parts: Vec<&str> = current.split(',').filter(|part| !part.is_empty()).collect();
     for part in operand.split(',') {
-        let place = parts.iter().position(|&known| known == part);
-        match (change.op, place) {
+        let index = parts.iter().position(|&known| known == part);
+        match (change.op, index) {
             (ConfigOp::Append, None) => parts.push(part),
-            (ConfigOp::Subtract, Some(place)) => {
-                parts.remove(place);
+            (ConfigOp::Subtract, Some(index)) => {
+                parts.remove(index);
             }
             _ => {}
         }
@@ -304,7 +304,7 @@ fn check_exists(image: &Image, resource: &ConfigResource) -> Result<(), CommandE
 ///
 /// With a lower `min.insync.replicas`, the leader commits records that eligible replicas lack. With unclean elections,
 /// a partition without a leader gets one at once.
-fn follow_configs(
+fn handle_config_change(
     out: &mut Emitter,
     resource: &ConfigResource,
     context: &DecideContext<'_>,
@@ -327,13 +327,15 @@ fn follow_configs(
 /// If the controller was started with `min.insync.replicas`, records it as the default of a cluster with several
 /// brokers, as Apache Kafka does. It must be the same on all nodes, because leaders use it for commits and the
 /// controller for elections.
-pub(super) fn record_common_minimum(
+pub(super) fn record_default_min_isr(
     out: &mut Emitter,
     context: &DecideContext<'_>,
 ) -> Result<(), CommandError> {
     let (before, all) = (out.image().clone(), ConfigResource::all_brokers());
     let value = context.policy.configs.set_at_start(MIN_IN_SYNC);
-    if value.is_none() || before.broker_count() < 2 || set_for(&before, &all, MIN_IN_SYNC).is_some()
+    if value.is_none()
+        || before.broker_count() < 2
+        || config_override(&before, &all, MIN_IN_SYNC).is_some()
     {
         return Ok(());
     }
@@ -343,14 +345,14 @@ pub(super) fn record_common_minimum(
         value,
         ..ConfigRecord::default()
     }))?;
-    follow_configs(out, &all, context)
+    handle_config_change(out, &all, context)
 }
 
 /// Clears the cordon of a removed broker, so that a later broker with its id can take replicas. Otherwise only the
 /// broker itself could clear it.
-pub(super) fn lift_cordon(out: &mut Emitter, broker: BrokerId) -> Result<(), CommandError> {
+pub(super) fn uncordon(out: &mut Emitter, broker: BrokerId) -> Result<(), CommandError> {
     let resource = ConfigResource::broker(broker);
-    if set_for(out.image(), &resource, CORDONED).is_none() {
+    if config_override(out.image(), &resource, CORDONED).is_none() {
         return Ok(());
     }
     out.emit(Kind::Config(ConfigRecord {
@@ -361,7 +363,11 @@ pub(super) fn lift_cordon(out: &mut Emitter, broker: BrokerId) -> Result<(), Com
     }))
 }
 
-fn set_for<'a>(image: &'a Image, resource: &ConfigResource, name: &str) -> Option<&'a Arc<str>> {
+fn config_override<'a>(
+    image: &'a Image,
+    resource: &ConfigResource,
+    name: &str,
+) -> Option<&'a Arc<str>> {
     image.configs(resource)?.get(name)
 }
 
@@ -387,7 +393,7 @@ impl ElectionRules {
         context: &DecideContext<'_>,
     ) -> Self {
         let find = |name: &str| {
-            let common = || set_for(image, &ConfigResource::all_brokers(), name);
+            let common = || config_override(image, &ConfigResource::all_brokers(), name);
             let set = configs.get(name).or_else(common).map(ToString::to_string);
             set.or_else(|| context.policy.configs.set_at_start(name))
         };
@@ -410,8 +416,8 @@ pub(super) fn is_synced(
 ) -> bool {
     partition.replicas.iter().all(|&broker| {
         let own = topic.configs.get(DURABILITY);
-        own.or_else(|| set_for(image, &ConfigResource::broker(broker), DURABILITY))
-            .or_else(|| set_for(image, &ConfigResource::all_brokers(), DURABILITY))
+        own.or_else(|| config_override(image, &ConfigResource::broker(broker), DURABILITY))
+            .or_else(|| config_override(image, &ConfigResource::all_brokers(), DURABILITY))
             .map_or(by_default, |durability| syncs(durability))
     })
 }

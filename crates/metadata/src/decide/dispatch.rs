@@ -1,8 +1,8 @@
 //! Passes each command to the function that decides it.
 
 use super::{
-    DecideContext, Emitter, adopt, brokers, configs, elections, extensions, features, folders,
-    initialize_cluster, partitions, reassignments, topic_changes, topics,
+    DecideContext, Emitter, adopt, brokers, configs, elections, extensions, features,
+    initialize_cluster, log_dirs, partitions, reassignments, topic_changes, topics,
 };
 use crate::command::open::{OpenCommand, OpenReply};
 use crate::command::{Command, CommandError, CommandReply};
@@ -65,7 +65,7 @@ fn decide_plain(
         Command::UnfenceBroker(broker) => brokers::unfence(out, *broker, context)?,
         Command::ControlledShutdown(broker) => brokers::controlled_shutdown(out, *broker, context)?,
         Command::ChangeBrokerState(command) => brokers::change_state(out, command, context)?,
-        Command::LoseDirectories(command) => folders::lose_directories(out, command, context)?,
+        Command::LoseDirectories(command) => log_dirs::lose_directories(out, command, context)?,
         Command::AddVoter(_) | Command::RemoveVoter(_) | Command::DescribeQuorum => {
             let text = "Only the leader of a quorum can answer this command.";
             return Err(CommandError::new(ErrorCode::InvalidRequest, text));

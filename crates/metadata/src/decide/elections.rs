@@ -50,16 +50,16 @@ fn all_partitions(image: &Image) -> Vec<TopicPartition> {
 
 fn plan(
     image: &Image,
-    place: TopicPartition,
+    topic_partition: TopicPartition,
     election: ElectionType,
     context: &DecideContext<'_>,
 ) -> ItemResult<PartitionState> {
     let unknown = |text: String| CommandError::new(ErrorCode::UnknownTopicOrPartition, text);
     let topic = image
-        .topic(place.topic)
-        .ok_or_else(|| unknown(format!("No such topic id as {}", place.topic)))?;
-    let state = topic.partition_state(place.partition).ok_or_else(|| {
-        unknown(format!("No such partition as {}-{}", topic.name, place.partition))
+        .topic(topic_partition.topic)
+        .ok_or_else(|| unknown(format!("No such topic id as {}", topic_partition.topic)))?;
+    let state = topic.partition_state(topic_partition.partition).ok_or_else(|| {
+        unknown(format!("No such partition as {}-{}", topic.name, topic_partition.partition))
     })?;
     let is_done = |state: &PartitionState| match election {
         ElectionType::Preferred => state.image.has_preferred_leader(),
@@ -76,7 +76,7 @@ fn plan(
     transition.elect_preferred = election == ElectionType::Preferred;
     transition.rules.unclean = election == ElectionType::Unclean;
     if election == ElectionType::Unclean {
-        give_up_missing_copy(&mut transition);
+        recreate_missing_replica(&mut transition);
     }
     transition.finish().filter(is_done).ok_or_else(|| match election {
         ElectionType::Preferred => ErrorCode::PreferredLeaderNotAvailable.into(),
@@ -86,7 +86,7 @@ fn plan(
 
 /// If a running broker lacks the log directory with a partition's only copy, restarts the replica empty in another
 /// directory. `unclean.leader.election.enable` never does this, because the disk may only be unmounted.
-fn give_up_missing_copy(transition: &mut Transition<'_>) {
+fn recreate_missing_replica(transition: &mut Transition<'_>) {
     let (image, partition) = (transition.image, transition.old);
     let mut brokers = partition.replicas.iter().filter_map(|&id| image.broker(id));
     // A replica that a reassignment adds may have some of the records.

@@ -154,7 +154,7 @@ fn unsupported(who: &str, range: Option<FeatureRange>, level: i16) -> Option<Str
 #[cfg(test)]
 mod tests {
     use super::super::Policy;
-    use super::super::tests::{World, broker};
+    use super::super::tests::{TestCluster, broker};
     use super::*;
     use crate::command::{Command, RegisterBroker};
     use crate::record::MemberRecord;
@@ -164,16 +164,16 @@ mod tests {
         let features = vec![(version::FEATURE.into(), FeatureRange { min_level: 1, max_level: 3 })];
         let policy = Policy { features, ..Policy::free() };
         let upgrade = |version_max| {
-            let mut world = World::default();
+            let mut cluster = TestCluster::default();
             let member =
                 Kind::Member(MemberRecord { node_id: 7, version_max, ..Default::default() });
-            world.image = crate::image::apply(&world.image, &member.into()).unwrap();
+            cluster.image = crate::image::apply(&cluster.image, &member.into()).unwrap();
             let update = FeatureUpdate {
                 name: version::FEATURE.into(),
                 level: 3,
                 upgrade_type: UpgradeType::Upgrade,
             };
-            world.run_under(
+            cluster.run_under(
                 Command::UpdateFeatures(UpdateFeatures {
                     updates: vec![update],
                     validate_only: false,
@@ -191,29 +191,31 @@ mod tests {
     fn share_groups_wait_until_the_last_broker_is_upgraded() {
         let features = vec![("share.version".into(), version::SHARE_LEVELS)];
         let policy = Policy { features, ..Policy::free() };
-        let register = |world: &mut World, id, max_level| {
+        let register = |cluster: &mut TestCluster, id, max_level| {
             let features = vec![("share.version".into(), FeatureRange { min_level: 0, max_level })];
-            world.run(Command::RegisterBroker(RegisterBroker { features, ..broker(id) })).unwrap();
+            cluster
+                .run(Command::RegisterBroker(RegisterBroker { features, ..broker(id) }))
+                .unwrap();
         };
-        let set = |world: &mut World, level| {
+        let set = |cluster: &mut TestCluster, level| {
             let upgrade_type = UpgradeType::Upgrade;
             let updates = vec![FeatureUpdate { name: "share.version".into(), level, upgrade_type }];
             let command = Command::UpdateFeatures(UpdateFeatures { updates, validate_only: false });
-            world.run_under(command, &policy)
+            cluster.run_under(command, &policy)
         };
-        let world = &mut World::default();
-        register(world, 1, 2);
-        register(world, 2, 1);
-        let error = set(world, 1).unwrap_err();
+        let cluster = &mut TestCluster::default();
+        register(cluster, 1, 2);
+        register(cluster, 2, 1);
+        let error = set(cluster, 1).unwrap_err();
         assert_eq!(error.code, ErrorCode::InvalidUpdateVersion);
         let text = error.to_string();
         assert!(text.ends_with("Broker 2 has no share groups. Upgrade it first."), "{text}");
-        assert_eq!(set(world, 2).unwrap_err().code, ErrorCode::InvalidUpdateVersion);
-        assert_eq!(world.image.feature_level("share.version"), 0);
-        assert_eq!(set(world, 0), Ok(CommandReply::Done));
+        assert_eq!(set(cluster, 2).unwrap_err().code, ErrorCode::InvalidUpdateVersion);
+        assert_eq!(cluster.image.feature_level("share.version"), 0);
+        assert_eq!(set(cluster, 0), Ok(CommandReply::Done));
 
-        register(world, 2, 2);
-        assert_eq!(set(world, 1), Ok(CommandReply::Done));
-        assert_eq!(world.image.feature_level("share.version"), 1);
+        register(cluster, 2, 2);
+        assert_eq!(set(cluster, 1), Ok(CommandReply::Done));
+        assert_eq!(cluster.image.feature_level("share.version"), 1);
     }
 }

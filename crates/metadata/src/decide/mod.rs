@@ -10,7 +10,7 @@ pub(crate) mod dispatch;
 mod elections;
 mod extensions;
 mod features;
-mod folders;
+mod log_dirs;
 mod partitions;
 mod placement;
 #[cfg(test)]
@@ -204,7 +204,7 @@ impl Emitter {
     /// The command would emit too many records, or a record cannot be applied (a bug in this module). Both reject the
     /// whole command.
     fn emit(&mut self, kind: Kind) -> Result<(), CommandError> {
-        if self.room() == 0 {
+        if self.remaining_capacity() == 0 {
             return Err(too_large());
         }
         let record = MetadataRecord::from(kind);
@@ -216,7 +216,7 @@ impl Emitter {
     }
 
     /// How many records may still be emitted.
-    fn room(&self) -> usize {
+    fn remaining_capacity(&self) -> usize {
         self.records_max.saturating_sub(self.records.len())
     }
 

@@ -20,34 +20,36 @@ pub(super) fn alter(
     check_broker_epoch(out.image(), command.broker, command.broker_epoch)?;
     check_item_count(command.partitions.len())?;
     let mut results = Vec::with_capacity(command.partitions.len());
-    for wish in &command.partitions {
-        let outcome = match check_alteration(out.image(), command.broker, wish) {
+    for proposal in &command.partitions {
+        let outcome = match check_alteration(out.image(), command.broker, proposal) {
             Err(code) => Err(code.into()),
-            Ok(()) => alter_one(out, wish, context)?,
+            Ok(()) => alter_one(out, proposal, context)?,
         };
-        results.push((wish.partition, outcome));
+        results.push((proposal.partition, outcome));
     }
     Ok(CommandReply::PartitionsAltered(results))
 }
 
 fn alter_one(
     out: &mut Emitter,
-    wish: &PartitionAlteration,
+    proposal: &PartitionAlteration,
     context: &DecideContext<'_>,
 ) -> Result<ItemResult<AlteredPartition>, CommandError> {
     let image = out.image();
-    let found = find(image, wish.partition).zip(image.topic(wish.partition.topic));
+    let found = find(image, proposal.partition).zip(image.topic(proposal.partition.topic));
     let Some((state, topic)) = found else {
         return Ok(Err(ErrorCode::UnknownTopicOrPartition.into()));
     };
     let mut transition = Transition::new(image, state, ElectionRules::of(image, topic, context));
-    transition.new.isr = wish.new_isr.iter().map(|(id, _)| *id).collect();
-    transition.new.leader_recovering = wish.leader_recovering;
+    transition.new.isr = proposal.new_isr.iter().map(|(id, _)| *id).collect();
+    transition.new.leader_recovering = proposal.leader_recovering;
     let old_leader = state.image.leader;
     // A leader requests the current ISR if it does not know the outcome of an earlier request. That request may still
     // be in flight, so bump the partition epoch to invalidate it.
     let new = transition.finish().unwrap_or_else(|| state.with_next_partition_epoch());
-    out.emit(Kind::Partition(new.to_record(wish.partition.topic, wish.partition.partition)))?;
+    out.emit(Kind::Partition(
+        new.to_record(proposal.partition.topic, proposal.partition.partition),
+    ))?;
     let new = new.image;
     if new.leader != old_leader {
         return Ok(Err(ErrorCode::NewLeaderElected.into()));
@@ -65,30 +67,31 @@ fn alter_one(
 fn check_alteration(
     image: &Image,
     broker: BrokerId,
-    wish: &PartitionAlteration,
+    proposal: &PartitionAlteration,
 ) -> Result<(), ErrorCode> {
-    if image.topic(wish.partition.topic).is_none() {
+    if image.topic(proposal.partition.topic).is_none() {
         return Err(ErrorCode::UnknownTopicId);
     }
-    let partition = &find(image, wish.partition).ok_or(ErrorCode::UnknownTopicOrPartition)?.image;
-    if wish.leader_epoch > partition.leader_epoch
-        || wish.partition_epoch > partition.partition_epoch
+    let partition =
+        &find(image, proposal.partition).ok_or(ErrorCode::UnknownTopicOrPartition)?.image;
+    if proposal.leader_epoch > partition.leader_epoch
+        || proposal.partition_epoch > partition.partition_epoch
     {
         // The sender has newer metadata than this controller, so this controller is no longer the active one.
         return Err(ErrorCode::NotController);
     }
-    if wish.leader_epoch < partition.leader_epoch {
+    if proposal.leader_epoch < partition.leader_epoch {
         return Err(ErrorCode::FencedLeaderEpoch);
     }
     if partition.leader != Some(broker) {
         return Err(ErrorCode::InvalidRequest);
     }
-    if wish.partition_epoch < partition.partition_epoch {
+    if proposal.partition_epoch < partition.partition_epoch {
         return Err(ErrorCode::InvalidUpdateVersion);
     }
     let mut seen = BTreeSet::new();
     let replicas = &partition.replicas;
-    if !wish.new_isr.iter().all(|(id, _)| replicas.contains(id) && seen.insert(*id)) {
+    if !proposal.new_isr.iter().all(|(id, _)| replicas.contains(id) && seen.insert(*id)) {
         return Err(ErrorCode::InvalidRequest);
     }
     // A leader that removes itself from the ISR hands leadership to the remaining members.
@@ -96,7 +99,7 @@ fn check_alteration(
     if !seen.contains(&broker) && !hands_over {
         return Err(ErrorCode::InvalidRequest);
     }
-    if wish.leader_recovering && (wish.new_isr.len() > 1 || !partition.leader_recovering) {
+    if proposal.leader_recovering && (proposal.new_isr.len() > 1 || !partition.leader_recovering) {
         return Err(ErrorCode::InvalidRequest);
     }
     // KIP-903: a broker incarnation that the leader has not seen must not join the ISR.
@@ -104,7 +107,7 @@ fn check_alteration(
         let known = image.broker(id).filter(|known| epoch == -1 || epoch == known.epoch);
         known.is_some_and(|known| partition.is_online_on(known))
     };
-    if !wish.new_isr.iter().all(|&(id, epoch)| eligible(id, epoch)) {
+    if !proposal.new_isr.iter().all(|&(id, epoch)| eligible(id, epoch)) {
         return Err(ErrorCode::IneligibleReplica);
     }
     Ok(())
@@ -143,7 +146,8 @@ fn plan_directory(
     let state = find(image, replica.partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let partition = &state.image;
     let before = partition.directory_of(broker).ok_or(ErrorCode::NotLeaderOrFollower)?;
-    let is_online = |folder| image.broker(broker).is_some_and(|one| one.log_dirs.contains(&folder));
+    let is_online =
+        |log_dir| image.broker(broker).is_some_and(|one| one.log_dirs.contains(&log_dir));
     let mut transition = Transition::new(image, state, ElectionRules::of(image, topic, context));
     transition.set_directory(broker, replica.directory);
     if replica.directory == DirectoryId::LOST && before != DirectoryId::LOST {
@@ -163,7 +167,7 @@ fn plan_directory(
         if was_offline && !partition.has_only_copy_on(broker) {
             transition.lose_log(broker);
         } else if !is_online(replica.directory) {
-            transition.leave(broker);
+            transition.leave_isr(broker);
         }
     }
     Ok(transition.finish())

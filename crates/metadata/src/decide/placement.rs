@@ -29,9 +29,9 @@ struct Candidate {
     /// The number of partitions for which the placer made it the preferred leader.
     leaders: usize,
     /// The number of follower replicas placed on it, by preferred leader.
-    follows: BTreeMap<BrokerId, usize>,
+    followers_by_leader: BTreeMap<BrokerId, usize>,
     /// How many of those are second in the replica list, and so take over from the leader.
-    succeeds: BTreeMap<BrokerId, usize>,
+    successors_by_leader: BTreeMap<BrokerId, usize>,
 }
 
 /// Chooses brokers for replicas, and counts its choices from one partition to the next.
@@ -60,8 +60,8 @@ impl Placer {
             is_active: true,
             replicas: 0,
             leaders: 0,
-            follows: BTreeMap::new(),
-            succeeds: BTreeMap::new(),
+            followers_by_leader: BTreeMap::new(),
+            successors_by_leader: BTreeMap::new(),
         };
         Self { brokers: brokers.into_iter().map(candidate).collect() }
     }
@@ -77,10 +77,10 @@ impl Placer {
         brokers.rotate_left(start.unwrap_or(0));
         // In a fixed order all small topics with the same leader would have the same followers.
         let mut random = u128::from_le_bytes(seed);
-        for place in 1..brokers.len() {
+        for index in 1..brokers.len() {
             random = random.wrapping_mul(SHUFFLE_MULTIPLIER);
-            let other = place + (random >> 96) as usize % (brokers.len() - place);
-            brokers.swap(place, other);
+            let other = index + (random >> 96) as usize % (brokers.len() - index);
+            brokers.swap(index, other);
         }
         Self { brokers }
     }
@@ -137,10 +137,11 @@ impl Placer {
             .brokers
             .iter_mut()
             .filter_map(|broker| Some((followers.iter().position(|&id| id == broker.id)?, broker)));
-        let least = placed.min_by_key(|(place, one)| (one.succeeds.get(leader).copied(), *place));
-        if let Some((place, broker)) = least {
-            *broker.succeeds.entry(*leader).or_default() += 1;
-            followers.rotate_left(place);
+        let least = placed
+            .min_by_key(|(index, one)| (one.successors_by_leader.get(leader).copied(), *index));
+        if let Some((index, broker)) = least {
+            *broker.successors_by_leader.entry(*leader).or_default() += 1;
+            followers.rotate_left(index);
         }
     }
 
@@ -168,14 +169,14 @@ impl Placer {
         while replicas.len() < wanted {
             let leader = replicas.first().copied();
             let rank = |one: &Candidate| {
-                let shared = leader.and_then(|id| one.follows.get(&id)).unwrap_or(&0);
+                let shared = leader.and_then(|id| one.followers_by_leader.get(&id)).unwrap_or(&0);
                 (in_rack.get(&one.rack), !one.is_active, one.replicas + shared, one.replicas)
             };
             let best = free.iter().enumerate().min_by_key(|(_, broker)| rank(broker));
-            let Some((place, _)) = best else { return };
-            let broker = free.remove(place);
+            let Some((index, _)) = best else { return };
+            let broker = free.remove(index);
             if let Some(leader) = leader {
-                *broker.follows.entry(leader).or_default() += 1;
+                *broker.followers_by_leader.entry(leader).or_default() += 1;
             }
             broker.replicas += 1;
             *in_rack.entry(broker.rack.clone()).or_default() += 1;
@@ -189,9 +190,9 @@ impl Placer {
             .brokers
             .iter_mut()
             .filter_map(|broker| Some((replicas.iter().position(|&id| id == broker.id)?, broker)));
-        if let Some((place, broker)) = placed.min_by_key(|(place, one)| (one.leaders, *place)) {
+        if let Some((index, broker)) = placed.min_by_key(|(index, one)| (one.leaders, *index)) {
             broker.leaders += 1;
-            replicas.rotate_left(place);
+            replicas.rotate_left(index);
         }
     }
 }
@@ -200,8 +201,8 @@ impl Placer {
 /// directories and has validated the config. A cordon in the broker's static config is not visible here.
 fn is_cordoned(image: &Image, broker: &BrokerImage) -> bool {
     let configs = image.configs(&ConfigResource::broker(broker.id));
-    let Some(folders) = configs.and_then(|configs| configs.get(CORDONED)) else { return false };
-    let named: BTreeSet<&str> = folders.split(',').map(str::trim).collect();
+    let Some(log_dirs) = configs.and_then(|configs| configs.get(CORDONED)) else { return false };
+    let named: BTreeSet<&str> = log_dirs.split(',').map(str::trim).collect();
     let count = named.iter().filter(|name| !name.is_empty()).count();
     named.contains(ALL) || count > 0 && count >= broker.log_dirs.len()
 }

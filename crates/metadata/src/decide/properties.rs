@@ -1,6 +1,6 @@
 //! For any sequence of commands, replaying the records on an empty image gives the same image.
 
-use super::tests::{World, broker, create};
+use super::tests::{TestCluster, broker, create};
 use super::*;
 use crate::command::*;
 use crate::image::{Image, ImageBuilder, Position, delta};
@@ -17,7 +17,7 @@ enum Step {
     Shutdown(i32),
     Create(Vec<(u8, i32, i16)>, bool),
     Delete(Vec<u8>),
-    Widen(u8, i32),
+    AddPartitions(u8, i32),
     Config(u8, u8, u8, Option<u8>),
     Ids(i32),
     InSync(u8, i32, bool),
@@ -41,7 +41,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         )
             .prop_map(|(topics, only)| Step::Create(topics, only)),
         2 => proptest::collection::vec(topic.clone(), 1..3).prop_map(Step::Delete),
-        2 => (topic.clone(), -1..9i32).prop_map(|(t, n)| Step::Widen(t, n)),
+        2 => (topic.clone(), -1..9i32).prop_map(|(t, n)| Step::AddPartitions(t, n)),
         3 => (topic.clone(), 0..3u8, 0..4u8, proptest::option::of(0..4u8))
             .prop_map(|(t, k, o, v)| Step::Config(t, k, o, v)),
         1 => broker.clone().prop_map(Step::Ids),
@@ -67,10 +67,10 @@ fn command(step: Step, image: &Image) -> Command {
     };
     match step {
         Step::Register(id, incarnation, fenced) => {
-            let mut wish = broker(id);
-            wish.incarnation_id = Uuid([incarnation; 16]);
-            wish.fenced = fenced;
-            Command::RegisterBroker(wish)
+            let mut request = broker(id);
+            request.incarnation_id = Uuid([incarnation; 16]);
+            request.fenced = fenced;
+            Command::RegisterBroker(request)
         }
         Step::Unregister(id) => Command::UnregisterBroker(BrokerId(id)),
         Step::Fence(id) => Command::FenceBroker(BrokerId(id)),
@@ -90,7 +90,7 @@ fn command(step: Step, image: &Image) -> Command {
         Step::Delete(topics) => Command::DeleteTopics(DeleteTopics {
             topics: topics.into_iter().map(|topic| TopicRef::Name(name(topic))).collect(),
         }),
-        Step::Widen(topic, count) => Command::CreatePartitions(CreatePartitions {
+        Step::AddPartitions(topic, count) => Command::CreatePartitions(CreatePartitions {
             topics: vec![MorePartitions { name: name(topic), count, assignments: None }],
             validate_only: false,
         }),
@@ -204,36 +204,36 @@ proptest! {
 
     #[test]
     fn replaying_the_records_rebuilds_the_image(steps in steps()) {
-        let mut world = World::default();
+        let mut cluster = TestCluster::default();
         for step in steps {
-            let before = world.image.clone();
-            let from = world.records.len();
+            let before = cluster.image.clone();
+            let from = cluster.records.len();
             let command = command(step, &before);
-            if world.run(command).is_err() {
-                prop_assert_eq!(&world.image, &before);
+            if cluster.run(command).is_err() {
+                prop_assert_eq!(&cluster.image, &before);
             }
-            check_invariants(&world.image);
+            check_invariants(&cluster.image);
             // The delta tracked by the builder equals the delta from comparing the images.
             let mut builder = ImageBuilder::new(&before);
-            for record in &world.records[from..] {
+            for record in &cluster.records[from..] {
                 builder.apply(record).unwrap();
             }
             let (again, by_changes) = builder.finish_with_delta(&before, before.position());
-            prop_assert_eq!(&again, &world.image);
-            prop_assert_eq!(by_changes, delta(&before, &world.image));
+            prop_assert_eq!(&again, &cluster.image);
+            prop_assert_eq!(by_changes, delta(&before, &cluster.image));
         }
-        prop_assert_eq!(&replay(world.records.clone()), &world.image);
-        prop_assert_eq!(&replay(world.image.to_records()), &world.image);
+        prop_assert_eq!(&replay(cluster.records.clone()), &cluster.image);
+        prop_assert_eq!(&replay(cluster.image.to_records()), &cluster.image);
     }
 
     #[test]
     fn epochs_never_go_back(steps in steps()) {
-        let mut world = World::default();
+        let mut cluster = TestCluster::default();
         for step in steps {
-            let before = world.image.clone();
-            let _ = world.run(command(step, &before));
+            let before = cluster.image.clone();
+            let _ = cluster.run(command(step, &before));
             for topic in before.topics() {
-                let Some(now) = world.image.topic(topic.id) else { continue };
+                let Some(now) = cluster.image.topic(topic.id) else { continue };
                 for (index, old) in topic.partition_states() {
                     let new = now.partition_state(index).unwrap();
                     let is_unchanged = new == old;

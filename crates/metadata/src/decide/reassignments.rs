@@ -28,10 +28,10 @@ pub(super) fn reassign(
 ) -> Result<CommandReply, CommandError> {
     check_item_count(command.partitions.len())?;
     let mut results = Vec::with_capacity(command.partitions.len());
-    for wish in &command.partitions {
-        let planned = plan(out.image(), command, wish, context);
+    for request in &command.partitions {
+        let planned = plan(out.image(), command, request, context);
         if let Ok((topic, Some(new))) = &planned {
-            out.emit(Kind::Partition(new.to_record(*topic, wish.partition)))?;
+            out.emit(Kind::Partition(new.to_record(*topic, request.partition)))?;
         }
         results.push(planned.map(drop));
     }
@@ -42,11 +42,11 @@ pub(super) fn reassign(
 fn plan(
     image: &Image,
     command: &ReassignPartitions,
-    wish: &Reassignment,
+    request: &Reassignment,
     context: &DecideContext<'_>,
 ) -> ItemResult<(TopicId, Option<PartitionState>)> {
     let unknown = |text: String| CommandError::new(ErrorCode::UnknownTopicOrPartition, text);
-    let (name, index) = (&wish.topic, wish.partition);
+    let (name, index) = (&request.topic, request.partition);
     let topic = image
         .topic_named(name)
         .ok_or_else(|| unknown(format!("Unable to find a topic named {name}.")))?;
@@ -54,7 +54,9 @@ fn plan(
         .partition_state(index)
         .ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;
     let mut transition = Transition::new(image, state, ElectionRules::of(image, topic, context));
-    let Some(target) = &wish.replicas else { return Ok((topic.id, cancel(transition, wish)?)) };
+    let Some(target) = &request.replicas else {
+        return Ok((topic.id, cancel(transition, request)?));
+    };
     check_assignment(image, target, None)?;
     let (from, to) = (state.image.original_replicas().len(), target.len());
     if from != to && !command.allow_replication_factor_change {
@@ -87,7 +89,7 @@ fn begin(transition: &mut Transition<'_>, target: &[BrokerId]) {
 /// Goes back to the replicas from before the reassignment, unless that may lose committed records.
 fn cancel(
     mut transition: Transition<'_>,
-    wish: &Reassignment,
+    request: &Reassignment,
 ) -> ItemResult<Option<PartitionState>> {
     let old = transition.old;
     if !old.is_reassigning() {
@@ -112,7 +114,7 @@ fn cancel(
     } else {
         return Ok(new);
     };
-    let Reassignment { topic, partition, .. } = wish;
+    let Reassignment { topic, partition, .. } = request;
     let text =
         format!("Unable to revert partition assignment for {topic}:{partition} because {reason}");
     Err(CommandError::new(ErrorCode::InvalidReplicaAssignment, text))

@@ -1,6 +1,6 @@
 //! Example-based tests of one replicated partition: elections, lost records and reassignments.
 
-use super::tests::{World, broker, create};
+use super::tests::{TestCluster, broker, create};
 use super::*;
 use crate::command::*;
 use crate::config::{ServerConfig, TableRules};
@@ -9,14 +9,14 @@ use crate::record::PartitionRecord;
 use headwater_types::{PartitionIndex, TopicPartition};
 
 const FIRST: PartitionIndex = PartitionIndex(0);
-const OTHER_FOLDER: Uuid = Uuid([0x77; 16]);
+const OTHER_LOG_DIR: Uuid = Uuid([0x77; 16]);
 
 fn ids(ids: &[i32]) -> Vec<BrokerId> {
     ids.iter().copied().map(BrokerId).collect()
 }
 
 /// Five brokers and the only partition of topic `t`.
-struct Cluster(World);
+struct Cluster(TestCluster);
 
 impl Cluster {
     fn with(replicas: &[i32]) -> Self {
@@ -24,7 +24,7 @@ impl Cluster {
     }
 
     fn created_without(absent: &[i32], replicas: &[i32]) -> Self {
-        let mut cluster = Self(World::default());
+        let mut cluster = Self(TestCluster::default());
         for id in 1..=5 {
             cluster.run(Command::RegisterBroker(broker(id)));
         }
@@ -38,12 +38,12 @@ impl Cluster {
         self.0.run(command).unwrap()
     }
 
-    fn place(&self) -> TopicPartition {
+    fn topic_partition(&self) -> TopicPartition {
         TopicPartition { topic: self.0.image.topic_id("t").unwrap(), partition: FIRST }
     }
 
     fn state(&self) -> PartitionImage {
-        partitions::find(&self.0.image, self.place()).unwrap().image.clone()
+        partitions::find(&self.0.image, self.topic_partition()).unwrap().image.clone()
     }
 
     /// The last partition record that a decision has emitted.
@@ -61,7 +61,7 @@ impl Cluster {
 
     /// Compares the partition with a text like `1,2,3 leader 1 isr 1,2`. Empty lists are left out.
     #[track_caller]
-    fn is(&self, expected: &str) {
+    fn assert_state(&self, expected: &str) {
         let state = self.state();
         let lists = [
             ("", state.replicas),
@@ -127,7 +127,7 @@ impl Cluster {
     fn in_sync(&mut self, members: &[i32]) -> &mut Self {
         let state = self.state();
         let partitions = vec![PartitionAlteration {
-            partition: self.place(),
+            partition: self.topic_partition(),
             leader_epoch: state.leader_epoch,
             partition_epoch: state.partition_epoch,
             new_isr: members.iter().map(|&id| (BrokerId(id), -1)).collect(),
@@ -143,16 +143,21 @@ impl Cluster {
         let reply = self.run(Command::AssignReplicasToDirs(AssignReplicasToDirs {
             broker: BrokerId(id),
             broker_epoch: self.epoch_of(id),
-            replicas: vec![ReplicaDirectory { partition: self.place(), directory }],
+            replicas: vec![ReplicaDirectory { partition: self.topic_partition(), directory }],
         }));
         let CommandReply::ReplicasAssigned(mut results) = reply else { panic!("{reply:?}") };
         results.remove(0).1.map(|()| self).map_err(|error| error.code)
     }
 
-    fn ask(&mut self, target: Option<&[i32]>, may_resize: bool) -> Result<&mut Self, ErrorCode> {
-        let wish = Reassignment { topic: "t".into(), partition: FIRST, replicas: target.map(ids) };
+    fn try_reassign(
+        &mut self,
+        target: Option<&[i32]>,
+        may_resize: bool,
+    ) -> Result<&mut Self, ErrorCode> {
+        let request =
+            Reassignment { topic: "t".into(), partition: FIRST, replicas: target.map(ids) };
         let reply = self.run(Command::ReassignPartitions(ReassignPartitions {
-            partitions: vec![wish],
+            partitions: vec![request],
             allow_replication_factor_change: may_resize,
         }));
         let CommandReply::PartitionsReassigned(mut results) = reply else { panic!("{reply:?}") };
@@ -160,15 +165,15 @@ impl Cluster {
     }
 
     fn reassign(&mut self, target: &[i32]) -> &mut Self {
-        self.ask(Some(target), true).unwrap()
+        self.try_reassign(Some(target), true).unwrap()
     }
 
     fn cancel(&mut self) -> Result<&mut Self, ErrorCode> {
-        self.ask(None, true)
+        self.try_reassign(None, true)
     }
 
     fn elect(&mut self, election: ElectionType) -> Result<&mut Self, ErrorCode> {
-        let partitions = Some(vec![self.place()]);
+        let partitions = Some(vec![self.topic_partition()]);
         let reply = self.run(Command::ElectLeaders(ElectLeaders { election, partitions }));
         let CommandReply::LeadersElected(mut results) = reply else { panic!("{reply:?}") };
         results.remove(0).1.map(|()| self).map_err(|error| error.code)
@@ -177,57 +182,57 @@ impl Cluster {
 
 #[test]
 fn a_partition_that_begins_below_the_minimum_outlives_its_first_leader() {
-    Cluster::created_without(&[2], &[1, 2, 3]).is("1,2,3 leader 1 isr 1,3");
+    Cluster::created_without(&[2], &[1, 2, 3]).assert_state("1,2,3 leader 1 isr 1,3");
     let mut cluster = Cluster::created_without(&[2, 3], &[1, 3, 2]);
-    cluster.is("1,3,2 leader 1 isr 1 elr 2,3");
+    cluster.assert_state("1,3,2 leader 1 isr 1 elr 2,3");
     let more =
         MorePartitions { name: "t".into(), count: 2, assignments: Some(vec![ids(&[1, 3, 2])]) };
     cluster.run(Command::CreatePartitions(CreatePartitions {
         topics: vec![more],
         validate_only: false,
     }));
-    let second = TopicPartition { partition: PartitionIndex(1), ..cluster.place() };
+    let second = TopicPartition { partition: PartitionIndex(1), ..cluster.topic_partition() };
     assert_eq!(partitions::find(&cluster.0.image, second).unwrap().image.elr, ids(&[2, 3]));
-    cluster.fence(&[1]).unfence(2).is("1,3,2 leader 2 isr 2 elr 1,3");
+    cluster.fence(&[1]).unfence(2).assert_state("1,3,2 leader 2 isr 2 elr 1,3");
 }
 
 #[test]
 fn a_replica_that_leaves_below_the_minimum_stays_eligible() {
     let mut cluster = Cluster::with(&[1, 2, 3]);
-    cluster.fence(&[1]).is("1,2,3 leader 2 isr 2,3");
-    cluster.fence(&[2]).is("1,2,3 leader 3 isr 3 elr 2");
-    cluster.fence(&[3]).unfence(1).is("1,2,3 elr 2,3");
+    cluster.fence(&[1]).assert_state("1,2,3 leader 2 isr 2,3");
+    cluster.fence(&[2]).assert_state("1,2,3 leader 3 isr 3 elr 2");
+    cluster.fence(&[3]).unfence(1).assert_state("1,2,3 elr 2,3");
     let state = cluster.state();
     assert_eq!(
         (state.last_known_leader(), state.leader_epoch.0, state.partition_epoch),
         (Some(BrokerId(3)), 3, 3)
     );
-    cluster.unfence(2).is("1,2,3 leader 2 isr 2 elr 3");
+    cluster.unfence(2).assert_state("1,2,3 leader 2 isr 2 elr 3");
     assert!(!cluster.state().leader_recovering && cluster.state().last_known_leader().is_none());
 }
 
 #[test]
 fn two_replicas_continue_with_one_unless_min_isr_is_set() {
-    Cluster::with(&[1, 2]).fence(&[1]).is("1,2 leader 2 isr 2");
+    Cluster::with(&[1, 2]).fence(&[1]).assert_state("1,2 leader 2 isr 2");
     let mut cluster = Cluster::with(&[1, 2]);
-    cluster.set("min.insync.replicas", "2").fence(&[1]).is("1,2 leader 2 isr 2 elr 1");
+    cluster.set("min.insync.replicas", "2").fence(&[1]).assert_state("1,2 leader 2 isr 2 elr 1");
 }
 
 #[test]
 fn a_minimum_that_was_lowered_without_a_leader_lets_the_next_one_commit() {
     let mut cluster = Cluster::with(&[1, 2, 3]);
-    cluster.fence(&[1, 2, 3]).set("min.insync.replicas", "1").is("1,2,3 elr 2,3");
-    cluster.unfence(2).is("1,2,3 leader 2 isr 2");
+    cluster.fence(&[1, 2, 3]).set("min.insync.replicas", "1").assert_state("1,2,3 elr 2,3");
+    cluster.unfence(2).assert_state("1,2,3 leader 2 isr 2");
 }
 
 #[test]
 fn the_controllers_minimum_is_recorded_when_a_second_broker_registers() {
     let server = ServerConfig::builder().set("min.insync.replicas", "3").build().unwrap();
     let policy = Policy { configs: Arc::new(TableRules::of(server)), ..Policy::free() };
-    let mut world = World::default();
+    let mut cluster = TestCluster::default();
     for (id, expected) in [(1, None), (2, Some("3"))] {
-        world.run_under(Command::RegisterBroker(broker(id)), &policy).unwrap();
-        let configs = world.image.configs(&ConfigResource::all_brokers());
+        cluster.run_under(Command::RegisterBroker(broker(id)), &policy).unwrap();
+        let configs = cluster.image.configs(&ConfigResource::all_brokers());
         assert_eq!(configs.map(|configs| &*configs["min.insync.replicas"]), expected);
     }
 }
@@ -235,7 +240,7 @@ fn the_controllers_minimum_is_recorded_when_a_second_broker_registers() {
 #[test]
 fn a_crashed_replica_stays_eligible_only_if_its_records_were_synced() {
     let mut synced = Cluster::with(&[1, 2, 3]);
-    synced.fence(&[1, 2, 3]).return_from_crash(3, true).is("1,2,3 leader 3 isr 3 elr 2");
+    synced.fence(&[1, 2, 3]).return_from_crash(3, true).assert_state("1,2,3 leader 3 isr 3 elr 2");
     let places = [
         ConfigResource::topic("t"),
         ConfigResource::all_brokers(),
@@ -244,16 +249,16 @@ fn a_crashed_replica_stays_eligible_only_if_its_records_were_synced() {
     for resource in places {
         let mut cluster = Cluster::with(&[1, 2, 3]);
         cluster.set_for(resource, "durability", "replicated").fence(&[1, 2, 3]);
-        cluster.return_from_crash(3, true).is("1,2,3 elr 2");
-        cluster.unfence(2).is("1,2,3 leader 2 isr 2");
+        cluster.return_from_crash(3, true).assert_state("1,2,3 elr 2");
+        cluster.unfence(2).assert_state("1,2,3 leader 2 isr 2");
     }
 }
 
 #[test]
 fn the_last_leader_returns_if_all_eligible_replicas_have_crashed() {
     let mut cluster = Cluster::with(&[1, 2, 3]);
-    cluster.fence(&[1, 2, 3]).return_from_crash(3, false).is("1,2,3 elr 2");
-    cluster.return_from_crash(2, false).is("1,2,3 leader 3 isr 3");
+    cluster.fence(&[1, 2, 3]).return_from_crash(3, false).assert_state("1,2,3 elr 2");
+    cluster.return_from_crash(2, false).assert_state("1,2,3 leader 3 isr 3");
     assert!(cluster.state().leader_recovering);
 }
 
@@ -266,26 +271,26 @@ fn raising_durability_does_not_make_a_previously_crashed_replica_eligible() {
         broker_epoch: cluster.epoch_of(2),
         directories: Vec::new(),
         crashed: broker(2).log_dirs,
-        unsynced: vec![cluster.place().topic],
+        unsynced: vec![cluster.topic_partition().topic],
         syncs_by_default: true,
     };
     cluster.fence(&[3]).run(Command::LoseDirectories(crashed));
-    cluster.unfence(2).is("1,2,3 elr 3");
+    cluster.unfence(2).assert_state("1,2,3 elr 3");
 }
 
 #[test]
 fn a_replica_of_a_failed_log_directory_is_not_elected_from_another_directory() {
     for restarts in [false, true] {
         let mut cluster = Cluster::with(&[1, 2, 3]);
-        let failed = RegisterBroker { log_dirs: vec![OTHER_FOLDER], ..broker(3) };
+        let failed = RegisterBroker { log_dirs: vec![OTHER_LOG_DIR], ..broker(3) };
         cluster.fence(&[1, 2]).run(Command::RegisterBroker(failed.clone()));
-        cluster.is("1,2,3 elr 2,3");
+        cluster.assert_state("1,2,3 elr 2,3");
         if restarts {
             let again = RegisterBroker { incarnation_id: Uuid([9; 16]), ..failed };
             cluster.run(Command::RegisterBroker(again));
-            cluster.is("1,2,3 elr 2");
+            cluster.assert_state("1,2,3 elr 2");
         }
-        cluster.assign(3, OTHER_FOLDER).unwrap().is("1,2,3 elr 2");
+        cluster.assign(3, OTHER_LOG_DIR).unwrap().assert_state("1,2,3 elr 2");
     }
 }
 
@@ -297,21 +302,25 @@ fn a_damaged_replica_is_discarded_only_while_another_is_in_sync() {
         .unwrap()
         .assign(3, Uuid::LOST)
         .unwrap()
-        .is("1,2,3 leader 1 isr 1,2");
+        .assert_state("1,2,3 leader 1 isr 1,2");
     assert_eq!(cluster.state().leader_epoch.0, 1);
-    cluster.assign(1, Uuid::LOST).unwrap().is("1,2,3 leader 2 isr 2");
+    cluster.assign(1, Uuid::LOST).unwrap().assert_state("1,2,3 leader 2 isr 2");
     assert_eq!(cluster.assign(2, Uuid::LOST).err(), Some(ErrorCode::NotEnoughReplicas));
-    cluster.in_sync(&[1, 2]).is("1,2,3 leader 2 isr 2");
-    cluster.assign(1, broker(1).log_dirs[0]).unwrap().in_sync(&[1, 2]).is("1,2,3 leader 2 isr 1,2");
+    cluster.in_sync(&[1, 2]).assert_state("1,2,3 leader 2 isr 2");
+    cluster
+        .assign(1, broker(1).log_dirs[0])
+        .unwrap()
+        .in_sync(&[1, 2])
+        .assert_state("1,2,3 leader 2 isr 1,2");
 }
 
 #[test]
 fn a_removed_broker_that_returns_empty_is_not_the_last_known_leader() {
     let mut cluster = Cluster::with(&[1, 2]);
     cluster.fence(&[1, 2]).run(Command::UnregisterBroker(BrokerId(2)));
-    let empty = RegisterBroker { log_dirs: vec![OTHER_FOLDER], ..broker(2) };
+    let empty = RegisterBroker { log_dirs: vec![OTHER_LOG_DIR], ..broker(2) };
     cluster.run(Command::RegisterBroker(empty));
-    cluster.is("1,2");
+    cluster.assert_state("1,2");
     assert_eq!(cluster.state().last_known_leader(), None);
 }
 
@@ -322,12 +331,12 @@ fn an_unclean_election_needs_the_setting_or_a_request() {
         let mut cluster = Cluster::with(&[1, 2]);
         let refused = cluster.fence(&[2, 1]).elect(ElectionType::Unclean).err();
         assert_eq!(refused, Some(ErrorCode::EligibleLeadersNotAvailable));
-        cluster.unfence(2).is("1,2 elr 1");
+        cluster.unfence(2).assert_state("1,2 elr 1");
         match resource {
             Some(resource) => cluster.set_for(resource, name, "true"),
             None => cluster.elect(ElectionType::Unclean).unwrap(),
         };
-        cluster.is("1,2 leader 2 isr 2");
+        cluster.assert_state("1,2 leader 2 isr 2");
         assert!(cluster.state().leader_recovering);
     }
 }
@@ -337,13 +346,13 @@ fn an_unclean_election_prefers_a_replica_with_records_to_one_with_a_new_disk() {
     for is_automatic in [true, false] {
         let mut cluster = Cluster::with(&[1, 2, 3]);
         cluster.set("unclean.leader.election.enable", &is_automatic.to_string());
-        cluster.in_sync(&[1, 3]).set("min.insync.replicas", "1").restart_with(1, &[OTHER_FOLDER]);
+        cluster.in_sync(&[1, 3]).set("min.insync.replicas", "1").restart_with(1, &[OTHER_LOG_DIR]);
         cluster.fence(&[3]);
         if !is_automatic {
-            cluster.is("1,2,3 elr 3");
+            cluster.assert_state("1,2,3 elr 3");
             cluster.elect(ElectionType::Unclean).unwrap();
         }
-        cluster.is("1,2,3 leader 2 isr 2");
+        cluster.assert_state("1,2,3 leader 2 isr 2");
     }
 }
 
@@ -351,17 +360,17 @@ fn an_unclean_election_prefers_a_replica_with_records_to_one_with_a_new_disk() {
 fn an_unclean_election_prefers_the_replica_that_was_in_sync_last() {
     let mut cluster = Cluster::created_without(&[1], &[1, 2, 3, 4]);
     cluster.set("min.insync.replicas", "1").unfence(1).fence(&[2, 3, 4]).unfence(2).unfence(3);
-    cluster.set("unclean.leader.election.enable", "true").is("1,2,3,4 leader 3 isr 3");
-    cluster.fence(&[3]).is("1,2,3,4 leader 2 isr 2");
-    cluster.fence(&[2]).is("1,2,3,4 leader 1 isr 1");
+    cluster.set("unclean.leader.election.enable", "true").assert_state("1,2,3,4 leader 3 isr 3");
+    cluster.fence(&[3]).assert_state("1,2,3,4 leader 2 isr 2");
+    cluster.fence(&[2]).assert_state("1,2,3,4 leader 1 isr 1");
 }
 
 #[test]
 fn a_replica_that_was_in_sync_loses_its_rank_with_its_disk() {
     let mut cluster = Cluster::with(&[1, 2, 3]);
     cluster.set("min.insync.replicas", "1").fence(&[2, 1, 3]).unfence(2);
-    cluster.restart_with(1, &[OTHER_FOLDER]).set("unclean.leader.election.enable", "true");
-    cluster.is("1,2,3 leader 2 isr 2");
+    cluster.restart_with(1, &[OTHER_LOG_DIR]).set("unclean.leader.election.enable", "true");
+    cluster.assert_state("1,2,3 leader 2 isr 2");
 }
 
 /// Release 0.1.1 elects any replica listed in `last_known_elr`, even if unclean elections are disabled.
@@ -371,7 +380,7 @@ fn formerly_in_sync_replicas_are_stored_as_negative_ids() {
     cluster.set("min.insync.replicas", "1").fence(&[1, 2, 3]).unfence(1).unfence(2);
     assert_eq!(cluster.state().last_known_elr, ids(&[3]));
     assert_eq!(cluster.last_record().last_known_elr, [3, -3, -2]);
-    cluster.restart_with(3, &[OTHER_FOLDER]).is("1,2,3");
+    cluster.restart_with(3, &[OTHER_LOG_DIR]).assert_state("1,2,3");
 }
 
 #[test]
@@ -379,7 +388,7 @@ fn an_unclean_election_follows_the_order_in_a_stored_record() {
     let mut cluster = Cluster::with(&[1, 2, 3]);
     cluster.fence(&[3]);
     let stored = Kind::Partition(PartitionRecord {
-        topic_id: Some(cluster.place().topic.into()),
+        topic_id: Some(cluster.topic_partition().topic.into()),
         replicas: vec![1, 2, 3],
         elr: vec![3],
         last_known_elr: vec![3, -3, -2],
@@ -387,7 +396,7 @@ fn an_unclean_election_follows_the_order_in_a_stored_record() {
         ..PartitionRecord::default()
     });
     cluster.0.image = apply(&cluster.0.image, &stored.into()).unwrap();
-    cluster.elect(ElectionType::Unclean).unwrap().is("1,2,3 leader 2 isr 2");
+    cluster.elect(ElectionType::Unclean).unwrap().assert_state("1,2,3 leader 2 isr 2");
     assert_eq!(cluster.last_record().last_known_elr, [-4, -2]);
 }
 
@@ -420,48 +429,51 @@ fn the_preferred_replica_takes_over_when_it_is_in_sync() {
     let mut cluster = Cluster::with(&[1, 2]);
     let refused = cluster.fence(&[1]).unfence(1).elect(ElectionType::Preferred).err();
     assert_eq!(refused, Some(ErrorCode::PreferredLeaderNotAvailable));
-    cluster.in_sync(&[1, 2]).is("1,2 leader 2 isr 1,2");
-    cluster.elect(ElectionType::Preferred).unwrap().is("1,2 leader 1 isr 1,2");
+    cluster.in_sync(&[1, 2]).assert_state("1,2 leader 2 isr 1,2");
+    cluster.elect(ElectionType::Preferred).unwrap().assert_state("1,2 leader 1 isr 1,2");
 }
 
 #[test]
 fn old_replicas_stay_until_all_new_ones_are_in_sync() {
     let mut cluster = Cluster::with(&[1, 2, 3]);
-    cluster.reassign(&[5, 4, 3]).is("5,4,3,1,2 +4,5 -1,2 leader 1 isr 1,2,3");
+    cluster.reassign(&[5, 4, 3]).assert_state("5,4,3,1,2 +4,5 -1,2 leader 1 isr 1,2,3");
     cluster.in_sync(&[1, 2, 3, 4]).fence(&[4]).in_sync(&[1, 2, 3, 5]);
-    cluster.is("5,4,3,1,2 +4,5 -1,2 leader 1 isr 1,2,3,5");
+    cluster.assert_state("5,4,3,1,2 +4,5 -1,2 leader 1 isr 1,2,3,5");
     assert_eq!(cluster.0.image.topic_named("t").unwrap().replication_factor(), 3);
-    cluster.unfence(4).in_sync(&[1, 2, 3, 4, 5]).is("5,4,3 leader 5 isr 3,4,5");
+    cluster.unfence(4).in_sync(&[1, 2, 3, 4, 5]).assert_state("5,4,3 leader 5 isr 3,4,5");
     assert_eq!(cluster.state().directories, [5, 4, 3].map(|id| broker(id).log_dirs[0]));
 }
 
 #[test]
 fn a_reassignment_does_not_end_below_the_minimum() {
     let mut cluster = Cluster::with(&[1, 2, 3]);
-    cluster.reassign(&[4, 2, 3]).in_sync(&[1, 4]).is("4,2,3,1 +4 -1 leader 1 isr 1,4");
-    cluster.fence(&[1]).is("4,2,3,1 +4 -1 leader 4 isr 4 elr 1");
-    cluster.in_sync(&[2, 4]).is("4,2,3 leader 4 isr 2,4");
+    cluster.reassign(&[4, 2, 3]).in_sync(&[1, 4]).assert_state("4,2,3,1 +4 -1 leader 1 isr 1,4");
+    cluster.fence(&[1]).assert_state("4,2,3,1 +4 -1 leader 4 isr 4 elr 1");
+    cluster.in_sync(&[2, 4]).assert_state("4,2,3 leader 4 isr 2,4");
 }
 
 #[test]
 fn the_replication_factor_changes_only_if_that_is_allowed() {
     let mut cluster = Cluster::with(&[1]);
-    assert_eq!(cluster.ask(Some(&[1, 2]), false).err(), Some(ErrorCode::InvalidReplicationFactor));
+    assert_eq!(
+        cluster.try_reassign(Some(&[1, 2]), false).err(),
+        Some(ErrorCode::InvalidReplicationFactor)
+    );
     assert_eq!(cluster.reassign(&[1, 2, 3]).state().min_in_sync(2), 1, "producers go on");
     assert_eq!(cluster.in_sync(&[1, 2, 3]).state().min_in_sync(2), 2);
-    cluster.ask(Some(&[3, 2, 1]), false).unwrap().is("3,2,1 leader 1 isr 1,2,3");
-    cluster.in_sync(&[1, 3]).reassign(&[1, 2]).is("1,2,3 -3 leader 1 isr 1,3");
+    cluster.try_reassign(Some(&[3, 2, 1]), false).unwrap().assert_state("3,2,1 leader 1 isr 1,2,3");
+    cluster.in_sync(&[1, 3]).reassign(&[1, 2]).assert_state("1,2,3 -3 leader 1 isr 1,3");
     assert_eq!(cluster.state().leader_epoch.0, 0);
-    cluster.in_sync(&[1, 2, 3]).is("1,2 leader 1 isr 1,2");
+    cluster.in_sync(&[1, 2, 3]).assert_state("1,2 leader 1 isr 1,2");
     assert_eq!(cluster.state().leader_epoch.0, 1);
 }
 
 #[test]
 fn a_cancel_restores_the_original_replicas_even_after_a_second_target() {
     let mut cluster = Cluster::with(&[1, 2]);
-    cluster.reassign(&[1, 3]).reassign(&[1, 3]).is("1,3,2 +3 -2 leader 1 isr 1,2");
-    cluster.reassign(&[1, 4]).is("1,4,2 +4 -2 leader 1 isr 1,2");
-    cluster.cancel().unwrap().is("1,2 leader 1 isr 1,2");
+    cluster.reassign(&[1, 3]).reassign(&[1, 3]).assert_state("1,3,2 +3 -2 leader 1 isr 1,2");
+    cluster.reassign(&[1, 4]).assert_state("1,4,2 +4 -2 leader 1 isr 1,2");
+    cluster.cancel().unwrap().assert_state("1,2 leader 1 isr 1,2");
     assert_eq!(cluster.state().leader_epoch.0, 2);
     assert_eq!(cluster.cancel().err(), Some(ErrorCode::NoReassignmentInProgress));
 }
@@ -472,8 +484,8 @@ fn the_only_complete_replica_survives_a_cancel_and_another_target() {
     cluster.reassign(&[2, 3]).in_sync(&[1, 2]).fence(&[1]).unfence(1);
     assert_eq!(cluster.cancel().err(), Some(ErrorCode::InvalidReplicaAssignment));
     assert_eq!(cluster.fence(&[2]).cancel().err(), Some(ErrorCode::InvalidReplicaAssignment));
-    cluster.reassign(&[1]).is("1,2 -2 elr 2");
-    cluster.unfence(2).in_sync(&[1, 2]).is("1 leader 1 isr 1");
+    cluster.reassign(&[1]).assert_state("1,2 -2 elr 2");
+    cluster.unfence(2).in_sync(&[1, 2]).assert_state("1 leader 1 isr 1");
 }
 
 #[test]
@@ -488,15 +500,15 @@ fn a_cancel_must_leave_at_least_min_isr_copies() {
     let mut cluster = Cluster::with(&[1, 2]);
     cluster.set("min.insync.replicas", "2").reassign(&[3, 4]).in_sync(&[1, 2, 3]).fence(&[2]);
     assert_eq!(cluster.cancel().err(), Some(ErrorCode::InvalidReplicaAssignment));
-    cluster.reassign(&[1, 2]).is("1,2,3 -3 leader 1 isr 1,3");
-    cluster.unfence(2).in_sync(&[1, 2, 3]).is("1,2 leader 1 isr 1,2");
+    cluster.reassign(&[1, 2]).assert_state("1,2,3 -3 leader 1 isr 1,3");
+    cluster.unfence(2).in_sync(&[1, 2, 3]).assert_state("1,2 leader 1 isr 1,2");
 }
 
 #[test]
 fn a_spare_copy_for_an_earlier_target_does_not_become_an_original() {
     let mut cluster = Cluster::with(&[1, 2]);
     cluster.reassign(&[3, 4]).in_sync(&[1, 2, 3]).reassign(&[1, 5]);
-    cluster.cancel().unwrap().is("1,2 leader 1 isr 1,2");
+    cluster.cancel().unwrap().assert_state("1,2 leader 1 isr 1,2");
 }
 
 #[test]
@@ -518,22 +530,24 @@ fn a_single_replica_is_the_only_copy_until_a_new_one_is_in_sync() {
 
 #[test]
 fn internal_topics_grow_when_brokers_join() {
-    let mut world = World::default();
-    world.run(Command::RegisterBroker(broker(1))).unwrap();
+    let mut cluster = TestCluster::default();
+    cluster.run(Command::RegisterBroker(broker(1))).unwrap();
     let topics = vec![NewTopic { partitions: 3, ..create(INTERNAL_TOPICS[0]) }, create("t")];
-    world.run(Command::CreateTopics(CreateTopics { topics, validate_only: false })).unwrap();
+    cluster.run(Command::CreateTopics(CreateTopics { topics, validate_only: false })).unwrap();
     for (id, expected) in [(2, 2), (3, 3), (4, 3)] {
-        world.run(Command::RegisterBroker(RegisterBroker { fenced: true, ..broker(id) })).unwrap();
-        world.run(Command::UnfenceBroker(BrokerId(id))).unwrap();
+        cluster
+            .run(Command::RegisterBroker(RegisterBroker { fenced: true, ..broker(id) }))
+            .unwrap();
+        cluster.run(Command::UnfenceBroker(BrokerId(id))).unwrap();
         let mut preferred = std::collections::BTreeSet::new();
-        for (_, state) in world.image.topic_named(INTERNAL_TOPICS[0]).unwrap().partitions() {
+        for (_, state) in cluster.image.topic_named(INTERNAL_TOPICS[0]).unwrap().partitions() {
             assert_eq!((state.replicas.len(), state.original_replicas()), (expected, ids(&[1])));
             assert_eq!(state.isr, ids(&[1]));
             preferred.insert(state.replicas[0]);
         }
         assert_eq!(preferred.len(), expected);
     }
-    assert_eq!(world.image.topic_named("t").unwrap().replication_factor(), 1);
+    assert_eq!(cluster.image.topic_named("t").unwrap().replication_factor(), 1);
 }
 
 #[test]
@@ -548,13 +562,13 @@ fn the_cordon_of_a_broker_ends_with_its_removal() {
 #[test]
 fn a_missing_only_copy_has_no_leader_until_an_operator_gives_it_up() {
     let mut cluster = Cluster::with(&[1]);
-    cluster.restart_with(1, &[OTHER_FOLDER]).is("1 elr 1");
+    cluster.restart_with(1, &[OTHER_LOG_DIR]).assert_state("1 elr 1");
     cluster.set("unclean.leader.election.enable", "true");
-    cluster.restart_with(1, &[OTHER_FOLDER]).is("1 elr 1");
+    cluster.restart_with(1, &[OTHER_LOG_DIR]).assert_state("1 elr 1");
     assert!(cluster.elect(ElectionType::Preferred).is_err());
     assert!(cluster.fence(&[1]).elect(ElectionType::Unclean).is_err());
-    cluster.unfence(1).elect(ElectionType::Unclean).unwrap().is("1 leader 1 isr 1");
-    assert_eq!(cluster.state().directories, [OTHER_FOLDER]);
+    cluster.unfence(1).elect(ElectionType::Unclean).unwrap().assert_state("1 leader 1 isr 1");
+    assert_eq!(cluster.state().directories, [OTHER_LOG_DIR]);
     assert!(cluster.state().leader_recovering);
 }
 
@@ -563,11 +577,15 @@ fn a_missing_only_copy_leads_again_when_its_disk_or_its_files_return() {
     for (target, expected) in [(1, "1 leader 1 isr 1"), (2, "2,1 +2 -1 leader 1 isr 1")] {
         let mut cluster = Cluster::with(&[1]);
         assert_eq!(
-            cluster.reassign(&[target]).restart_with(1, &[OTHER_FOLDER]).state().leader,
+            cluster.reassign(&[target]).restart_with(1, &[OTHER_LOG_DIR]).state().leader,
             None
         );
-        cluster.restart_with(1, &broker(1).log_dirs).is(expected);
-        cluster.restart_with(1, &[OTHER_FOLDER]).assign(1, OTHER_FOLDER).unwrap().is(expected);
+        cluster.restart_with(1, &broker(1).log_dirs).assert_state(expected);
+        cluster
+            .restart_with(1, &[OTHER_LOG_DIR])
+            .assign(1, OTHER_LOG_DIR)
+            .unwrap()
+            .assert_state(expected);
         assert!(!cluster.state().leader_recovering);
     }
 }
@@ -575,20 +593,20 @@ fn a_missing_only_copy_leads_again_when_its_disk_or_its_files_return() {
 #[test]
 fn an_only_copy_without_a_reported_log_directory_may_be_in_the_missing_one() {
     let (mut cluster, first) = (Cluster::with(&[1]), broker(2).log_dirs[0]);
-    cluster.restart_with(2, &[first, OTHER_FOLDER]).reassign(&[2]).in_sync(&[1, 2]);
+    cluster.restart_with(2, &[first, OTHER_LOG_DIR]).reassign(&[2]).in_sync(&[1, 2]);
     assert_eq!(cluster.state().directories, [Uuid::ZERO]);
-    cluster.restart_with(2, &[first]).restart_with(2, &[first]).is("2 elr 2");
+    cluster.restart_with(2, &[first]).restart_with(2, &[first]).assert_state("2 elr 2");
 }
 
 #[test]
 fn an_unclean_election_completes_the_move_from_a_lost_broker_or_disk() {
     for returns_empty in [false, true] {
         let mut cluster = Cluster::with(&[3]);
-        cluster.fence(&[3]).reassign(&[4]).is("4,3 +4 -3 elr 3");
+        cluster.fence(&[3]).reassign(&[4]).assert_state("4,3 +4 -3 elr 3");
         if returns_empty {
-            cluster.restart_with(3, &[OTHER_FOLDER]);
+            cluster.restart_with(3, &[OTHER_LOG_DIR]);
         }
-        cluster.elect(ElectionType::Unclean).unwrap().is("4 leader 4 isr 4");
+        cluster.elect(ElectionType::Unclean).unwrap().assert_state("4 leader 4 isr 4");
     }
 }
 
@@ -596,6 +614,6 @@ fn an_unclean_election_completes_the_move_from_a_lost_broker_or_disk() {
 fn after_an_automatic_unclean_election_the_old_replica_stays_until_the_move_is_repeated() {
     let mut cluster = Cluster::with(&[3]);
     cluster.set("unclean.leader.election.enable", "true").reassign(&[4]);
-    cluster.fence(&[3]).is("4,3 +4 -3 leader 4 isr 4");
-    cluster.reassign(&[4]).is("4 leader 4 isr 4");
+    cluster.fence(&[3]).assert_state("4,3 +4 -3 leader 4 isr 4");
+    cluster.reassign(&[4]).assert_state("4 leader 4 isr 4");
 }

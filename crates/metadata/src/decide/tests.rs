@@ -22,22 +22,22 @@ pub(crate) fn broker(id: i32) -> RegisterBroker {
 
 /// An image in which brokers are registered.
 pub(crate) fn image_with_brokers<const N: usize>(brokers: [RegisterBroker; N]) -> Image {
-    let mut world = World::default();
+    let mut cluster = TestCluster::default();
     for broker in brokers {
-        world.run(Command::RegisterBroker(broker)).unwrap();
+        cluster.run(Command::RegisterBroker(broker)).unwrap();
     }
-    world.image
+    cluster.image
 }
 
 /// An image, and a supply of ids that are different each time.
 #[derive(Default)]
-pub(crate) struct World {
+pub(crate) struct TestCluster {
     pub(crate) image: Image,
     pub(crate) records: Vec<MetadataRecord>,
     next_id: u64,
 }
 
-impl World {
+impl TestCluster {
     /// Decides a command and moves on to the image after it.
     pub(crate) fn run(&mut self, command: Command) -> Result<CommandReply, CommandError> {
         self.run_under(command, &Policy::free())
@@ -85,13 +85,13 @@ fn created(reply: CommandReply) -> Vec<ItemResult<CreatedTopic>> {
     results
 }
 
-fn one_broker() -> World {
-    World { image: image_with_brokers([broker(1)]), ..World::default() }
+fn one_broker() -> TestCluster {
+    TestCluster { image: image_with_brokers([broker(1)]), ..TestCluster::default() }
 }
 
 #[test]
 fn a_request_may_succeed_in_part() {
-    let mut world = one_broker();
+    let mut cluster = one_broker();
     let mut wide = create("wide");
     wide.partitions = 3;
     let mut none = create("none");
@@ -107,7 +107,7 @@ fn a_request_may_succeed_in_part() {
         none,
         replicas,
     ];
-    let results = created(world.run(create_all(topics)).unwrap());
+    let results = created(cluster.run(create_all(topics)).unwrap());
     assert_eq!(
         codes(&results),
         [
@@ -120,16 +120,16 @@ fn a_request_may_succeed_in_part() {
             ErrorCode::InvalidReplicationFactor,
         ]
     );
-    assert_eq!(world.image.topic_count(), 2);
-    assert_eq!(world.image.partition_count(), 4);
-    let wide = world.image.topic_named("wide").unwrap();
+    assert_eq!(cluster.image.topic_count(), 2);
+    assert_eq!(cluster.image.partition_count(), 4);
+    let wide = cluster.image.topic_named("wide").unwrap();
     assert_eq!(results[1].as_ref().unwrap().id, wide.id);
     assert_eq!((wide.partition_count(), wide.replication_factor()), (3, 1));
     for (_, partition) in wide.partitions() {
         assert_eq!(partition.leader, Some(BrokerId(1)));
         assert!(!partition.directories[0].is_zero(), "a broker's only folder is chosen at once");
     }
-    let results = created(world.run(create_all(vec![create("a_b"), create("a.b")])).unwrap());
+    let results = created(cluster.run(create_all(vec![create("a_b"), create("a.b")])).unwrap());
     let messages: Vec<_> =
         results.iter().map(|r| r.clone().unwrap_err().message.unwrap()).collect();
     assert_eq!(
@@ -160,31 +160,31 @@ fn invalid_topic_names_get_kafkas_messages() {
 
 #[test]
 fn validate_only_changes_nothing() {
-    let mut world = one_broker();
+    let mut cluster = one_broker();
     let topics = vec![create("a"), create("b c")];
-    let reply = world.run(Command::CreateTopics(CreateTopics { topics, validate_only: true }));
+    let reply = cluster.run(Command::CreateTopics(CreateTopics { topics, validate_only: true }));
     assert_eq!(
         codes(&created(reply.unwrap())),
         [ErrorCode::None, ErrorCode::InvalidTopicException]
     );
-    assert_eq!(world.image.topic_count(), 0);
-    assert!(world.records.is_empty());
+    assert_eq!(cluster.image.topic_count(), 0);
+    assert!(cluster.records.is_empty());
 }
 
 #[test]
 fn limits_are_enforced_at_their_exact_values() {
-    let mut world = one_broker();
+    let mut cluster = one_broker();
     let wide = |partitions| NewTopic { partitions, ..create("wide") };
-    let error = world.run(create_all(vec![wide(10_001)])).unwrap_err();
+    let error = cluster.run(create_all(vec![wide(10_001)])).unwrap_err();
     assert_eq!(error.code, ErrorCode::PolicyViolation);
     assert_eq!(
         error.message.as_deref(),
         Some("Excessively large number of partitions per request.")
     );
-    let error = world.run(create_all(vec![wide(10_000)])).unwrap_err();
+    let error = cluster.run(create_all(vec![wide(10_000)])).unwrap_err();
     assert_eq!(error.code, ErrorCode::PolicyViolation, "the topic itself is one record more");
-    world.run(create_all(vec![wide(9_999)])).unwrap();
-    assert_eq!(world.image.partition_count(), 9_999);
+    cluster.run(create_all(vec![wide(9_999)])).unwrap();
+    assert_eq!(cluster.image.partition_count(), 9_999);
     let more = |count| {
         let topics = vec![MorePartitions { name: "wide".into(), count, assignments: None }];
         Command::CreatePartitions(CreatePartitions { topics, validate_only: false })
@@ -193,22 +193,22 @@ fn limits_are_enforced_at_their_exact_values() {
         Ok(CommandReply::PartitionsCreated(results)) => codes(&results)[0],
         other => panic!("{other:?}"),
     };
-    assert_eq!(outcome(world.run(more(10_001))), ErrorCode::PolicyViolation);
-    assert_eq!(outcome(world.run(more(9_999))), ErrorCode::InvalidPartitions);
-    assert_eq!(outcome(world.run(more(-1))), ErrorCode::InvalidPartitions);
-    assert_eq!(outcome(world.run(more(10_000))), ErrorCode::None);
+    assert_eq!(outcome(cluster.run(more(10_001))), ErrorCode::PolicyViolation);
+    assert_eq!(outcome(cluster.run(more(9_999))), ErrorCode::InvalidPartitions);
+    assert_eq!(outcome(cluster.run(more(-1))), ErrorCode::InvalidPartitions);
+    assert_eq!(outcome(cluster.run(more(10_000))), ErrorCode::None);
     let many = vec![create("x"); limits::ITEMS_PER_COMMAND_MAX + 1];
-    assert_eq!(world.run(create_all(many)).unwrap_err().code, ErrorCode::PolicyViolation);
+    assert_eq!(cluster.run(create_all(many)).unwrap_err().code, ErrorCode::PolicyViolation);
 }
 
 #[test]
 fn internal_topics_cannot_gain_partitions() {
-    let mut world = one_broker();
+    let mut cluster = one_broker();
     for name in ["__consumer_offsets", "__transaction_state", "__share_group_state", "orders"] {
-        world.run(create_all(vec![create(name)])).unwrap();
+        cluster.run(create_all(vec![create(name)])).unwrap();
         let topics = vec![MorePartitions { name: name.into(), count: 9, assignments: None }];
         let command = CreatePartitions { topics, validate_only: false };
-        let reply = world.run(Command::CreatePartitions(command)).unwrap();
+        let reply = cluster.run(Command::CreatePartitions(command)).unwrap();
         let CommandReply::PartitionsCreated(mut results) = reply else { panic!("{reply:?}") };
         let refused = results.remove(0).err().map(|error| (error.code, error.message.unwrap()));
         let text = format!(
@@ -221,7 +221,7 @@ fn internal_topics_cannot_gain_partitions() {
 
 #[test]
 fn a_manual_assignment_is_checked() {
-    let mut world = one_broker();
+    let mut cluster = one_broker();
     let mut case = |assignments: &[(i32, &[i32])], partitions: i32, replication_factor: i16| {
         let assignments = assignments
             .iter()
@@ -231,7 +231,7 @@ fn a_manual_assignment_is_checked() {
             })
             .collect();
         let topic = NewTopic { assignments, partitions, replication_factor, ..create("manual") };
-        created(world.run(create_all(vec![topic])).unwrap())
+        created(cluster.run(create_all(vec![topic])).unwrap())
             .remove(0)
             .map_err(|error| (error.code, error.message.unwrap()))
     };
@@ -259,10 +259,10 @@ fn a_manual_assignment_is_checked() {
 
 #[test]
 fn topics_are_deleted_by_name_or_id() {
-    let mut world = one_broker();
-    world.run(create_all(vec![create("a"), create("b"), create("c"), create("d")])).unwrap();
-    let id = |world: &World, name: &str| world.image.topic_id(name).unwrap();
-    let (b, c) = (id(&world, "b"), id(&world, "c"));
+    let mut cluster = one_broker();
+    cluster.run(create_all(vec![create("a"), create("b"), create("c"), create("d")])).unwrap();
+    let id = |cluster: &TestCluster, name: &str| cluster.image.topic_id(name).unwrap();
+    let (b, c) = (id(&cluster, "b"), id(&cluster, "c"));
     let topics = vec![
         TopicRef::Name("a".into()),
         TopicRef::Id(b),
@@ -276,9 +276,9 @@ fn topics_are_deleted_by_name_or_id() {
     ];
     let command = Command::DeleteTopics(DeleteTopics { topics });
     let disabled = Policy { delete_topic_enable: false, ..Policy::free() };
-    let error = world.run_under(command.clone(), &disabled).unwrap_err();
+    let error = cluster.run_under(command.clone(), &disabled).unwrap_err();
     assert_eq!(error.code, ErrorCode::TopicDeletionDisabled);
-    let CommandReply::TopicsDeleted(results) = world.run(command).unwrap() else { panic!() };
+    let CommandReply::TopicsDeleted(results) = cluster.run(command).unwrap() else { panic!() };
     let outcomes: Vec<_> = results.iter().map(|result| result.outcome.clone()).collect();
     assert_eq!(
         codes(&outcomes),
@@ -295,9 +295,9 @@ fn topics_are_deleted_by_name_or_id() {
         ]
     );
     assert_eq!(results[1].name.as_deref(), Some("b"));
-    let left: Vec<_> = world.image.topics_by_name().map(|topic| topic.name.to_string()).collect();
+    let left: Vec<_> = cluster.image.topics_by_name().map(|topic| topic.name.to_string()).collect();
     assert_eq!(left, ["c", "d"]);
-    assert_eq!(world.image.partition_count(), 2);
+    assert_eq!(cluster.image.partition_count(), 2);
 }
 
 /// Rules in which `cleanup.policy` is a list with a default, and `bad` is no config.
@@ -333,14 +333,14 @@ fn change(name: &str, op: ConfigOp, value: Option<&str>) -> ConfigChange {
 #[test]
 fn configs_can_be_altered_incrementally() {
     let policy = Policy { configs: Arc::new(SomeRules), ..Policy::free() };
-    let mut world = one_broker();
-    world.run(create_all(vec![create("a")])).unwrap();
+    let mut cluster = one_broker();
+    cluster.run(create_all(vec![create("a")])).unwrap();
     let mut alter = |resource: ConfigResource, changes: Vec<ConfigChange>| {
         let resources = vec![ResourceChanges { resource: resource.clone(), changes }];
         let command = IncrementalAlterConfigs { resources, validate_only: false };
-        let reply = world.run_under(Command::IncrementalAlterConfigs(command), &policy);
+        let reply = cluster.run_under(Command::IncrementalAlterConfigs(command), &policy);
         let Ok(CommandReply::ConfigsAltered(results)) = reply else { panic!("{reply:?}") };
-        let configs = world.image.configs(&resource).map(|configs| {
+        let configs = cluster.image.configs(&resource).map(|configs| {
             configs.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>()
         });
         let outcome = results[0].1.clone();
@@ -401,19 +401,19 @@ fn configs_can_be_altered_incrementally() {
 
 #[test]
 fn legacy_alter_configs_replaces_all_configs() {
-    let mut world = one_broker();
+    let mut cluster = one_broker();
     let mut topic = create("a");
     topic.configs = vec![("x".into(), Some("1".into())), ("y".into(), Some("2".into()))];
-    world.run(create_all(vec![topic])).unwrap();
+    cluster.run(create_all(vec![topic])).unwrap();
     let resource = ConfigResource::topic("a");
     let changes = vec![change("y", ConfigOp::Set, Some("3"))];
     let resources = vec![ResourceChanges { resource: resource.clone(), changes }];
-    world.run(Command::AlterConfigs(AlterConfigs { resources, validate_only: false })).unwrap();
-    let configs = world.image.configs(&resource).unwrap();
+    cluster.run(Command::AlterConfigs(AlterConfigs { resources, validate_only: false })).unwrap();
+    let configs = cluster.image.configs(&resource).unwrap();
     assert_eq!(configs.len(), 1);
     assert_eq!(configs.get("y").map(|value| &**value), Some("3"));
     let nulls = NewTopic { configs: vec![("z".into(), None)], ..create("b") };
-    let results = created(world.run(create_all(vec![nulls])).unwrap());
+    let results = created(cluster.run(create_all(vec![nulls])).unwrap());
     assert_eq!(
         results[0].clone().unwrap_err().message.as_deref(),
         Some("Null value not supported for topic configs: z")
@@ -422,31 +422,31 @@ fn legacy_alter_configs_replaces_all_configs() {
 
 #[test]
 fn a_registration_is_idempotent_and_a_new_incarnation_is_not() {
-    let mut world = World::default();
-    let register = |world: &mut World, broker: RegisterBroker| match world
+    let mut cluster = TestCluster::default();
+    let register = |cluster: &mut TestCluster, broker: RegisterBroker| match cluster
         .run(Command::RegisterBroker(broker))
     {
         Ok(CommandReply::BrokerRegistered { epoch }) => epoch,
         other => panic!("{other:?}"),
     };
-    let first = register(&mut world, broker(1));
-    let records = world.records.len();
-    assert_eq!(register(&mut world, broker(1)), first);
-    assert_eq!(world.records.len(), records, "nothing new was said");
-    world.run(create_all(vec![create("a")])).unwrap();
+    let first = register(&mut cluster, broker(1));
+    let records = cluster.records.len();
+    assert_eq!(register(&mut cluster, broker(1)), first);
+    assert_eq!(cluster.records.len(), records, "nothing new was said");
+    cluster.run(create_all(vec![create("a")])).unwrap();
     let mut again = broker(1);
     again.incarnation_id = Uuid([3; 16]);
-    assert_eq!(register(&mut world, again), first + 1);
-    let topic = world.image.topic_named("a").unwrap();
+    assert_eq!(register(&mut cluster, again), first + 1);
+    let topic = cluster.image.topic_named("a").unwrap();
     let partition = topic.partition(PartitionIndex(0)).unwrap();
     assert_eq!(partition.leader, Some(BrokerId(1)));
     assert_eq!(partition.leader_epoch.0, 1, "its log may end earlier than before");
 
     let mut other = broker(2);
     other.log_dirs = broker(1).log_dirs;
-    let error = world.run(Command::RegisterBroker(other)).unwrap_err();
+    let error = cluster.run(Command::RegisterBroker(other)).unwrap_err();
     assert_eq!(error.code, ErrorCode::InvalidRegistration);
-    world
+    cluster
         .run(Command::InitializeCluster(InitializeCluster {
             cluster_id: "one".into(),
             features: vec![("headwater.version".into(), 1)],
@@ -454,93 +454,101 @@ fn a_registration_is_idempotent_and_a_new_incarnation_is_not() {
         .unwrap();
     let mut foreign = broker(2);
     foreign.cluster_id = Some("two".into());
-    let error = world.run(Command::RegisterBroker(foreign)).unwrap_err();
+    let error = cluster.run(Command::RegisterBroker(foreign)).unwrap_err();
     assert_eq!(error.code, ErrorCode::InconsistentClusterId);
-    let error = world.run(Command::RegisterBroker(broker(2))).unwrap_err();
+    let error = cluster.run(Command::RegisterBroker(broker(2))).unwrap_err();
     assert_eq!(error.code, ErrorCode::UnsupportedVersion, "it does not know headwater.version");
 }
 
 #[test]
 fn leaders_move_when_a_broker_goes_and_come_back_with_it() {
-    let mut world = World { image: image_with_brokers([broker(1), broker(2)]), ..World::default() };
+    let mut cluster =
+        TestCluster { image: image_with_brokers([broker(1), broker(2)]), ..TestCluster::default() };
     let mut topic = create("a");
     topic.partitions = 4;
     topic.replication_factor = 2;
-    world.run(create_all(vec![topic])).unwrap();
-    let leaders = |world: &World| -> Vec<i32> {
-        let topic = world.image.topic_named("a").unwrap();
+    cluster.run(create_all(vec![topic])).unwrap();
+    let leaders = |cluster: &TestCluster| -> Vec<i32> {
+        let topic = cluster.image.topic_named("a").unwrap();
         topic.partitions().map(|(_, p)| p.leader.map_or(-1, |id| id.0)).collect()
     };
-    assert_eq!(leaders(&world).iter().filter(|&&id| id == 1).count(), 2);
-    world.run(Command::FenceBroker(BrokerId(1))).unwrap();
-    assert_eq!(leaders(&world), [2; 4]);
-    world.run(Command::FenceBroker(BrokerId(2))).unwrap();
-    assert_eq!(leaders(&world), [-1; 4]);
-    world.run(Command::UnfenceBroker(BrokerId(1))).unwrap();
-    assert_eq!(leaders(&world), [-1; 4], "only 2 has everything");
-    world.run(Command::UnfenceBroker(BrokerId(2))).unwrap();
-    assert_eq!(leaders(&world), [2; 4]);
+    assert_eq!(leaders(&cluster).iter().filter(|&&id| id == 1).count(), 2);
+    cluster.run(Command::FenceBroker(BrokerId(1))).unwrap();
+    assert_eq!(leaders(&cluster), [2; 4]);
+    cluster.run(Command::FenceBroker(BrokerId(2))).unwrap();
+    assert_eq!(leaders(&cluster), [-1; 4]);
+    cluster.run(Command::UnfenceBroker(BrokerId(1))).unwrap();
+    assert_eq!(leaders(&cluster), [-1; 4], "only 2 has everything");
+    cluster.run(Command::UnfenceBroker(BrokerId(2))).unwrap();
+    assert_eq!(leaders(&cluster), [2; 4]);
 
-    let id = world.image.topic_id("a").unwrap();
-    let place = headwater_types::TopicPartition { topic: id, partition: PartitionIndex(0) };
-    let state = world.image.topic(id).unwrap().partition(place.partition).unwrap().clone();
-    let epoch = |world: &World, id| world.image.broker(BrokerId(id)).unwrap().epoch;
-    let wish = PartitionAlteration {
-        partition: place,
+    let id = cluster.image.topic_id("a").unwrap();
+    let topic_partition =
+        headwater_types::TopicPartition { topic: id, partition: PartitionIndex(0) };
+    let state =
+        cluster.image.topic(id).unwrap().partition(topic_partition.partition).unwrap().clone();
+    let epoch = |cluster: &TestCluster, id| cluster.image.broker(BrokerId(id)).unwrap().epoch;
+    let request = PartitionAlteration {
+        partition: topic_partition,
         leader_epoch: state.leader_epoch,
         partition_epoch: state.partition_epoch,
-        new_isr: vec![(BrokerId(2), -1), (BrokerId(1), epoch(&world, 1))],
+        new_isr: vec![(BrokerId(2), -1), (BrokerId(1), epoch(&cluster, 1))],
         leader_recovering: false,
     };
-    let alter = |world: &mut World, wish: &PartitionAlteration| {
+    let alter = |cluster: &mut TestCluster, request: &PartitionAlteration| {
         let command = AlterPartition {
             broker: BrokerId(2),
-            broker_epoch: epoch(world, 2),
-            partitions: vec![wish.clone()],
+            broker_epoch: epoch(cluster, 2),
+            partitions: vec![request.clone()],
         };
-        match world.run(Command::AlterPartition(command)).unwrap() {
+        match cluster.run(Command::AlterPartition(command)).unwrap() {
             CommandReply::PartitionsAltered(results) => results[0].1.clone(),
             other => panic!("{other:?}"),
         }
     };
-    let stale =
-        PartitionAlteration { new_isr: vec![(BrokerId(2), -1), (BrokerId(1), 99)], ..wish.clone() };
-    assert_eq!(alter(&mut world, &stale).unwrap_err().code, ErrorCode::IneligibleReplica);
-    let without_leader = PartitionAlteration { new_isr: vec![(BrokerId(1), -1)], ..wish.clone() };
-    assert_eq!(alter(&mut world, &without_leader).unwrap_err().code, ErrorCode::InvalidRequest);
-    let decided = alter(&mut world, &wish).unwrap();
+    let stale = PartitionAlteration {
+        new_isr: vec![(BrokerId(2), -1), (BrokerId(1), 99)],
+        ..request.clone()
+    };
+    assert_eq!(alter(&mut cluster, &stale).unwrap_err().code, ErrorCode::IneligibleReplica);
+    let without_leader =
+        PartitionAlteration { new_isr: vec![(BrokerId(1), -1)], ..request.clone() };
+    assert_eq!(alter(&mut cluster, &without_leader).unwrap_err().code, ErrorCode::InvalidRequest);
+    let decided = alter(&mut cluster, &request).unwrap();
     assert_eq!(decided.isr.len(), 2);
-    assert_eq!(alter(&mut world, &wish).unwrap_err().code, ErrorCode::InvalidUpdateVersion);
+    assert_eq!(alter(&mut cluster, &request).unwrap_err().code, ErrorCode::InvalidUpdateVersion);
     // An earlier request may still be in flight, and must not succeed after this response.
-    let again = PartitionAlteration { partition_epoch: decided.partition_epoch, ..wish.clone() };
-    let confirmed = alter(&mut world, &again).unwrap();
+    let again = PartitionAlteration { partition_epoch: decided.partition_epoch, ..request.clone() };
+    let confirmed = alter(&mut cluster, &again).unwrap();
     assert_eq!(confirmed.isr, decided.isr);
-    assert_eq!(alter(&mut world, &again).unwrap_err().code, ErrorCode::InvalidUpdateVersion);
+    assert_eq!(alter(&mut cluster, &again).unwrap_err().code, ErrorCode::InvalidUpdateVersion);
 
     let elect = |partitions| {
         Command::ElectLeaders(ElectLeaders { election: ElectionType::Preferred, partitions })
     };
-    let CommandReply::LeadersElected(results) = world.run(elect(Some(vec![place]))).unwrap() else {
+    let CommandReply::LeadersElected(results) =
+        cluster.run(elect(Some(vec![topic_partition]))).unwrap()
+    else {
         panic!()
     };
     let preferred = state.replicas[0];
     let expected =
         if preferred == BrokerId(2) { ErrorCode::ElectionNotNeeded } else { ErrorCode::None };
     assert_eq!(codes(&[results[0].1.clone()]), [expected]);
-    assert_eq!(leaders(&world)[0], preferred.0);
+    assert_eq!(leaders(&cluster)[0], preferred.0);
 }
 
 #[test]
 fn a_topic_gets_all_its_replicas_although_a_broker_is_fenced() {
-    let mut world = World {
+    let mut cluster = TestCluster {
         image: image_with_brokers([broker(1), broker(2), broker(3), broker(4)]),
-        ..World::default()
+        ..TestCluster::default()
     };
     for away in [3, 4] {
-        world.run(Command::FenceBroker(BrokerId(away))).unwrap();
+        cluster.run(Command::FenceBroker(BrokerId(away))).unwrap();
     }
-    world.run(create_all(vec![create("t")])).unwrap();
-    let topic = world.image.topic_named("t").unwrap();
+    cluster.run(create_all(vec![create("t")])).unwrap();
+    let topic = cluster.image.topic_named("t").unwrap();
     let partition = topic.partition(PartitionIndex(0)).unwrap();
     assert_eq!(partition.replicas.len(), 3);
     assert_eq!(partition.isr.len(), 2, "the one that is away is not in sync");
@@ -549,28 +557,29 @@ fn a_topic_gets_all_its_replicas_although_a_broker_is_fenced() {
 
 #[test]
 fn a_late_command_does_not_hit_the_next_incarnation_of_a_broker() {
-    let mut world = World { image: image_with_brokers([broker(1), broker(2)]), ..World::default() };
-    let change = |world: &mut World, broker_epoch, change| {
+    let mut cluster =
+        TestCluster { image: image_with_brokers([broker(1), broker(2)]), ..TestCluster::default() };
+    let change = |cluster: &mut TestCluster, broker_epoch, change| {
         let command = ChangeBrokerState { broker: BrokerId(1), broker_epoch, change };
-        world.run(Command::ChangeBrokerState(command)).map(drop).map_err(|error| error.code)
+        cluster.run(Command::ChangeBrokerState(command)).map(drop).map_err(|error| error.code)
     };
-    let old = world.image.broker(BrokerId(1)).unwrap().epoch;
+    let old = cluster.image.broker(BrokerId(1)).unwrap().epoch;
     let mut again = broker(1);
     again.incarnation_id = Uuid([3; 16]);
-    world.run(Command::RegisterBroker(again)).unwrap();
-    let before = world.image.broker(BrokerId(1)).unwrap().clone();
+    cluster.run(Command::RegisterBroker(again)).unwrap();
+    let before = cluster.image.broker(BrokerId(1)).unwrap().clone();
     let changes = [
         BrokerStateChange::Fence,
         BrokerStateChange::Unfence,
         BrokerStateChange::ControlledShutdown,
     ];
     for kind in changes {
-        assert_eq!(change(&mut world, old, kind), Err(ErrorCode::StaleBrokerEpoch));
+        assert_eq!(change(&mut cluster, old, kind), Err(ErrorCode::StaleBrokerEpoch));
     }
-    assert_eq!(*world.image.broker(BrokerId(1)).unwrap(), before);
+    assert_eq!(*cluster.image.broker(BrokerId(1)).unwrap(), before);
     for (kind, is_active) in changes.into_iter().zip([false, true, false]) {
-        assert_eq!(change(&mut world, before.epoch, kind), Ok(()));
-        assert_eq!(world.image.is_active(BrokerId(1)), is_active);
+        assert_eq!(change(&mut cluster, before.epoch, kind), Ok(()));
+        assert_eq!(cluster.image.is_active(BrokerId(1)), is_active);
     }
 }
 
@@ -596,21 +605,23 @@ fn set_minimum(topic: &str, minimum: &str) -> Command {
 #[test]
 fn with_a_smaller_minimum_only_replicas_in_sync_are_eligible() {
     for lowered in ["t", ""] {
-        let mut world =
-            World { image: image_with_brokers([broker(1), broker(2)]), ..World::default() };
-        world.run(create_all(vec![on("t", &[1, 2])])).unwrap();
-        let state = |world: &World| {
-            let topic = world.image.topic_named("t").unwrap();
+        let mut cluster = TestCluster {
+            image: image_with_brokers([broker(1), broker(2)]),
+            ..TestCluster::default()
+        };
+        cluster.run(create_all(vec![on("t", &[1, 2])])).unwrap();
+        let state = |cluster: &TestCluster| {
+            let topic = cluster.image.topic_named("t").unwrap();
             topic.partition(PartitionIndex(0)).unwrap().clone()
         };
-        world.run(set_minimum(lowered, "2")).unwrap();
-        world.run(Command::FenceBroker(BrokerId(2))).unwrap();
-        assert_eq!(state(&world).elr, [BrokerId(2)], "1 commits nothing alone");
-        world.run(set_minimum(lowered, "1")).unwrap();
-        assert_eq!(state(&world).elr, []);
-        world.run(Command::UnfenceBroker(BrokerId(2))).unwrap();
-        world.run(Command::FenceBroker(BrokerId(1))).unwrap();
-        assert_eq!(state(&world).leader, None, "2 may lack what 1 has committed since");
+        cluster.run(set_minimum(lowered, "2")).unwrap();
+        cluster.run(Command::FenceBroker(BrokerId(2))).unwrap();
+        assert_eq!(state(&cluster).elr, [BrokerId(2)], "1 commits nothing alone");
+        cluster.run(set_minimum(lowered, "1")).unwrap();
+        assert_eq!(state(&cluster).elr, []);
+        cluster.run(Command::UnfenceBroker(BrokerId(2))).unwrap();
+        cluster.run(Command::FenceBroker(BrokerId(1))).unwrap();
+        assert_eq!(state(&cluster).leader, None, "2 may lack what 1 has committed since");
     }
 }
 
@@ -618,43 +629,47 @@ fn with_a_smaller_minimum_only_replicas_in_sync_are_eligible() {
 fn a_broker_that_returns_with_an_empty_log_directory_is_not_elected() {
     let mut two = broker(2);
     two.log_dirs.push(Uuid([0x77; 16]));
-    let mut world =
-        World { image: image_with_brokers([broker(1), two.clone()]), ..World::default() };
+    let mut cluster = TestCluster {
+        image: image_with_brokers([broker(1), two.clone()]),
+        ..TestCluster::default()
+    };
     for (name, replicas) in [("shared", &[1, 2][..]), ("only", &[1]), ("several-folders", &[2, 1])]
     {
-        world.run(create_all(vec![on(name, replicas)])).unwrap();
+        cluster.run(create_all(vec![on(name, replicas)])).unwrap();
     }
-    let state = |world: &World, name: &str| {
-        let topic = world.image.topic_named(name).unwrap();
+    let state = |cluster: &TestCluster, name: &str| {
+        let topic = cluster.image.topic_named(name).unwrap();
         topic.partition(PartitionIndex(0)).unwrap().clone()
     };
     // Broker 2 is fenced, so only broker 1 has all records. Then broker 1 returns with another log directory.
-    world.run(Command::FenceBroker(BrokerId(2))).unwrap();
-    assert_eq!(state(&world, "shared").isr, [BrokerId(1)]);
+    cluster.run(Command::FenceBroker(BrokerId(2))).unwrap();
+    assert_eq!(state(&cluster, "shared").isr, [BrokerId(1)]);
     let new_folder = Uuid([0x99; 16]);
     let mut again = broker(1);
     (again.incarnation_id, again.log_dirs, again.fenced) = (Uuid([3; 16]), vec![new_folder], true);
-    world.run(Command::RegisterBroker(again)).unwrap();
-    world.run(Command::UnfenceBroker(BrokerId(1))).unwrap();
-    let shared = state(&world, "shared");
+    cluster.run(Command::RegisterBroker(again)).unwrap();
+    cluster.run(Command::UnfenceBroker(BrokerId(1))).unwrap();
+    let shared = state(&cluster, "shared");
     assert_eq!((shared.leader, &shared.isr, &shared.elr), (None, &vec![], &vec![]));
     assert_eq!(shared.last_known_leader(), None, "it lost what it had");
     assert_eq!(shared.directory_of(BrokerId(1)), Some(new_folder));
-    assert_eq!(state(&world, "only").leader, None, "it must not begin empty by itself");
+    assert_eq!(state(&cluster, "only").leader, None, "it must not begin empty by itself");
 
     // Broker 2 has not reported which log directory holds the replica, and returns with only one of them.
-    let mut world =
-        World { image: image_with_brokers([broker(1), two.clone()]), ..World::default() };
-    world.run(create_all(vec![on("t", &[2, 1])])).unwrap();
-    assert_eq!(state(&world, "t").directory_of(BrokerId(2)), Some(Uuid::ZERO));
+    let mut cluster = TestCluster {
+        image: image_with_brokers([broker(1), two.clone()]),
+        ..TestCluster::default()
+    };
+    cluster.run(create_all(vec![on("t", &[2, 1])])).unwrap();
+    assert_eq!(state(&cluster, "t").directory_of(BrokerId(2)), Some(Uuid::ZERO));
     let mut same = two.clone();
     same.incarnation_id = Uuid([4; 16]);
-    world.run(Command::RegisterBroker(same)).unwrap();
-    assert_eq!(state(&world, "t").isr.len(), 2, "all folders are there");
+    cluster.run(Command::RegisterBroker(same)).unwrap();
+    assert_eq!(state(&cluster, "t").isr.len(), 2, "all folders are there");
     (two.incarnation_id, two.log_dirs) = (Uuid([5; 16]), broker(2).log_dirs);
-    world.run(Command::RegisterBroker(two)).unwrap();
+    cluster.run(Command::RegisterBroker(two)).unwrap();
     assert_eq!(
-        (state(&world, "t").leader, state(&world, "t").isr),
+        (state(&cluster, "t").leader, state(&cluster, "t").isr),
         (Some(BrokerId(1)), vec![BrokerId(1)])
     );
 }
@@ -664,45 +679,47 @@ fn another_broker_leads_the_partitions_of_a_failed_log_directory() {
     let (first, second) = (Uuid([0x66; 16]), Uuid([0x77; 16]));
     let mut two = broker(2);
     two.log_dirs = vec![first, second];
-    let mut world =
-        World { image: image_with_brokers([broker(1), two.clone()]), ..World::default() };
+    let mut cluster = TestCluster {
+        image: image_with_brokers([broker(1), two.clone()]),
+        ..TestCluster::default()
+    };
     let names = [("failed", first), ("whole", second)];
     for (name, _) in names {
-        world.run(create_all(vec![on(name, &[2, 1])])).unwrap();
+        cluster.run(create_all(vec![on(name, &[2, 1])])).unwrap();
     }
-    let place = |world: &World, name: &str| headwater_types::TopicPartition {
-        topic: world.image.topic_id(name).unwrap(),
+    let place = |cluster: &TestCluster, name: &str| headwater_types::TopicPartition {
+        topic: cluster.image.topic_id(name).unwrap(),
         partition: PartitionIndex(0),
     };
-    let broker_epoch = world.image.broker(BrokerId(2)).unwrap().epoch;
+    let broker_epoch = cluster.image.broker(BrokerId(2)).unwrap().epoch;
     let replicas = names
-        .map(|(name, directory)| ReplicaDirectory { partition: place(&world, name), directory });
+        .map(|(name, directory)| ReplicaDirectory { partition: place(&cluster, name), directory });
     let (broker, replicas) = (BrokerId(2), replicas.to_vec());
     let assign = AssignReplicasToDirs { broker, broker_epoch, replicas };
-    world.run(Command::AssignReplicasToDirs(assign)).unwrap();
+    cluster.run(Command::AssignReplicasToDirs(assign)).unwrap();
 
     two.log_dirs = vec![second];
-    world.run(Command::RegisterBroker(two)).unwrap();
-    let state = |world: &World, name: &str| {
-        let topic = world.image.topic_named(name).unwrap();
+    cluster.run(Command::RegisterBroker(two)).unwrap();
+    let state = |cluster: &TestCluster, name: &str| {
+        let topic = cluster.image.topic_named(name).unwrap();
         topic.partition(PartitionIndex(0)).unwrap().clone()
     };
-    let failed = state(&world, "failed");
+    let failed = state(&cluster, "failed");
     assert_eq!((failed.leader, &failed.isr), (Some(BrokerId(1)), &vec![BrokerId(1)]));
-    let whole = state(&world, "whole");
+    let whole = state(&cluster, "whole");
     assert_eq!((whole.leader, whole.isr.len()), (Some(BrokerId(2)), 2));
     // The leader may have just had a fetch from the failed replica, and tries to add it to the ISR.
-    let wish = PartitionAlteration {
-        partition: place(&world, "failed"),
+    let request = PartitionAlteration {
+        partition: place(&cluster, "failed"),
         leader_epoch: failed.leader_epoch,
         partition_epoch: failed.partition_epoch,
         new_isr: vec![(BrokerId(1), -1), (BrokerId(2), broker_epoch)],
         leader_recovering: false,
     };
-    let broker_epoch = world.image.broker(BrokerId(1)).unwrap().epoch;
-    let command = AlterPartition { broker: BrokerId(1), broker_epoch, partitions: vec![wish] };
+    let broker_epoch = cluster.image.broker(BrokerId(1)).unwrap().epoch;
+    let command = AlterPartition { broker: BrokerId(1), broker_epoch, partitions: vec![request] };
     let CommandReply::PartitionsAltered(results) =
-        world.run(Command::AlterPartition(command)).unwrap()
+        cluster.run(Command::AlterPartition(command)).unwrap()
     else {
         panic!()
     };
@@ -711,17 +728,18 @@ fn another_broker_leads_the_partitions_of_a_failed_log_directory() {
 
 #[test]
 fn a_log_directory_that_replaced_a_lost_one_has_no_eligible_replicas() {
-    let mut world = World { image: image_with_brokers([broker(1), broker(2)]), ..World::default() };
+    let mut cluster =
+        TestCluster { image: image_with_brokers([broker(1), broker(2)]), ..TestCluster::default() };
     for (name, replicas) in [("shared", &[1, 2][..]), ("only", &[1])] {
-        world.run(create_all(vec![on(name, replicas)])).unwrap();
+        cluster.run(create_all(vec![on(name, replicas)])).unwrap();
     }
     // Broker 2 is fenced, so only broker 1 has all records. Then broker 1 returns with an empty log directory of the
     // same id.
-    world.run(Command::FenceBroker(BrokerId(2))).unwrap();
+    cluster.run(Command::FenceBroker(BrokerId(2))).unwrap();
     let mut again = broker(1);
     (again.incarnation_id, again.fenced) = (Uuid([3; 16]), true);
     let directories = again.log_dirs.clone();
-    world.run(Command::RegisterBroker(again)).unwrap();
+    cluster.run(Command::RegisterBroker(again)).unwrap();
     let mut lose = LoseDirectories {
         broker: BrokerId(1),
         broker_epoch: 0,
@@ -730,13 +748,13 @@ fn a_log_directory_that_replaced_a_lost_one_has_no_eligible_replicas() {
         unsynced: Vec::new(),
         syncs_by_default: true,
     };
-    let stale = world.run(Command::LoseDirectories(lose.clone())).unwrap_err();
+    let stale = cluster.run(Command::LoseDirectories(lose.clone())).unwrap_err();
     assert_eq!(stale.code, ErrorCode::StaleBrokerEpoch);
-    lose.broker_epoch = world.image.broker(BrokerId(1)).unwrap().epoch;
-    world.run(Command::LoseDirectories(lose)).unwrap();
-    world.run(Command::UnfenceBroker(BrokerId(1))).unwrap();
+    lose.broker_epoch = cluster.image.broker(BrokerId(1)).unwrap().epoch;
+    cluster.run(Command::LoseDirectories(lose)).unwrap();
+    cluster.run(Command::UnfenceBroker(BrokerId(1))).unwrap();
     let leader = |name: &str| {
-        let topic = world.image.topic_named(name).unwrap();
+        let topic = cluster.image.topic_named(name).unwrap();
         topic.partition(PartitionIndex(0)).unwrap().leader
     };
     assert_eq!((leader("shared"), leader("only")), (None, Some(BrokerId(1))));
@@ -744,8 +762,8 @@ fn a_log_directory_that_replaced_a_lost_one_has_no_eligible_replicas() {
 
 #[test]
 fn producer_ids_come_in_blocks_and_never_twice() {
-    let mut world = one_broker();
-    let broker_epoch = world.image.broker(BrokerId(1)).unwrap().epoch;
+    let mut cluster = one_broker();
+    let broker_epoch = cluster.image.broker(BrokerId(1)).unwrap().epoch;
     let ask = |broker_epoch| {
         Command::AllocateProducerIds(AllocateProducerIds { broker: BrokerId(1), broker_epoch })
     };
@@ -753,20 +771,20 @@ fn producer_ids_come_in_blocks_and_never_twice() {
         Ok(CommandReply::ProducerIds { first, count: 1000 }) => first.0,
         other => panic!("{other:?}"),
     };
-    assert_eq!(first(world.run(ask(broker_epoch))), 0);
-    assert_eq!(first(world.run(ask(broker_epoch))), 1000);
-    assert_eq!(world.run(ask(broker_epoch + 1)).unwrap_err().code, ErrorCode::StaleBrokerEpoch);
+    assert_eq!(first(cluster.run(ask(broker_epoch))), 0);
+    assert_eq!(first(cluster.run(ask(broker_epoch))), 1000);
+    assert_eq!(cluster.run(ask(broker_epoch + 1)).unwrap_err().code, ErrorCode::StaleBrokerEpoch);
 }
 
 #[test]
 fn a_feature_downgrade_must_be_requested_explicitly() {
     let range = crate::image::FeatureRange { min_level: 0, max_level: 2 };
     let policy = Policy { features: vec![("group.version".into(), range)], ..Policy::free() };
-    let mut world = World::default();
+    let mut cluster = TestCluster::default();
     let mut update = |name: &str, level, upgrade_type| {
         let updates = vec![FeatureUpdate { name: name.into(), level, upgrade_type }];
         let command = UpdateFeatures { updates, validate_only: false };
-        world.run_under(Command::UpdateFeatures(command), &policy).map(|_| ()).map_err(|e| e.code)
+        cluster.run_under(Command::UpdateFeatures(command), &policy).map(|_| ()).map_err(|e| e.code)
     };
     assert_eq!(update("group.version", 2, UpgradeType::Upgrade), Ok(()));
     assert_eq!(
@@ -785,7 +803,7 @@ fn a_feature_downgrade_must_be_requested_explicitly() {
         upgrade_type: UpgradeType::Upgrade,
     }];
     let command = UpdateFeatures { updates, validate_only: true };
-    let error = world.run_under(Command::UpdateFeatures(command), &policy).unwrap_err();
+    let error = cluster.run_under(Command::UpdateFeatures(command), &policy).unwrap_err();
     assert_eq!(
         error.message.as_deref(),
         Some(

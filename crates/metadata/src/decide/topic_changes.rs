@@ -46,10 +46,10 @@ pub(super) fn create_partitions(
             continue;
         }
         let planned = check_not_mirrored(out.image(), &more.name)
-            .and_then(|()| plan_more(out.image(), more, &mut placer));
+            .and_then(|()| plan_new_partitions(out.image(), more, &mut placer));
         let outcome = match planned {
             Err(error) => Err(error),
-            Ok((_, partitions)) if out.room() < partitions.len() => Err(too_large()),
+            Ok((_, partitions)) if out.remaining_capacity() < partitions.len() => Err(too_large()),
             Ok((topic, mut partitions)) => {
                 make_absent_eligible(
                     &mut partitions,
@@ -72,7 +72,7 @@ pub(super) fn create_partitions(
 }
 
 /// The new partitions of one topic.
-pub(super) fn plan_more(
+pub(super) fn plan_new_partitions(
     image: &Image,
     more: &MorePartitions,
     placer: &mut Placer,

@@ -62,7 +62,7 @@ fn check_partition_count(
     command: &CreateTopics,
     context: &DecideContext<'_>,
 ) -> Result<(), CommandError> {
-    let wish = |topic: &NewTopic| {
+    let requested = |topic: &NewTopic| {
         if !topic.assignments.is_empty() {
             topic.assignments.len()
         } else if topic.partitions == -1 {
@@ -71,7 +71,7 @@ fn check_partition_count(
             usize::try_from(topic.partitions).unwrap_or(0)
         }
     };
-    let wished = command.topics.iter().map(wish).fold(0usize, usize::saturating_add);
+    let wished = command.topics.iter().map(requested).fold(0usize, usize::saturating_add);
     if wished > limits::PARTITIONS_PER_TOPIC_MAX {
         return Err(CommandError::new(
             ErrorCode::PolicyViolation,
@@ -223,7 +223,7 @@ fn automatic_partitions(
     let replicas = match (topic.replication_factor, context.policy.default_replication_factor) {
         (-1, None) => placer.broker_count().clamp(1, DEFAULT_REPLICATION_FACTOR_MAX),
         (-1, Some(default)) => usize::try_from(default).unwrap_or(0),
-        (wish, _) => usize::try_from(wish).unwrap_or(0),
+        (requested, _) => usize::try_from(requested).unwrap_or(0),
     };
     placer.check(replicas).map_err(|error| unable_to_replicate(replicas, error))?;
     check_replica_count(replicas)?;
@@ -388,7 +388,7 @@ fn emit_topic(
         ElectionRules::of_configs(out.image(), &plan.configs, context),
     );
     emit_records(out, id, &topic.name, &plan.configs, &plan.partitions)?;
-    tiers::follow_configs(out, &topic.name, context)?;
+    tiers::handle_config_change(out, &topic.name, context)?;
     Ok(CreatedTopic {
         id,
         name: topic.name.as_str().into(),

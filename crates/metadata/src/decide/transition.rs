@@ -57,13 +57,13 @@ impl<'a> Transition<'a> {
     }
 
     /// A replica leaves the in-sync set and keeps its records.
-    pub(super) fn leave(&mut self, broker: BrokerId) {
+    pub(super) fn leave_isr(&mut self, broker: BrokerId) {
         self.new.isr.retain(|&id| id != broker);
     }
 
     /// A replica may have lost the end of its log. It is not eligible, but stays the last known leader.
     pub(super) fn lose_tail(&mut self, broker: BrokerId) {
-        self.leave(broker);
+        self.leave_isr(broker);
         self.ineligible = Some(broker);
     }
 
@@ -76,8 +76,8 @@ impl<'a> Transition<'a> {
     /// Sets the log directory of a replica.
     pub(super) fn set_directory(&mut self, broker: BrokerId, directory: DirectoryId) {
         let mut places = self.new.replicas.iter().zip(&mut self.new.directories);
-        if let Some((_, place)) = places.find(|(replica, _)| **replica == broker) {
-            *place = directory;
+        if let Some((_, topic_partition)) = places.find(|(replica, _)| **replica == broker) {
+            *topic_partition = directory;
         }
     }
 

@@ -21,7 +21,7 @@ impl<'a> OpenKind<'a> {
     /// Fails for an extension that this version cannot read.
     pub fn read(kind: &'a Kind) -> Result<Self, WireError> {
         if let Kind::Config(outer) = kind
-            && let Some(record) = Record::inside(outer)
+            && let Some(record) = Record::from_envelope(outer)
         {
             return record.map(Self::Extension);
         }
@@ -46,7 +46,7 @@ impl Record {
         BASE64.encode(encode(self))
     }
 
-    fn inside(outer: &ConfigRecord) -> Option<Result<Self, WireError>> {
+    fn from_envelope(outer: &ConfigRecord) -> Option<Result<Self, WireError>> {
         (outer.resource_type == RECORD_TYPE && outer.topic_id.is_some()).then(|| {
             let bytes = outer.value.as_ref().and_then(|text| BASE64.decode(text).ok());
             decode(&bytes.ok_or(WireError::Invalid("value"))?)
@@ -70,7 +70,7 @@ fn may_be_secret(record: &ConfigRecord) -> bool {
 
 impl fmt::Debug for ConfigRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some(Ok(record)) = Record::inside(self) {
+        if let Some(Ok(record)) = Record::from_envelope(self) {
             return record.fmt(f);
         }
         let value = self

@@ -65,7 +65,7 @@ impl MirrorSettings {
     }
 
     /// All settings, with `[hidden]` in the place of each secret.
-    pub fn shown(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub fn redacted(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(name, value)| {
             let lower = name.to_ascii_lowercase();
             let is_secret = SECRET_WORDS.iter().any(|word| lower.contains(word));
@@ -76,7 +76,7 @@ impl MirrorSettings {
 
 impl fmt::Debug for MirrorSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_map().entries(self.shown()).finish()
+        f.debug_map().entries(self.redacted()).finish()
     }
 }
 

@@ -6,7 +6,7 @@
 use super::{
     BrokerImage, Changes, ConfigResource, ConfigResourceKind, Configs, Delta, Endpoint,
     FeatureRange, Image, MemberImage, PartitionState, Position, TopicImage, has_collision_chars,
-    unified,
+    normalize_name,
 };
 use crate::extension::{OpenKind, Record, TierTopic};
 use crate::record::{
@@ -208,7 +208,7 @@ impl ImageBuilder {
         }
         let name: Arc<str> = record.name.as_str().into();
         if has_collision_chars(&name) {
-            self.with_unified(&name, |names| names.insert(Arc::clone(&name)));
+            self.update_colliding_names(&name, |names| names.insert(Arc::clone(&name)));
         }
         self.image.topic_ids.insert_mut(Arc::clone(&name), id);
         self.image.deleted_topics.remove(id);
@@ -227,16 +227,20 @@ impl ImageBuilder {
         self.image.topics.remove_mut(&id);
         self.image.topic_ids.remove_mut(&*topic.name);
         if has_collision_chars(&topic.name) {
-            self.with_unified(&topic.name, |names| names.remove(&topic.name));
+            self.update_colliding_names(&topic.name, |names| names.remove(&topic.name));
         }
         self.image.partition_count =
             self.image.partition_count.saturating_sub(topic.partition_count());
     }
 
     /// Changes the set of names that collide with `name`.
-    fn with_unified(&mut self, name: &str, change: impl FnOnce(&mut BTreeSet<Arc<str>>) -> bool) {
-        let unified: Arc<str> = unified(name).into();
-        let known = &mut self.image.unified_names;
+    fn update_colliding_names(
+        &mut self,
+        name: &str,
+        change: impl FnOnce(&mut BTreeSet<Arc<str>>) -> bool,
+    ) {
+        let unified: Arc<str> = normalize_name(name).into();
+        let known = &mut self.image.normalized_names;
         let mut names = known.get(&unified).map(Arc::clone).unwrap_or_default();
         change(Arc::make_mut(&mut names));
         if names.is_empty() {
@@ -261,10 +265,10 @@ impl ImageBuilder {
         let topic = self.topic_mut(id)?;
         let count = topic.partitions.len();
         let gap = ApplyError::PartitionGap { topic: id, partition: record.partition, count };
-        let place = usize::try_from(record.partition).map_err(|_| gap.clone())?;
-        if place < count {
-            topic.partitions.set_mut(place, partition);
-        } else if place == count {
+        let index = usize::try_from(record.partition).map_err(|_| gap.clone())?;
+        if index < count {
+            topic.partitions.set_mut(index, partition);
+        } else if index == count {
             topic.partitions.push_back_mut(partition);
             self.image.partition_count = self.image.partition_count.saturating_add(1);
         } else {

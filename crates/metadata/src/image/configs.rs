@@ -1,6 +1,6 @@
 //! Config resources and their overrides.
 
-use crate::config::Hidden;
+use crate::config::Redacted;
 use rpds::RedBlackTreeMapSync;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,7 +18,9 @@ impl fmt::Debug for ByResource {
         let mut map = f.debug_map();
         for (resource, configs) in &self.0 {
             match resource.kind {
-                ConfigResourceKind::Broker => map.entry(resource, &Hidden(Configs::clone(configs))),
+                ConfigResourceKind::Broker => {
+                    map.entry(resource, &Redacted(Configs::clone(configs)))
+                }
                 _ => map.entry(resource, configs),
             };
         }

@@ -60,7 +60,7 @@ pub struct Image {
     deleted_topics: DeletedTopics,
     /// The topic names that contain `.` or `_`, keyed by the name with both normalised. Topics with the same key have
     /// colliding metrics, and can only be created in the same request.
-    unified_names: RedBlackTreeMapSync<Arc<str>, Arc<BTreeSet<Arc<str>>>>,
+    normalized_names: RedBlackTreeMapSync<Arc<str>, Arc<BTreeSet<Arc<str>>>>,
     /// The configs of all resources except topics, whose configs are in [`TopicImage::configs`].
     configs: configs::ByResource,
     /// The total over all topics.
@@ -204,7 +204,7 @@ impl Image {
         if !has_collision_chars(name) {
             return None;
         }
-        self.unified_names.get(unified(name).as_str())?.first()
+        self.normalized_names.get(normalize_name(name).as_str())?.first()
     }
 }
 
@@ -214,6 +214,6 @@ pub(crate) fn has_collision_chars(name: &str) -> bool {
 }
 
 /// The name with `.` and `_` made the same.
-pub(crate) fn unified(name: &str) -> String {
+pub(crate) fn normalize_name(name: &str) -> String {
     name.replace('.', "_")
 }

@@ -93,8 +93,8 @@ pub struct PartitionImage {
 impl PartitionImage {
     /// The log directory of one replica.
     pub fn directory_of(&self, broker: BrokerId) -> Option<DirectoryId> {
-        let place = self.replicas.iter().position(|&replica| replica == broker)?;
-        self.directories.get(place).copied()
+        let index = self.replicas.iter().position(|&replica| replica == broker)?;
+        self.directories.get(index).copied()
     }
 
     /// Whether a replica may lead and be in sync: its broker is active and has the replica's log directory. A directory

@@ -2,11 +2,11 @@
 //! MirrorMaker 2 and other tools poll these APIs.
 
 use super::support::{
-    ANSWERED_MAX, CLUSTER_NOT_ALLOWED, Refusal, controller_deadline, extension_outcome,
-    refusal_of_size, told,
+    CLUSTER_NOT_ALLOWED, RESPONSE_ITEMS_MAX, Refusal, code_and_message, controller_deadline,
+    extension_outcome, refusal_of_size,
 };
 use crate::authorizer::Operation;
-use crate::call::{Answer, AwaitCommand, Call};
+use crate::call::{AwaitCommand, Call, HandlerResult};
 use headwater_metadata::command::{CommandError, ItemResult};
 use headwater_metadata::extension::{Extension, Reply};
 use headwater_metadata::internal::OpenReply;
@@ -27,11 +27,11 @@ use headwater_types::ErrorCode;
 pub(super) fn describe(
     call: &mut Call<'_>,
     request: DescribeAclsRequest,
-) -> Answer<DescribeAclsResponse> {
+) -> HandlerResult<DescribeAclsResponse> {
     if let Some((error, message)) =
         refusal(call, Operation::Describe, "No Authorizer is configured on the broker")
     {
-        return Answer::Now(request.refused(error, message));
+        return HandlerResult::Now(request.refused(error, message));
     }
     let filter = AclFilter::from_fields(Fields {
         resource_type: request.resource_type_filter,
@@ -45,18 +45,22 @@ pub(super) fn describe(
     let acls: Vec<_> = match filter {
         Ok(filter) => call.view.image.acls().matching(&filter).collect(),
         Err(error) => {
-            return Answer::Now(
+            return HandlerResult::Now(
                 request.refused(ErrorCode::InvalidRequest, Some(error.to_string().into())),
             );
         }
     };
-    let resources =
-        acls.chunk_by(|one, other| one.resource() == other.resource()).filter_map(described);
-    Answer::Now(DescribeAclsResponse { resources: resources.collect(), ..Default::default() })
+    let resources = acls
+        .chunk_by(|one, other| one.resource() == other.resource())
+        .filter_map(describe_resource);
+    HandlerResult::Now(DescribeAclsResponse {
+        resources: resources.collect(),
+        ..Default::default()
+    })
 }
 
 /// The ACLs of one resource.
-fn described(acls: &[&Acl]) -> Option<DescribeAclsResource> {
+fn describe_resource(acls: &[&Acl]) -> Option<DescribeAclsResource> {
     let first = acls.first()?.fields();
     let acls = acls.iter().map(|acl| acl.fields()).map(|acl| AclDescription {
         principal: acl.principal.into(),
@@ -77,10 +81,10 @@ fn described(acls: &[&Acl]) -> Option<DescribeAclsResource> {
 pub(super) fn create(
     call: &mut Call<'_>,
     mut request: CreateAclsRequest,
-) -> Answer<CreateAclsResponse> {
+) -> HandlerResult<CreateAclsResponse> {
     if let Some((error, message)) = refusal_of_change(call, request.creations.len()) {
-        request.creations.truncate(ANSWERED_MAX);
-        return Answer::Now(request.refused(error, message));
+        request.creations.truncate(RESPONSE_ITEMS_MAX);
+        return HandlerResult::Now(request.refused(error, message));
     }
     let acls = request.creations.iter().map(|acl| {
         Acl::from_fields(Fields {
@@ -94,10 +98,13 @@ pub(super) fn create(
         })
     });
     submit(call, acls, Extension::CreateAcls, Reply::items, |outcomes| {
-        let results =
-            outcomes.into_iter().map(|one| told(one.flatten())).map(|(error, error_message)| {
-                AclCreationResult { error_code: error.code(), error_message, ..Default::default() }
-            });
+        let results = outcomes.into_iter().map(|one| code_and_message(one.flatten())).map(
+            |(error, error_message)| AclCreationResult {
+                error_code: error.code(),
+                error_message,
+                ..Default::default()
+            },
+        );
         CreateAclsResponse { results: results.collect(), ..Default::default() }
     })
 }
@@ -105,10 +112,10 @@ pub(super) fn create(
 pub(super) fn delete(
     call: &mut Call<'_>,
     mut request: DeleteAclsRequest,
-) -> Answer<DeleteAclsResponse> {
+) -> HandlerResult<DeleteAclsResponse> {
     if let Some((error, message)) = refusal_of_change(call, request.filters.len()) {
-        request.filters.truncate(ANSWERED_MAX);
-        return Answer::Now(request.refused(error, message));
+        request.filters.truncate(RESPONSE_ITEMS_MAX);
+        return HandlerResult::Now(request.refused(error, message));
     }
     let filters = request.filters.iter().map(|filter| {
         AclFilter::from_fields(Fields {
@@ -122,12 +129,12 @@ pub(super) fn delete(
         })
     });
     submit(call, filters, Extension::DeleteAcls, Reply::acls, |outcomes| DeleteAclsResponse {
-        filter_results: outcomes.into_iter().map(deleted).collect(),
+        filter_results: outcomes.into_iter().map(filter_result).collect(),
         ..Default::default()
     })
 }
 
-fn deleted(outcome: ItemResult<Vec<Acl>>) -> DeleteAclsFilterResult {
+fn filter_result(outcome: ItemResult<Vec<Acl>>) -> DeleteAclsFilterResult {
     let acls = outcome.iter().flatten().map(Acl::fields).map(|acl| DeleteAclsMatchingAcl {
         error_message: None,
         resource_type: acl.resource_type,
@@ -140,7 +147,7 @@ fn deleted(outcome: ItemResult<Vec<Acl>>) -> DeleteAclsFilterResult {
         ..Default::default()
     });
     let matching_acls = acls.collect();
-    let (error, error_message) = told(outcome);
+    let (error, error_message) = code_and_message(outcome);
     DeleteAclsFilterResult {
         error_code: error.code(),
         error_message,
@@ -156,7 +163,7 @@ fn submit<I, O: 'static, T: 'static>(
     command: fn(Vec<I>) -> Extension,
     pick: fn(OpenReply) -> Option<Vec<O>>,
     respond: fn(Vec<ItemResult<O>>) -> T,
-) -> Answer<T> {
+) -> HandlerResult<T> {
     let mut valid = Vec::new();
     let checks: Vec<_> = items.map(|item| item.map(|item| valid.push(item))).collect();
     let finish = move |decided: ItemResult<Vec<O>>| {
@@ -173,7 +180,7 @@ fn submit<I, O: 'static, T: 'static>(
         respond(outcomes.collect())
     };
     if valid.is_empty() {
-        return Answer::Now(finish(Ok(Vec::new())));
+        return HandlerResult::Now(finish(Ok(Vec::new())));
     }
     call.extension(command(valid));
     AwaitCommand::park(controller_deadline(call), move |_, wake| {

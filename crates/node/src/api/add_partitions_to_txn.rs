@@ -5,9 +5,9 @@
 
 use super::support::coordinator_error;
 use crate::authorizer::{Operation, Resource};
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::coordinators::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, partition_in};
-use crate::transactions::{ask_each, change};
+use crate::transactions::{change, send_to_shards};
 use headwater_protocol::messages::add_offsets_to_txn::{
     AddOffsetsToTxnRequest, AddOffsetsToTxnResponse,
 };
@@ -22,20 +22,20 @@ use headwater_types::{ErrorCode, PartitionIndex};
 use std::collections::BTreeMap;
 
 /// First version that only brokers send.
-const OF_BROKERS_FROM: i16 = 4;
+const BROKERS_ONLY_FROM: i16 = 4;
 /// First version of both APIs that knows PRODUCER_FENCED.
 const FENCED_FROM: i16 = 2;
 
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: AddPartitionsToTxnRequest,
-) -> Answer<AddPartitionsToTxnResponse> {
-    if call.api_version >= OF_BROKERS_FROM {
-        return for_broker(call, request.transactions);
+) -> HandlerResult<AddPartitionsToTxnResponse> {
+    if call.api_version >= BROKERS_ONLY_FROM {
+        return handle_broker_request(call, request.transactions);
     }
     let (id, topics) = (request.v3_and_below_transactional_id, request.v3_and_below_topics);
     let answer = |results_by_topic_v3_and_below| {
-        Answer::Now(AddPartitionsToTxnResponse {
+        HandlerResult::Now(AddPartitionsToTxnResponse {
             results_by_topic_v3_and_below,
             ..Default::default()
         })
@@ -61,13 +61,13 @@ pub(super) fn handle(
     )
 }
 
-fn for_broker(
+fn handle_broker_request(
     call: &mut Call<'_>,
     transactions: Vec<AddPartitionsToTxnTransaction>,
-) -> Answer<AddPartitionsToTxnResponse> {
+) -> HandlerResult<AddPartitionsToTxnResponse> {
     if !call.allows_on_cluster(Operation::ClusterAction) {
         let error_code = ErrorCode::ClusterAuthorizationFailed.code();
-        return Answer::Now(AddPartitionsToTxnResponse { error_code, ..Default::default() });
+        return HandlerResult::Now(AddPartitionsToTxnResponse { error_code, ..Default::default() });
     }
     call.exempt_from_time_quota();
     let result = |transactional_id, topic_results| AddPartitionsToTxnResult {
@@ -78,7 +78,7 @@ fn for_broker(
     // Deduplicate, because the response identifies each transaction only by its id.
     let by_id: BTreeMap<_, _> =
         transactions.into_iter().map(|one| (one.transactional_id.clone(), one)).collect();
-    let (mut told, mut asked) = (Vec::new(), Vec::new());
+    let (mut told, mut requested) = (Vec::new(), Vec::new());
     for (id, one) in &by_id {
         let producer = Producer::new(one.producer_id, one.producer_epoch);
         let question = match check(call, &one.topics, |_| true) {
@@ -89,15 +89,15 @@ fn for_broker(
                 continue;
             }
         };
-        asked.push((
+        requested.push((
             partition_in(&call.view.image, TRANSACTIONS_TOPIC, id),
             Request::Change(id.clone(), question),
         ));
     }
-    ask_each(call, asked, move |call, responses| {
+    send_to_shards(call, requested, move |call, responses| {
         for response in responses {
             let error = match response.producer().err().unwrap_or(ErrorCode::None) {
-                ErrorCode::TransactionAbortable if call.api_version == OF_BROKERS_FROM => {
+                ErrorCode::TransactionAbortable if call.api_version == BROKERS_ONLY_FROM => {
                     ErrorCode::InvalidTxnState
                 }
                 error => error,
@@ -105,7 +105,7 @@ fn for_broker(
             let topics = by_id.get(&response.id).map(|one| results(&one.topics, |_, _| error));
             told.push(result(response.id, topics.unwrap_or_default()));
         }
-        Answer::Now(AddPartitionsToTxnResponse {
+        HandlerResult::Now(AddPartitionsToTxnResponse {
             results_by_transaction: told,
             ..Default::default()
         })
@@ -167,9 +167,12 @@ fn results(
 pub(super) fn add_offsets(
     call: &mut Call<'_>,
     request: AddOffsetsToTxnRequest,
-) -> Answer<AddOffsetsToTxnResponse> {
+) -> HandlerResult<AddOffsetsToTxnResponse> {
     let answer = |error: ErrorCode| {
-        Answer::Now(AddOffsetsToTxnResponse { error_code: error.code(), ..Default::default() })
+        HandlerResult::Now(AddOffsetsToTxnResponse {
+            error_code: error.code(),
+            ..Default::default()
+        })
     };
     if !call.allows(Operation::Write, Resource::TransactionalId(&request.transactional_id)) {
         return answer(ErrorCode::TransactionalIdAuthorizationFailed);

@@ -1,9 +1,9 @@
 //! AlterConfigs: replaces all configs of some resources. Superseded by IncrementalAlterConfigs (KIP-339), but still
 //! sent by older clients.
 
-use super::configs::{AlteredResource, BROKER_LOGGER, sort_out};
-use super::support::{ANSWERED_MAX, Refusal, controller_deadline, refusal_of_size, repeated};
-use crate::call::{Answer, AwaitCommand, Call};
+use super::configs::{AlteredResource, BROKER_LOGGER, preprocess};
+use super::support::{RESPONSE_ITEMS_MAX, Refusal, controller_deadline, refusal_of_size, repeated};
+use crate::call::{AwaitCommand, Call, HandlerResult};
 use headwater_metadata::command::{AlterConfigs, Command, ConfigChange, ConfigOp};
 use headwater_protocol::messages::alter_configs::{
     AlterConfigsRequest, AlterConfigsResource, AlterConfigsResourceResponse, AlterConfigsResponse,
@@ -14,23 +14,23 @@ use headwater_types::ErrorCode;
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: AlterConfigsRequest,
-) -> Answer<AlterConfigsResponse> {
+) -> HandlerResult<AlterConfigsResponse> {
     let configs = request.resources.iter().map(|one| one.configs.len()).sum();
     if let Some(refusal) = refusal_of_size(request.resources.len().max(configs)) {
-        let resources = request.resources.into_iter().take(ANSWERED_MAX);
+        let resources = request.resources.into_iter().take(RESPONSE_ITEMS_MAX);
         let refusals = resources.map(|one| (one.resource_type, one.resource_name, refusal.clone()));
-        return Answer::Now(response(refusals.collect()));
+        return HandlerResult::Now(response(refusals.collect()));
     }
     let twice = repeated(
         request.resources.iter().map(|one| (one.resource_type, one.resource_name.clone())),
     );
-    let resources = request.resources.into_iter().map(altered).collect();
-    let mut sorted = sort_out(call, resources, &twice, |_, _| {
+    let resources = request.resources.into_iter().map(parse_resource).collect();
+    let mut sorted = preprocess(call, resources, &twice, |_, _| {
         let text = format!("Unknown resource type {BROKER_LOGGER}");
         Err((ErrorCode::InvalidRequest, Some(Str::from(text))))
     });
     if sorted.changes.is_empty() {
-        return Answer::Now(response(sorted.refusals));
+        return HandlerResult::Now(response(sorted.refusals));
     }
     call.command(Command::AlterConfigs(AlterConfigs {
         resources: std::mem::take(&mut sorted.changes),
@@ -39,7 +39,7 @@ pub(super) fn handle(
     AwaitCommand::park(controller_deadline(call), move |_call, wake| response(sorted.finish(wake)))
 }
 
-fn altered(resource: AlterConfigsResource) -> AlteredResource {
+fn parse_resource(resource: AlterConfigsResource) -> AlteredResource {
     let changes = resource.configs.into_iter().map(|config| ConfigChange {
         name: config.name.to_string(),
         op: ConfigOp::Set,

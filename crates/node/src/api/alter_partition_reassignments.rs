@@ -1,9 +1,9 @@
 //! AlterPartitionReassignments: asks the controller to move partitions to other brokers, or to cancel such moves
 //! (KIP-455).
 
-use super::support::{CLUSTER_NOT_ALLOWED, outcome, refusal_at_once, refusal_of, told};
+use super::support::{CLUSTER_NOT_ALLOWED, code_and_message, early_refusal, outcome, refusal_of};
 use crate::authorizer::Operation;
-use crate::call::{Answer, AwaitCommand, Call};
+use crate::call::{AwaitCommand, Call, HandlerResult};
 use headwater_metadata::command::{
     Command, CommandReply, ItemResult, ReassignPartitions, Reassignment,
 };
@@ -18,17 +18,17 @@ use headwater_types::{BrokerId, ErrorCode, PartitionIndex};
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: AlterPartitionReassignmentsRequest,
-) -> Answer<AlterPartitionReassignmentsResponse> {
+) -> HandlerResult<AlterPartitionReassignmentsResponse> {
     let count = request.topics.iter().map(|topic| topic.partitions.len()).sum();
     let refusal = match call.allows_on_cluster(Operation::Alter) {
         false => Some((ErrorCode::ClusterAuthorizationFailed, Some(CLUSTER_NOT_ALLOWED))),
-        true => refusal_at_once(request.topics.len().max(count), request.timeout_ms),
+        true => early_refusal(request.topics.len().max(count), request.timeout_ms),
     };
     if let Some((error, message)) = refusal {
-        return Answer::Now(request.refused(error, message));
+        return HandlerResult::Now(request.refused(error, message));
     }
     call.command(Command::ReassignPartitions(ReassignPartitions {
-        partitions: request.topics.iter().flat_map(wishes).collect(),
+        partitions: request.topics.iter().flat_map(reassignments_of).collect(),
         allow_replication_factor_change: request.allow_replication_factor_change,
     }));
     let deadline_ms = Some(call.now.deadline_after(i64::from(request.timeout_ms)));
@@ -46,14 +46,14 @@ pub(super) fn handle(
 
 /// A name or list that is too long is truncated to just above its limit. So the command's size is bounded, and the
 /// controller still rejects the partition.
-fn wishes(topic: &ReassignableTopic) -> impl Iterator<Item = Reassignment> {
+fn reassignments_of(topic: &ReassignableTopic) -> impl Iterator<Item = Reassignment> {
     let brokers = |ids: &[i32]| {
         ids.iter().copied().map(BrokerId).take(REPLICAS_PER_PARTITION_MAX + 1).collect()
     };
-    topic.partitions.iter().map(move |wish| Reassignment {
+    topic.partitions.iter().map(move |requested| Reassignment {
         topic: topic.name.chars().take(TOPIC_NAME_CHARS_MAX + 1).collect(),
-        partition: PartitionIndex(wish.partition_index),
-        replicas: wish.replicas.as_deref().map(brokers),
+        partition: PartitionIndex(requested.partition_index),
+        replicas: requested.replicas.as_deref().map(brokers),
     })
 }
 
@@ -61,12 +61,12 @@ fn response(
     request: &AlterPartitionReassignmentsRequest,
     results: Vec<ItemResult<()>>,
 ) -> AlterPartitionReassignmentsResponse {
-    let mut results = results.into_iter().map(told);
+    let mut results = results.into_iter().map(code_and_message);
     let responses = request.topics.iter().map(|topic| {
         let answered = topic.partitions.iter().zip(&mut results);
         let partitions =
-            answered.map(|(wish, (error, error_message))| ReassignablePartitionResponse {
-                partition_index: wish.partition_index,
+            answered.map(|(requested, (error, error_message))| ReassignablePartitionResponse {
+                partition_index: requested.partition_index,
                 error_code: error.code(),
                 error_message,
                 ..ReassignablePartitionResponse::default()

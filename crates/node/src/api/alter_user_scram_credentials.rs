@@ -1,11 +1,11 @@
 //! AlterUserScramCredentials (KIP-554). The broker derives the keys, so the salted password goes no further.
 
 use super::support::{
-    ANSWERED_MAX, CLUSTER_NOT_ALLOWED, Refusal, controller_deadline, extension_outcome, refusal_of,
-    refusal_of_size, repeated, told,
+    CLUSTER_NOT_ALLOWED, RESPONSE_ITEMS_MAX, Refusal, code_and_message, controller_deadline,
+    extension_outcome, refusal_of, refusal_of_size, repeated,
 };
 use crate::authorizer::Operation;
-use crate::call::{Answer, AwaitCommand, Call};
+use crate::call::{AwaitCommand, Call, HandlerResult};
 use headwater_metadata::extension::{Extension, Reply, ScramChange};
 use headwater_protocol::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
@@ -16,13 +16,13 @@ use headwater_security::sasl::{SCRAM_ITERATIONS, ScramCredential, ScramHash};
 use headwater_types::ErrorCode;
 use std::collections::BTreeMap;
 
-const TWICE: Str =
+const DUPLICATE_USER: Str =
     Str::from_static("A user credential cannot be altered twice in the same request");
 
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: AlterUserScramCredentialsRequest,
-) -> Answer<AlterUserScramCredentialsResponse> {
+) -> HandlerResult<AlterUserScramCredentialsResponse> {
     let AlterUserScramCredentialsRequest { deletions, upsertions, .. } = &request;
     let users =
         || deletions.iter().map(|one| &one.name).chain(upsertions.iter().map(|one| &one.name));
@@ -31,8 +31,8 @@ pub(super) fn handle(
         false => Some((ErrorCode::ClusterAuthorizationFailed, Some(CLUSTER_NOT_ALLOWED))),
     };
     if let Some(refusal) = refusal {
-        return Answer::Now(response(
-            users().take(ANSWERED_MAX).map(|user| (user.clone(), refusal.clone())).collect(),
+        return HandlerResult::Now(response(
+            users().take(RESPONSE_ITEMS_MAX).map(|user| (user.clone(), refusal.clone())).collect(),
         ));
     }
 
@@ -41,15 +41,15 @@ pub(super) fn handle(
         .iter()
         .map(|one| deletion(&one.name, one.mechanism))
         .chain(upsertions.iter().map(upsertion));
-    let (mut results, mut asked, mut changes) = (BTreeMap::new(), Vec::new(), Vec::new());
+    let (mut results, mut requested, mut changes) = (BTreeMap::new(), Vec::new(), Vec::new());
     for (user, change) in users().zip(parsed) {
         match if twice.contains(user) {
-            Err((ErrorCode::DuplicateResource, Some(TWICE)))
+            Err((ErrorCode::DuplicateResource, Some(DUPLICATE_USER)))
         } else {
             change
         } {
             Ok(change) => {
-                asked.push(user.clone());
+                requested.push(user.clone());
                 changes.push(change);
             }
             Err(refusal) => {
@@ -58,15 +58,15 @@ pub(super) fn handle(
         }
     }
     if changes.is_empty() {
-        return Answer::Now(response(results));
+        return HandlerResult::Now(response(results));
     }
     call.extension(Extension::AlterScram(changes));
     AwaitCommand::park(controller_deadline(call), move |_, wake| {
         let decided = match extension_outcome(wake, Reply::items) {
-            Ok(items) => items.into_iter().map(told).collect(),
-            Err(error) => vec![refusal_of(error); asked.len()],
+            Ok(items) => items.into_iter().map(code_and_message).collect(),
+            Err(error) => vec![refusal_of(error); requested.len()],
         };
-        results.extend(asked.drain(..).zip(decided));
+        results.extend(requested.drain(..).zip(decided));
         response(std::mem::take(&mut results))
     })
 }
@@ -80,9 +80,9 @@ fn deletion(user: &str, mechanism: i8) -> Result<ScramChange, Refusal> {
     Ok(ScramChange { user: user.to_owned(), hash, credential: None })
 }
 
-fn upsertion(asked: &ScramCredentialUpsertion) -> Result<ScramChange, Refusal> {
-    let change = deletion(&asked.name, asked.mechanism)?;
-    let iterations = u32::try_from(asked.iterations).unwrap_or(0);
+fn upsertion(requested: &ScramCredentialUpsertion) -> Result<ScramChange, Refusal> {
+    let change = deletion(&requested.name, requested.mechanism)?;
+    let iterations = u32::try_from(requested.iterations).unwrap_or(0);
     if iterations < *SCRAM_ITERATIONS.start() {
         return Err(unacceptable("Too few iterations"));
     }
@@ -90,11 +90,15 @@ fn upsertion(asked: &ScramCredentialUpsertion) -> Result<ScramChange, Refusal> {
         return Err(unacceptable("Too many iterations"));
     }
     // Anyone could derive the keys from an empty salted password.
-    if asked.salted_password.is_empty() {
+    if requested.salted_password.is_empty() {
         return Err(unacceptable("Salted password must not be empty"));
     }
-    let credential =
-        ScramCredential::from_salted(change.hash, &asked.salted_password, &asked.salt, iterations);
+    let credential = ScramCredential::from_salted(
+        change.hash,
+        &requested.salted_password,
+        &requested.salt,
+        iterations,
+    );
     Ok(ScramChange { credential: Some(credential), ..change })
 }
 

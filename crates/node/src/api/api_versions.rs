@@ -1,7 +1,7 @@
 //! ApiVersions: what this broker can do. The first request of nearly every client.
 
 use super::TABLE;
-use crate::call::{Answer, Call, Step, run};
+use crate::call::{Call, HandlerResult, Step, run};
 use crate::features;
 use headwater_protocol::messages::api_versions::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
@@ -48,17 +48,17 @@ pub(super) fn handle_any_version(
     Ok(call.encode::<ApiVersionsRequest>(&response).map_or(Step::Close, Step::Ready))
 }
 
-fn handle(call: &mut Call<'_>, request: ApiVersionsRequest) -> Answer<ApiVersionsResponse> {
+fn handle(call: &mut Call<'_>, request: ApiVersionsRequest) -> HandlerResult<ApiVersionsResponse> {
     // If this broker's metadata is stale, close the connection. Otherwise a reconnecting client would keep asking this
     // broker for metadata, and never another one.
-    if call.node.is_left_behind() {
-        return Answer::Close;
+    if call.node.is_metadata_stuck() {
+        return HandlerResult::Close;
     }
     let is_own_client = request.client_software_name.starts_with(OWN_SOFTWARE);
     if call.api_version >= NAMES_SOFTWARE_FROM {
         let (name, version) = (request.client_software_name, request.client_software_version);
-        if !is_software_word(&name) || !is_software_word(&version) {
-            return Answer::Now(ApiVersionsResponse {
+        if !is_valid_software_field(&name) || !is_valid_software_field(&version) {
+            return HandlerResult::Now(ApiVersionsResponse {
                 error_code: ErrorCode::InvalidRequest.code(),
                 ..ApiVersionsResponse::default()
             });
@@ -66,7 +66,7 @@ fn handle(call: &mut Call<'_>, request: ApiVersionsRequest) -> Answer<ApiVersion
         call.software = Some((name, version));
     }
     let image = &call.view.image;
-    Answer::Now(ApiVersionsResponse {
+    HandlerResult::Now(ApiVersionsResponse {
         error_code: ErrorCode::None.code(),
         api_keys: TABLE
             .iter()
@@ -103,7 +103,7 @@ fn handle(call: &mut Call<'_>, request: ApiVersionsRequest) -> Answer<ApiVersion
 
 /// Whether a client software name or version is valid: letters, digits, `-` and `.`, with a letter or digit at both
 /// ends.
-fn is_software_word(text: &str) -> bool {
+fn is_valid_software_field(text: &str) -> bool {
     let bytes = text.as_bytes();
     let ends_well = |end: Option<&u8>| end.is_some_and(u8::is_ascii_alphanumeric);
     ends_well(bytes.first())
@@ -118,10 +118,10 @@ mod tests {
     #[test]
     fn software_names_follow_kip_511() {
         for good in ["a", "librdkafka", "apache-kafka-java", "2.12.1", "v1.0-rc1"] {
-            assert!(is_software_word(good), "{good}");
+            assert!(is_valid_software_field(good), "{good}");
         }
         for bad in ["", "-a", "a-", ".5", "5.", "a b", "é"] {
-            assert!(!is_software_word(bad), "{bad}");
+            assert!(!is_valid_software_field(bad), "{bad}");
         }
     }
 }

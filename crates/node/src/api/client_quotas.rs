@@ -1,11 +1,11 @@
 //! DescribeClientQuotas and AlterClientQuotas (KIP-546).
 
 use super::support::{
-    ANSWERED_MAX, CLUSTER_NOT_ALLOWED, Refusal, controller_deadline, extension_outcome,
-    refusal_of_size, told,
+    CLUSTER_NOT_ALLOWED, RESPONSE_ITEMS_MAX, Refusal, code_and_message, controller_deadline,
+    extension_outcome, refusal_of_size,
 };
 use crate::authorizer::Operation;
-use crate::call::{Answer, AwaitCommand, Call};
+use crate::call::{AwaitCommand, Call, HandlerResult};
 use crate::context::KEPT_CHARS_MAX;
 use headwater_metadata::command::{CommandError, ItemResult};
 use headwater_metadata::extension::{Extension, QuotaChange, QuotaEntity, QuotaKey, Reply};
@@ -32,12 +32,12 @@ const MATCH_ANY: i8 = 2;
 pub(super) fn describe(
     call: &mut Call<'_>,
     request: DescribeClientQuotasRequest,
-) -> Answer<DescribeClientQuotasResponse> {
+) -> HandlerResult<DescribeClientQuotasResponse> {
     let refusal = match call.allows_on_cluster(Operation::DescribeConfigs) {
         true => refusal_of_filter(&request.components),
         false => Some((ErrorCode::ClusterAuthorizationFailed, Some(CLUSTER_NOT_ALLOWED))),
     };
-    Answer::Now(match refusal {
+    HandlerResult::Now(match refusal {
         Some((error, message)) => request.refused(error, message),
         None => {
             let found =
@@ -130,14 +130,14 @@ fn refusal_of_filter(components: &[ComponentData]) -> Option<Refusal> {
 pub(super) fn alter(
     call: &mut Call<'_>,
     mut request: AlterClientQuotasRequest,
-) -> Answer<AlterClientQuotasResponse> {
+) -> HandlerResult<AlterClientQuotasResponse> {
     let refusal = match call.allows_on_cluster(Operation::AlterConfigs) {
         true => refusal_of_size(request.entries.len()),
         false => Some((ErrorCode::ClusterAuthorizationFailed, Some(CLUSTER_NOT_ALLOWED))),
     };
     if let Some(refusal) = refusal {
-        request.entries.truncate(ANSWERED_MAX);
-        return Answer::Now(respond(&request, std::iter::repeat(refusal)));
+        request.entries.truncate(RESPONSE_ITEMS_MAX);
+        return HandlerResult::Now(respond(&request, std::iter::repeat(refusal)));
     }
     let parsed: Vec<_> = request.entries.iter().map(parse).collect();
     let changes = parsed.iter().flatten().cloned().collect();
@@ -149,7 +149,7 @@ pub(super) fn alter(
             let next = decided.as_mut().map_err(|error| error.clone())?.next();
             next.ok_or(ErrorCode::UnknownServerError)?
         });
-        respond(&request, outcomes.map(told))
+        respond(&request, outcomes.map(code_and_message))
     })
 }
 
@@ -174,7 +174,7 @@ fn parse(entry: &alter_client_quotas::EntryData) -> ItemResult<QuotaChange> {
     let mut entity = QuotaEntity::default();
     for part in &entry.entity {
         let kind = &*part.entity_type;
-        let place = match kind {
+        let slot = match kind {
             USER => &mut entity.user,
             CLIENT_ID => &mut entity.client_id,
             IP => &mut entity.ip,
@@ -190,7 +190,7 @@ fn parse(entry: &alter_client_quotas::EntryData) -> ItemResult<QuotaChange> {
             }
             (_, name) => Ok(name.unwrap_or_default().to_owned()),
         };
-        if place.replace(name.map_err(invalid)?.into()).is_some() {
+        if slot.replace(name.map_err(invalid)?.into()).is_some() {
             return Err(invalid(format!(
                 "Invalid client quota entity, duplicate entity entry {kind}"
             )));

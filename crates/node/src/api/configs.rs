@@ -2,7 +2,8 @@
 //! IncrementalAlterConfigs.
 
 use super::support::{
-    CLUSTER_NOT_ALLOWED, GROUP_NOT_ALLOWED, Refusal, TOPIC_NOT_ALLOWED, outcome, refusal_of, told,
+    CLUSTER_NOT_ALLOWED, GROUP_NOT_ALLOWED, Refusal, TOPIC_NOT_ALLOWED, code_and_message, outcome,
+    refusal_of,
 };
 use crate::authorizer::{Operation, Resource};
 use crate::call::Call;
@@ -63,23 +64,27 @@ pub(super) struct AlteredResource {
 }
 
 /// A config change request, split into the results decided on this broker and the changes for the controller.
-pub(super) struct Sorted {
+pub(super) struct PreprocessedConfigs {
     /// One result for each resource, in request order.
     pub refusals: Vec<(i8, Str, Refusal)>,
     /// The changes to send to the controller.
     pub changes: Vec<ResourceChanges>,
     /// For each entry of `changes`, its index in `refusals`.
-    places: Vec<usize>,
+    result_indexes: Vec<usize>,
 }
 
 /// Separates the resources that this broker can answer from those that need the controller.
-pub(super) fn sort_out(
+pub(super) fn preprocess(
     call: &Call<'_>,
     resources: Vec<AlteredResource>,
     twice: &BTreeSet<(i8, Str)>,
     loggers: fn(&Call<'_>, &AlteredResource) -> Result<(), Refusal>,
-) -> Sorted {
-    let mut sorted = Sorted { refusals: Vec::new(), changes: Vec::new(), places: Vec::new() };
+) -> PreprocessedConfigs {
+    let mut sorted = PreprocessedConfigs {
+        refusals: Vec::new(),
+        changes: Vec::new(),
+        result_indexes: Vec::new(),
+    };
     for altered in resources {
         let invalid = |text| (ErrorCode::InvalidRequest, Some(Str::from_static(text)));
         let checked = if twice.contains(&(altered.resource_type, altered.name.clone())) {
@@ -94,7 +99,7 @@ pub(super) fn sort_out(
             Err(refusal) => refusal,
             Ok(None) => (ErrorCode::None, None),
             Ok(Some(changes)) => {
-                sorted.places.push(sorted.refusals.len());
+                sorted.result_indexes.push(sorted.refusals.len());
                 sorted.changes.push(changes);
                 (ErrorCode::UnknownServerError, None)
             }
@@ -114,8 +119,8 @@ fn to_metadata(call: &Call<'_>, altered: &AlteredResource) -> Result<ResourceCha
     check_allowed(call, Operation::AlterConfigs, Some(kind), &altered.name)?;
     let changes = altered.changes.clone()?;
     if kind == ConfigResourceKind::Broker && !altered.name.is_empty() {
-        check_is_me(call, &altered.name)?;
-        check_folders(call, &changes)?;
+        check_is_this_broker(call, &altered.name)?;
+        check_cordoned_log_dirs(call, &changes)?;
     }
     if kind == ConfigResourceKind::Topic {
         let set = changes.iter().filter(|change| change.op == ConfigOp::Set);
@@ -158,7 +163,7 @@ pub(super) fn check_store(call: &Call<'_>, topic: &str, configs: &Configs) -> Re
 }
 
 /// Per-broker configs must be altered on that broker, because only it knows its static configuration.
-fn check_is_me(call: &Call<'_>, name: &str) -> Result<(), Refusal> {
+fn check_is_this_broker(call: &Call<'_>, name: &str) -> Result<(), Refusal> {
     let me = call.node.me().0;
     let text = match name.parse::<i32>() {
         Ok(id) if id == me => return Ok(()),
@@ -169,12 +174,12 @@ fn check_is_me(call: &Call<'_>, name: &str) -> Result<(), Refusal> {
 }
 
 /// Only this broker's log directories can be cordoned.
-fn check_folders(call: &Call<'_>, changes: &[ConfigChange]) -> Result<(), Refusal> {
+fn check_cordoned_log_dirs(call: &Call<'_>, changes: &[ConfigChange]) -> Result<(), Refusal> {
     let named = changes
         .iter()
         .filter(|change| change.name == CORDONED && change.op != ConfigOp::Subtract)
         .filter_map(|change| change.value.as_deref());
-    let missing: Vec<&str> = named.flat_map(|list| call.node.unknown_folders(list)).collect();
+    let missing: Vec<&str> = named.flat_map(|list| call.node.unknown_log_dirs(list)).collect();
     if missing.is_empty() {
         return Ok(());
     }
@@ -186,7 +191,7 @@ fn check_folders(call: &Call<'_>, changes: &[ConfigChange]) -> Result<(), Refusa
     Err((ErrorCode::InvalidRequest, Some(Str::from(text))))
 }
 
-impl Sorted {
+impl PreprocessedConfigs {
     /// Merges the controller's decisions into the results.
     pub fn finish(&mut self, wake: Wake) -> Vec<(i8, Str, Refusal)> {
         let mut refusals = std::mem::take(&mut self.refusals);
@@ -195,11 +200,13 @@ impl Sorted {
             _ => None,
         });
         let decided: Vec<Refusal> = match outcomes {
-            Ok(outcomes) => outcomes.into_iter().map(|(_, outcome)| told(outcome)).collect(),
-            Err(error) => vec![refusal_of(error); self.places.len()],
+            Ok(outcomes) => {
+                outcomes.into_iter().map(|(_, outcome)| code_and_message(outcome)).collect()
+            }
+            Err(error) => vec![refusal_of(error); self.result_indexes.len()],
         };
-        for (&place, decided) in self.places.iter().zip(decided) {
-            if let Some((_, _, refusal)) = refusals.get_mut(place) {
+        for (&index, decided) in self.result_indexes.iter().zip(decided) {
+            if let Some((_, _, refusal)) = refusals.get_mut(index) {
                 *refusal = decided;
             }
         }

@@ -1,8 +1,8 @@
 //! ConsumerGroupDescribe: groups whose coordinator assigns (KIP-848), with their members.
 
 use crate::authorizer::{Operation, Resource};
-use crate::call::{Answer, Call};
-use crate::groups::{answer_to, ask_about};
+use crate::call::{Call, HandlerResult};
+use crate::groups::{response_of, send_to_groups};
 use headwater_group::internal::{Api, Response};
 use headwater_protocol::messages::consumer_group_describe::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribedGroup, Member,
@@ -18,7 +18,7 @@ pub(super) const TOPICS_HIDDEN: Str = Str::from_static(
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: ConsumerGroupDescribeRequest,
-) -> Answer<ConsumerGroupDescribeResponse> {
+) -> HandlerResult<ConsumerGroupDescribeResponse> {
     let says_operations = request.include_authorized_operations;
     let api = |group_ids| {
         Api::ConsumerGroupDescribe(ConsumerGroupDescribeRequest {
@@ -27,26 +27,33 @@ pub(super) fn handle(
         })
     };
     let groups = request.group_ids;
-    ask_about(call, Operation::Describe, groups, api, described, move |call, mut groups| {
-        for group in groups.iter_mut().filter(|one| one.error_code == ErrorCode::None.code()) {
-            if group.members.iter().any(|member| !may_see_topics(call, member)) {
-                *group = DescribedGroup {
-                    group_id: std::mem::take(&mut group.group_id),
-                    error_code: ErrorCode::TopicAuthorizationFailed.code(),
-                    error_message: Some(TOPICS_HIDDEN),
-                    ..DescribedGroup::default()
-                };
-            } else if says_operations {
-                let resource = Resource::Group(&group.group_id);
-                group.authorized_operations = call.authorized_operations(resource);
+    send_to_groups(
+        call,
+        Operation::Describe,
+        groups,
+        api,
+        described_groups,
+        move |call, mut groups| {
+            for group in groups.iter_mut().filter(|one| one.error_code == ErrorCode::None.code()) {
+                if group.members.iter().any(|member| !may_see_topics(call, member)) {
+                    *group = DescribedGroup {
+                        group_id: std::mem::take(&mut group.group_id),
+                        error_code: ErrorCode::TopicAuthorizationFailed.code(),
+                        error_message: Some(TOPICS_HIDDEN),
+                        ..DescribedGroup::default()
+                    };
+                } else if says_operations {
+                    let resource = Resource::Group(&group.group_id);
+                    group.authorized_operations = call.authorized_operations(resource);
+                }
             }
-        }
-        ConsumerGroupDescribeResponse { groups, ..ConsumerGroupDescribeResponse::default() }
-    })
+            ConsumerGroupDescribeResponse { groups, ..ConsumerGroupDescribeResponse::default() }
+        },
+    )
 }
 
-fn described(response: Response) -> Vec<DescribedGroup> {
-    answer_to!(ConsumerGroupDescribe)(response).map(|answer| answer.groups).unwrap_or_default()
+fn described_groups(response: Response) -> Vec<DescribedGroup> {
+    response_of!(ConsumerGroupDescribe)(response).map(|answer| answer.groups).unwrap_or_default()
 }
 
 fn may_see_topics(call: &Call<'_>, member: &Member) -> bool {

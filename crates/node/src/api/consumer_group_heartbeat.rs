@@ -2,8 +2,8 @@
 //! (KIP-848).
 
 use crate::authorizer::{Operation, Resource};
-use crate::call::{Answer, Call};
-use crate::groups::{answer_to, ask};
+use crate::call::{Call, HandlerResult};
+use crate::groups::{response_of, send_to_group};
 use headwater_group::internal::Api;
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::consumer_group_heartbeat::{
@@ -14,15 +14,15 @@ use headwater_types::ErrorCode;
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: ConsumerGroupHeartbeatRequest,
-) -> Answer<ConsumerGroupHeartbeatResponse> {
+) -> HandlerResult<ConsumerGroupHeartbeatResponse> {
     let topics = request.subscribed_topic_names.as_deref().unwrap_or_default();
     let may_read_group = call.would_allow(Operation::Read, Resource::Group(&request.group_id));
     let mut hidden =
         topics.iter().filter(|topic| !call.allows(Operation::Describe, Resource::Topic(topic)));
     if may_read_group && hidden.next().is_some() {
-        return Answer::Now(request.refused(ErrorCode::TopicAuthorizationFailed, None));
+        return HandlerResult::Now(request.refused(ErrorCode::TopicAuthorizationFailed, None));
     }
     let group = request.group_id.clone();
     let api = Api::ConsumerGroupHeartbeat(request);
-    ask(call, Operation::Read, &group, api, answer_to!(ConsumerGroupHeartbeat))
+    send_to_group(call, Operation::Read, &group, api, response_of!(ConsumerGroupHeartbeat))
 }

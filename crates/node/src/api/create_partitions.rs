@@ -1,9 +1,11 @@
 //! CreatePartitions: adds partitions to topics, or only validates the request.
 
-use super::support::{ANSWERED_MAX, Refusal, outcome, refusal_at_once, refusal_of, repeated, told};
+use super::support::{
+    RESPONSE_ITEMS_MAX, Refusal, code_and_message, early_refusal, outcome, refusal_of, repeated,
+};
 use crate::authorizer::Operation;
-use crate::call::{Answer, AwaitCommand, Call};
-use crate::quotas::Excess;
+use crate::call::{AwaitCommand, Call, HandlerResult};
+use crate::clients::quotas::Excess;
 use headwater_metadata::command::{Command, CommandReply, CreatePartitions, MorePartitions};
 use headwater_protocol::messages::create_partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic,
@@ -19,15 +21,17 @@ const KNOWS_QUOTA_FROM: i16 = 3;
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: CreatePartitionsRequest,
-) -> Answer<CreatePartitionsResponse> {
-    if let Some(refusal) = refusal_at_once(widest(&request.topics), request.timeout_ms) {
-        let names = request.topics.into_iter().take(ANSWERED_MAX).map(|topic| topic.name);
-        return Answer::Now(response(names.map(|name| result(name, refusal.clone())).collect()));
+) -> HandlerResult<CreatePartitionsResponse> {
+    if let Some(refusal) = early_refusal(item_count(&request.topics), request.timeout_ms) {
+        let names = request.topics.into_iter().take(RESPONSE_ITEMS_MAX).map(|topic| topic.name);
+        return HandlerResult::Now(response(
+            names.map(|name| result(name, refusal.clone())).collect(),
+        ));
     }
     let twice = repeated(request.topics.iter().map(|topic| topic.name.clone()));
     let mut answered = BTreeSet::new();
     let mut results = Vec::new();
-    let mut places = Vec::new();
+    let mut indexes = Vec::new();
     let mut command = CreatePartitions { topics: Vec::new(), validate_only: request.validate_only };
     for topic in request.topics {
         if twice.contains(&topic.name) {
@@ -45,7 +49,7 @@ pub(super) fn handle(
                 results.push(result(topic.name, refusal));
                 continue;
             }
-            places.push(results.len());
+            indexes.push(results.len());
             results.push(result(topic.name.clone(), (ErrorCode::UnknownServerError, None)));
             command.topics.push(more_partitions(topic));
         } else {
@@ -53,7 +57,7 @@ pub(super) fn handle(
         }
     }
     if command.topics.is_empty() {
-        return Answer::Now(response(results));
+        return HandlerResult::Now(response(results));
     }
     call.command(Command::CreatePartitions(command));
     let deadline_ms = Some(call.now.deadline_after(i64::from(request.timeout_ms)));
@@ -64,11 +68,11 @@ pub(super) fn handle(
             _ => None,
         });
         let refusals: Vec<Refusal> = match outcomes {
-            Ok(outcomes) => outcomes.into_iter().map(told).collect(),
-            Err(error) => vec![refusal_of(error); places.len()],
+            Ok(outcomes) => outcomes.into_iter().map(code_and_message).collect(),
+            Err(error) => vec![refusal_of(error); indexes.len()],
         };
-        for (&place, (error, message)) in places.iter().zip(refusals) {
-            if let Some(result) = results.get_mut(place) {
+        for (&index, (error, message)) in indexes.iter().zip(refusals) {
+            if let Some(result) = results.get_mut(index) {
                 result.error_code = error.code();
                 result.error_message = message;
             }
@@ -79,7 +83,7 @@ pub(super) fn handle(
 
 /// The count to check against the request size limit: the number of topics or of assigned partitions, whichever is
 /// larger.
-fn widest(topics: &[CreatePartitionsTopic]) -> usize {
+fn item_count(topics: &[CreatePartitionsTopic]) -> usize {
     let assigned = |topic: &CreatePartitionsTopic| topic.assignments.as_ref().map_or(0, Vec::len);
     topics.len().max(topics.iter().map(assigned).sum())
 }

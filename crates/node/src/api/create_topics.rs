@@ -4,12 +4,12 @@
 //! request order.
 
 use super::configs::{check_store, overrides_of};
-use super::support::{ANSWERED_MAX, Refusal, outcome, refusal_at_once, refusal_of, repeated};
+use super::support::{RESPONSE_ITEMS_MAX, Refusal, early_refusal, outcome, refusal_of, repeated};
 use crate::authorizer::{Operation, Resource};
-use crate::call::{Answer, AwaitCommand, Call};
+use crate::call::{AwaitCommand, Call, HandlerResult};
+use crate::clients::quotas::Excess;
 use crate::coordinators::internal_topic;
 use crate::outbox::Wake;
-use crate::quotas::Excess;
 use crate::settings::{described_topic, layers};
 use headwater_metadata::command::{
     Command, CommandReply, CreateTopics, CreatedTopic, ItemResult, NewTopic,
@@ -32,34 +32,38 @@ const KNOWS_QUOTA_FROM: i16 = 6;
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: CreateTopicsRequest,
-) -> Answer<CreateTopicsResponse> {
-    if let Some(refusal) = refusal_at_once(widest(&request.topics), request.timeout_ms) {
-        let names = request.topics.into_iter().take(ANSWERED_MAX).map(|topic| topic.name);
-        return Answer::Now(response(names.map(|name| refused(name, refusal.clone())).collect()));
+) -> HandlerResult<CreateTopicsResponse> {
+    if let Some(refusal) = early_refusal(item_count(&request.topics), request.timeout_ms) {
+        let names = request.topics.into_iter().take(RESPONSE_ITEMS_MAX).map(|topic| topic.name);
+        return HandlerResult::Now(response(
+            names.map(|name| error_result(name, refusal.clone())).collect(),
+        ));
     }
     let twice = repeated(request.topics.iter().map(|topic| topic.name.clone()));
-    let mut waiting = Waiting { results: Vec::new(), asked: Vec::new() };
+    let mut waiting = PendingCreation { results: Vec::new(), submitted: Vec::new() };
     let mut command = CreateTopics { topics: Vec::new(), validate_only: request.validate_only };
     let mut answered = BTreeSet::new();
     for mut topic in request.topics {
         if twice.contains(&topic.name) {
             if answered.insert(topic.name.clone()) {
                 let text = Str::from_static("Duplicate topic name.");
-                waiting.results.push(refused(topic.name, (ErrorCode::InvalidRequest, Some(text))));
+                waiting
+                    .results
+                    .push(error_result(topic.name, (ErrorCode::InvalidRequest, Some(text))));
             }
         } else if !may_create(call, &topic.name) {
             let text = Str::from_static("Authorization failed.");
             let refusal = (ErrorCode::TopicAuthorizationFailed, Some(text));
-            waiting.results.push(refused(topic.name, refusal));
+            waiting.results.push(error_result(topic.name, refusal));
         } else {
             if let Some(defaults) =
                 internal_topic(&topic.name, call.node.server(), &call.view.image)
             {
-                fill_in(&mut topic, defaults);
+                apply_defaults(&mut topic, defaults);
             }
             let configs = overrides_of(topic.configs.iter().map(|set| (&set.name, &set.value)));
             if let Err(refusal) = check_store(call, &topic.name, &configs) {
-                waiting.results.push(refused(topic.name, refusal));
+                waiting.results.push(error_result(topic.name, refusal));
                 continue;
             }
             let (name, topic) = (topic.name.clone(), new_topic(topic));
@@ -67,18 +71,18 @@ pub(super) fn handle(
             if let Err(refusal) =
                 call.charge_mutation(added, Excess::refused_from(KNOWS_QUOTA_FROM, call))
             {
-                waiting.results.push(refused(name, refusal));
+                waiting.results.push(error_result(name, refusal));
                 continue;
             }
-            waiting.asked.push(Asked { place: waiting.results.len(), configs });
+            waiting.submitted.push(SubmittedTopic { result_index: waiting.results.len(), configs });
             // A placeholder until the controller responds.
             let unknown = (ErrorCode::UnknownServerError, None);
-            waiting.results.push(refused(name, unknown));
+            waiting.results.push(error_result(name, unknown));
             command.topics.push(topic);
         }
     }
     if command.topics.is_empty() {
-        return Answer::Now(response(waiting.results));
+        return HandlerResult::Now(response(waiting.results));
     }
     call.command(Command::CreateTopics(command));
     let deadline_ms = Some(call.now.deadline_after(i64::from(request.timeout_ms)));
@@ -87,19 +91,19 @@ pub(super) fn handle(
 
 /// The count to check against the request size limit: the largest of the numbers of topics, configs and assigned
 /// partitions. Each item costs far more here than on the wire.
-fn widest(topics: &[CreatableTopic]) -> usize {
+fn item_count(topics: &[CreatableTopic]) -> usize {
     let configs: usize = topics.iter().map(|topic| topic.configs.len()).sum();
     let assignments: usize = topics.iter().map(|topic| topic.assignments.len()).sum();
     topics.len().max(configs).max(assignments)
 }
 
 pub(super) fn may_create(call: &Call<'_>, name: &str) -> bool {
-    call.has_cluster_right(Operation::Create) || call.allows_on_topic(Operation::Create, name)
+    call.has_cluster_permission(Operation::Create) || call.allows_on_topic(Operation::Create, name)
 }
 
 /// Fills an internal topic's unset fields from `defaults`. With the defaults of ordinary topics, retention would delete
 /// a coordinator's state.
-fn fill_in(topic: &mut CreatableTopic, defaults: NewTopic) {
+fn apply_defaults(topic: &mut CreatableTopic, defaults: NewTopic) {
     if topic.assignments.is_empty() {
         if topic.num_partitions == -1 {
             topic.num_partitions = defaults.partitions;
@@ -135,40 +139,40 @@ fn new_topic(topic: CreatableTopic) -> NewTopic {
 }
 
 /// A topic that was sent to the controller.
-struct Asked {
+struct SubmittedTopic {
     /// Its index in the results.
-    place: usize,
+    result_index: usize,
     /// Its requested configs.
     configs: Configs,
 }
 
-struct Waiting {
+struct PendingCreation {
     results: Vec<CreatableTopicResult>,
     /// In the order of the command.
-    asked: Vec<Asked>,
+    submitted: Vec<SubmittedTopic>,
 }
 
-impl Waiting {
+impl PendingCreation {
     fn finish(&mut self, call: &mut Call<'_>, wake: Wake) -> CreateTopicsResponse {
         let mut results = std::mem::take(&mut self.results);
-        let asked = std::mem::take(&mut self.asked);
+        let submitted = std::mem::take(&mut self.submitted);
         let outcomes = outcome(wake, |reply| match reply {
             CommandReply::TopicsCreated(outcomes) => Some(outcomes),
             _ => None,
         });
         match outcomes {
             Ok(outcomes) => {
-                for (asked, outcome) in asked.iter().zip(outcomes) {
-                    if let Some(result) = results.get_mut(asked.place) {
-                        settle(call, result, &asked.configs, outcome);
+                for (submitted, outcome) in submitted.iter().zip(outcomes) {
+                    if let Some(result) = results.get_mut(submitted.result_index) {
+                        apply_outcome(call, result, &submitted.configs, outcome);
                     }
                 }
             }
             Err(error) => {
                 let refusal = refusal_of(error);
-                for asked in asked {
-                    if let Some(result) = results.get_mut(asked.place) {
-                        *result = refused(std::mem::take(&mut result.name), refusal.clone());
+                for submitted in submitted {
+                    if let Some(result) = results.get_mut(submitted.result_index) {
+                        *result = error_result(std::mem::take(&mut result.name), refusal.clone());
                     }
                 }
             }
@@ -177,7 +181,7 @@ impl Waiting {
     }
 }
 
-fn settle(
+fn apply_outcome(
     call: &Call<'_>,
     result: &mut CreatableTopicResult,
     configs: &Configs,
@@ -186,7 +190,7 @@ fn settle(
     let created = match outcome {
         Ok(created) => created,
         Err(error) => {
-            *result = refused(std::mem::take(&mut result.name), refusal_of(error));
+            *result = error_result(std::mem::take(&mut result.name), refusal_of(error));
             return;
         }
     };
@@ -217,7 +221,7 @@ fn settle(
     result.configs = Some(described.collect());
 }
 
-fn refused(name: Str, (error, message): Refusal) -> CreatableTopicResult {
+fn error_result(name: Str, (error, message): Refusal) -> CreatableTopicResult {
     CreatableTopicResult {
         name,
         error_code: error.code(),

@@ -3,10 +3,10 @@
 //! The metadata holds no token's secret. A broker computes it from the token's id and `delegation.token.secret.key`.
 
 use super::support::{controller_deadline, extension_outcome};
-use crate::call::{Answer, AwaitCommand, Call};
-use crate::login::Login;
+use crate::call::{AwaitCommand, Call, HandlerResult};
 use crate::outbox::Wake;
 use crate::parked::{Parked, Progress};
+use crate::security::login::Login;
 use bytes::Bytes;
 use headwater_metadata::KnownUsers;
 use headwater_metadata::config::Layers;
@@ -48,7 +48,7 @@ const RENEWER_BYTES_MAX: usize = 4096;
 pub(super) fn create(
     call: &mut Call<'_>,
     request: CreateDelegationTokenRequest,
-) -> Answer<CreateDelegationTokenResponse> {
+) -> HandlerResult<CreateDelegationTokenResponse> {
     let requester = call.context.principal.to_string();
     let owner = match request.owner_principal_name.as_deref() {
         None | Some("") => requester.clone(),
@@ -70,10 +70,10 @@ pub(super) fn create(
     let renewers: Vec<String> = renewers.take(RENEWERS_MAX + 1).collect();
     let key = match check_creation(call, &owner, &renewers) {
         Ok(key) => key,
-        Err(error) => return Answer::Now(with_code(error)),
+        Err(error) => return HandlerResult::Now(with_code(error)),
     };
     let (lifetime_ms, period_ms) =
-        (at_most(call, LIFETIME, request.max_lifetime_ms), at_most(call, PERIOD, -1));
+        (capped_ms(call, LIFETIME, request.max_lifetime_ms), capped_ms(call, PERIOD, -1));
     call.extension(Extension::CreateToken { owner, requester, renewers, lifetime_ms, period_ms });
     AwaitCommand::park(controller_deadline(call), move |_, wake| {
         match extension_outcome(wake, Reply::token) {
@@ -116,11 +116,11 @@ fn check_creation(call: &Call<'_>, owner: &str, renewers: &[String]) -> Result<S
 pub(super) fn renew(
     call: &mut Call<'_>,
     request: RenewDelegationTokenRequest,
-) -> Answer<RenewDelegationTokenResponse> {
+) -> HandlerResult<RenewDelegationTokenResponse> {
     let change = ExpiryChange {
         hmac: request.hmac.into(),
         has_caught_up: false,
-        period_ms: at_most(call, PERIOD, request.renew_period_ms),
+        period_ms: capped_ms(call, PERIOD, request.renew_period_ms),
         command: |id, by, period_ms| Extension::RenewToken { id, by, period_ms },
         response: |error, expiry_timestamp_ms| RenewDelegationTokenResponse {
             error_code: error.code(),
@@ -134,7 +134,7 @@ pub(super) fn renew(
 pub(super) fn expire(
     call: &mut Call<'_>,
     request: ExpireDelegationTokenRequest,
-) -> Answer<ExpireDelegationTokenResponse> {
+) -> HandlerResult<ExpireDelegationTokenResponse> {
     let change = ExpiryChange {
         hmac: request.hmac.into(),
         has_caught_up: false,
@@ -160,12 +160,13 @@ struct ExpiryChange<T> {
 }
 
 impl<T: 'static> ExpiryChange<T> {
-    fn begin(self, call: &mut Call<'_>) -> Answer<T> {
+    fn begin(self, call: &mut Call<'_>) -> HandlerResult<T> {
         match check_connection(call).and_then(|()| self.search(call)) {
-            Ok(()) => {
-                Answer::Later { parked: Box::new(self), deadline_ms: controller_deadline(call) }
-            }
-            Err(error) => Answer::Now((self.response)(error, -1)),
+            Ok(()) => HandlerResult::Later {
+                parked: Box::new(self),
+                deadline_ms: controller_deadline(call),
+            },
+            Err(error) => HandlerResult::Now((self.response)(error, -1)),
         }
     }
 
@@ -180,7 +181,7 @@ impl<T: 'static> ExpiryChange<T> {
         Ok(())
     }
 
-    fn submit(&self, call: &mut Call<'_>, id: String) -> Answer<T> {
+    fn submit(&self, call: &mut Call<'_>, id: String) -> HandlerResult<T> {
         call.extension((self.command)(id, call.context.principal.to_string(), self.period_ms));
         let response = self.response;
         AwaitCommand::park(controller_deadline(call), move |_, wake| {
@@ -216,17 +217,17 @@ impl<T: 'static> Parked for ExpiryChange<T> {
             }
         };
         goes_on
-            .map_or_else(|error| Progress::Done((self.response)(error, -1)), |()| Progress::Waits)
+            .map_or_else(|error| Progress::Done((self.response)(error, -1)), |()| Progress::Pending)
     }
 }
 
 pub(super) fn describe(
     call: &mut Call<'_>,
     request: DescribeDelegationTokenRequest,
-) -> Answer<DescribeDelegationTokenResponse> {
+) -> HandlerResult<DescribeDelegationTokenResponse> {
     let key = match check_connection(call).and_then(|()| secret_key(call)) {
         Ok(key) => key,
-        Err(error) => return Answer::Now(request.refused(error, None)),
+        Err(error) => return HandlerResult::Now(request.refused(error, None)),
     };
     let named: Option<BTreeSet<String>> = request.owners.map(|owners| {
         owners.iter().map(|one| format!("{}:{}", one.principal_type, one.principal_name)).collect()
@@ -234,22 +235,35 @@ pub(super) fn describe(
     let tokens = call.view.image.delegation_tokens();
     let tokens = tokens
         .filter(|token| {
-            named.as_ref().is_none_or(|named| parties(token).any(|party| named.contains(party)))
+            named
+                .as_ref()
+                .is_none_or(|named| principals_of(token).any(|party| named.contains(party)))
         })
         .filter(|token| {
-            parties(token).any(|party| **party == *call.context.principal)
-                || call.shows_acl(Operation::Describe, ResourceType::DelegationToken, &token.id)
-                || call.shows_acl(Operation::DescribeTokens, ResourceType::User, &token.owner)
+            principals_of(token).any(|party| **party == *call.context.principal)
+                || call.would_allow_acl(
+                    Operation::Describe,
+                    ResourceType::DelegationToken,
+                    &token.id,
+                )
+                || call.would_allow_acl(Operation::DescribeTokens, ResourceType::User, &token.owner)
         })
-        .map(|token| described(call, token, &key));
-    Answer::Now(DescribeDelegationTokenResponse { tokens: tokens.collect(), ..Default::default() })
+        .map(|token| describe_token(call, token, &key));
+    HandlerResult::Now(DescribeDelegationTokenResponse {
+        tokens: tokens.collect(),
+        ..Default::default()
+    })
 }
 
-fn parties(token: &DelegationToken) -> impl Iterator<Item = &String> {
+fn principals_of(token: &DelegationToken) -> impl Iterator<Item = &String> {
     [&token.owner, &token.requester].into_iter().chain(&token.renewers)
 }
 
-fn described(call: &Call<'_>, token: &DelegationToken, key: &Secret) -> DescribedDelegationToken {
+fn describe_token(
+    call: &Call<'_>,
+    token: &DelegationToken,
+    key: &Secret,
+) -> DescribedDelegationToken {
     let (principal_type, principal_name) = split(&token.owner);
     let (token_requester_principal_type, token_requester_principal_name) =
         split_requester(call, &token.requester);
@@ -288,7 +302,7 @@ fn secret_key(call: &Call<'_>) -> Result<Secret, ErrorCode> {
 }
 
 /// Caps a requested duration at a setting, which is also the default.
-fn at_most(call: &Call<'_>, setting: &str, asked_ms: i64) -> i64 {
+fn capped_ms(call: &Call<'_>, setting: &str, asked_ms: i64) -> i64 {
     let limit_ms = Layers::at_start(call.node.server()).int(setting).unwrap_or(0);
     if asked_ms > 0 { asked_ms.min(limit_ms) } else { limit_ms }
 }

@@ -1,8 +1,8 @@
 //! DeleteGroups: deletes empty groups and their offsets.
 
 use crate::authorizer::Operation;
-use crate::call::{Answer, Call};
-use crate::groups::{answer_to, ask_about};
+use crate::call::{Call, HandlerResult};
+use crate::groups::{response_of, send_to_groups};
 use headwater_group::internal::{Api, Response};
 use headwater_protocol::messages::delete_groups::{
     DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse,
@@ -11,17 +11,16 @@ use headwater_protocol::messages::delete_groups::{
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: DeleteGroupsRequest,
-) -> Answer<DeleteGroupsResponse> {
+) -> HandlerResult<DeleteGroupsResponse> {
     let groups = request.groups_names;
     let api = |groups_names| {
         Api::DeleteGroups(DeleteGroupsRequest { groups_names, ..DeleteGroupsRequest::default() })
     };
-    ask_about(call, Operation::Delete, groups, api, deleted, |_, results| DeleteGroupsResponse {
-        results,
-        ..DeleteGroupsResponse::default()
+    send_to_groups(call, Operation::Delete, groups, api, deletion_results, |_, results| {
+        DeleteGroupsResponse { results, ..DeleteGroupsResponse::default() }
     })
 }
 
-fn deleted(response: Response) -> Vec<DeletableGroupResult> {
-    answer_to!(DeleteGroups)(response).map(|answer| answer.results).unwrap_or_default()
+fn deletion_results(response: Response) -> Vec<DeletableGroupResult> {
+    response_of!(DeleteGroups)(response).map(|answer| answer.results).unwrap_or_default()
 }

@@ -6,15 +6,15 @@
 //!
 //! If records are written and not committed yet, the request first waits for this broker's own sync: see `own_sync.rs`.
 
-use super::opening::once_open;
+use super::opening::when_open;
 use super::own_sync::{OWN_SYNC_WAIT_MAX_MS, after_own_sync};
-use super::support::{ANSWERED_MAX, refusal_of_size};
+use super::support::{RESPONSE_ITEMS_MAX, refusal_of_size};
 use crate::authorizer::{Operation, Resource};
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::error::code_of;
-use crate::log_starts;
-use crate::mirrors::read_only;
 use crate::partition::Partition;
+use crate::replication::mirrors::read_only;
+use crate::storage::log_starts;
 use crate::topic_name::is_internal;
 use crate::waiting::{Condition, after_job, wait_for};
 use headwater_protocol::messages::delete_records::{
@@ -27,12 +27,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Stands for the high watermark: everything that is committed.
-const EVERYTHING: i64 = -1;
+const HIGH_WATERMARK: i64 = -1;
 /// The response's low watermark if there is none to report.
 const NO_LOW_WATERMARK: i64 = -1;
 
 /// The offset to delete up to, by topic and partition.
-type Wishes = BTreeMap<Str, BTreeMap<i32, i64>>;
+type RequestedOffsets = BTreeMap<Str, BTreeMap<i32, i64>>;
 
 /// The new log start offset or the error of each requested partition, by topic.
 type Outcomes = Vec<(Str, Vec<(i32, Result<(Arc<Partition>, Offset), ErrorCode>)>)>;
@@ -40,18 +40,18 @@ type Outcomes = Vec<(Str, Vec<(i32, Result<(Arc<Partition>, Offset), ErrorCode>)
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: DeleteRecordsRequest,
-) -> Answer<DeleteRecordsResponse> {
-    let wishes: usize = request.topics.iter().map(|topic| topic.partitions.len()).sum();
+) -> HandlerResult<DeleteRecordsResponse> {
+    let partition_count: usize = request.topics.iter().map(|topic| topic.partitions.len()).sum();
     let timeout_ms = i64::from(request.timeout_ms);
-    let refusal = refusal_of_size(wishes).map(|(error, _)| error);
+    let refusal = refusal_of_size(partition_count).map(|(error, _)| error);
     // A partition that is named twice gets one result, and its last entry wins.
-    let mut topics = Wishes::new();
-    let mut room = ANSWERED_MAX;
-    for topic in request.topics.into_iter().take(ANSWERED_MAX) {
+    let mut topics = RequestedOffsets::new();
+    let mut capacity = RESPONSE_ITEMS_MAX;
+    for topic in request.topics.into_iter().take(RESPONSE_ITEMS_MAX) {
         let partitions = topics.entry(topic.name).or_default();
-        for partition in topic.partitions.into_iter().take(room) {
+        for partition in topic.partitions.into_iter().take(capacity) {
             partitions.insert(partition.partition_index, partition.offset);
-            room = room.saturating_sub(1);
+            capacity = capacity.saturating_sub(1);
         }
     }
     let unopened = match refusal {
@@ -63,15 +63,15 @@ pub(super) fn handle(
             }),
         ),
     };
-    once_open(call, unopened, move |call| once_synced(call, topics, refusal, timeout_ms))
+    when_open(call, unopened, move |call| delete_after_sync(call, topics, refusal, timeout_ms))
 }
 
-fn once_synced(
+fn delete_after_sync(
     call: &mut Call<'_>,
-    topics: Wishes,
+    topics: RequestedOffsets,
     refusal: Option<ErrorCode>,
     timeout_ms: i64,
-) -> Answer<DeleteRecordsResponse> {
+) -> HandlerResult<DeleteRecordsResponse> {
     let mut lagging = Vec::new();
     if refusal.is_none() {
         for (name, partitions) in &topics {
@@ -80,7 +80,7 @@ fn once_synced(
     }
     after_own_sync(call, lagging, OWN_SYNC_WAIT_MAX_MS, move |call| {
         let outcomes = delete_all(call, topics, refusal);
-        write_down(call, outcomes, timeout_ms)
+        checkpoint_log_starts(call, outcomes, timeout_ms)
     })
 }
 
@@ -95,16 +95,20 @@ fn add_lagging(
         return;
     }
     for (&index, &offset) in partitions {
-        if let Ok(partition) = call.held_partition(topic, index)
+        if let Ok(partition) = call.hosted_partition(topic, index)
             && let Some(lag) = partition.own_lag()
-            && (offset == EVERYTHING || offset > lag.high_watermark.0)
+            && (offset == HIGH_WATERMARK || offset > lag.high_watermark.0)
         {
             lagging.push((partition, lag.log_end));
         }
     }
 }
 
-fn delete_all(call: &mut Call<'_>, topics: Wishes, refusal: Option<ErrorCode>) -> Outcomes {
+fn delete_all(
+    call: &mut Call<'_>,
+    topics: RequestedOffsets,
+    refusal: Option<ErrorCode>,
+) -> Outcomes {
     let outcomes = topics.into_iter().map(|(name, partitions)| {
         let allowed = call.allows_on_topic(Operation::Delete, &name);
         let partitions = partitions.into_iter().map(|(index, offset)| match refusal {
@@ -124,7 +128,7 @@ fn delete(
     index: i32,
     offset: i64,
 ) -> Result<(Arc<Partition>, Offset), ErrorCode> {
-    let partition = call.held_partition(topic, index)?;
+    let partition = call.hosted_partition(topic, index)?;
     if is_internal(topic) {
         return Err(ErrorCode::InvalidTopicException);
     }
@@ -132,7 +136,7 @@ fn delete(
     if (policy.compact && !policy.delete) || read_only(&call.view.image, topic).is_some() {
         return Err(ErrorCode::PolicyViolation);
     }
-    let before = (offset != EVERYTHING).then_some(Offset(offset));
+    let before = (offset != HIGH_WATERMARK).then_some(Offset(offset));
     let before = partition.delete_records(before, call.now, call.out);
     Ok((partition, before.map_err(|error| code_of(&error))?))
 }
@@ -142,11 +146,11 @@ fn accepted(outcomes: &Outcomes) -> impl Iterator<Item = &(Arc<Partition>, Offse
 }
 
 /// Makes the new starts durable on this broker.
-fn write_down(
+fn checkpoint_log_starts(
     call: &mut Call<'_>,
     outcomes: Outcomes,
     timeout_ms: i64,
-) -> Answer<DeleteRecordsResponse> {
+) -> HandlerResult<DeleteRecordsResponse> {
     let partitions = accepted(&outcomes).map(|(partition, _)| Arc::clone(partition));
     let moved: Vec<_> = partitions.filter(|partition| partition.is_start_unwritten()).collect();
     if moved.is_empty() {
@@ -155,7 +159,7 @@ fn write_down(
     let write = move || log_starts::write(&moved).map_err(|_| ErrorCode::KafkaStorageError);
     after_job(call, write, move |call, written| match written.flatten() {
         Ok(()) => wait_for_replicas(call, outcomes, timeout_ms),
-        Err(error) => answer(call, outcomes, error),
+        Err(error) => respond(call, outcomes, error),
     })
 }
 
@@ -163,19 +167,19 @@ fn wait_for_replicas(
     call: &mut Call<'_>,
     outcomes: Outcomes,
     timeout_ms: i64,
-) -> Answer<DeleteRecordsResponse> {
+) -> HandlerResult<DeleteRecordsResponse> {
     let pending = accepted(&outcomes).map(|(one, at)| (Arc::clone(one), Condition::Deleted(*at)));
     wait_for(call, pending.collect(), timeout_ms, |call| {
-        answer(call, outcomes, ErrorCode::RequestTimedOut)
+        respond(call, outcomes, ErrorCode::RequestTimedOut)
     })
 }
 
 /// `unfinished` is the error of partitions whose low watermark has not reached the offset.
-fn answer(
+fn respond(
     call: &Call<'_>,
     outcomes: Outcomes,
     unfinished: ErrorCode,
-) -> Answer<DeleteRecordsResponse> {
+) -> HandlerResult<DeleteRecordsResponse> {
     let low_watermark = |(partition, before): (Arc<Partition>, Offset)| {
         let low = partition.low_watermark(&call.view.image).map_err(|error| code_of(&error))?;
         if low >= before { Ok(low) } else { Err(unfinished) }
@@ -192,5 +196,5 @@ fn answer(
         });
         DeleteRecordsTopicResult { name, partitions: results.collect(), ..Default::default() }
     });
-    Answer::Now(DeleteRecordsResponse { topics: topics.collect(), ..Default::default() })
+    HandlerResult::Now(DeleteRecordsResponse { topics: topics.collect(), ..Default::default() })
 }

@@ -4,13 +4,13 @@
 //! by id, its name is not revealed.
 
 use super::support::{
-    ANSWERED_MAX, ID_NOT_HOSTED, NOT_HOSTED, Refusal, TOPIC_NOT_ALLOWED, outcome, refusal_at_once,
-    refusal_of, repeated,
+    ID_NOT_HOSTED, NOT_HOSTED, RESPONSE_ITEMS_MAX, Refusal, TOPIC_NOT_ALLOWED, early_refusal,
+    outcome, refusal_of, repeated,
 };
 use crate::authorizer::{Operation, Resource};
-use crate::call::{Answer, AwaitCommand, Call};
+use crate::call::{AwaitCommand, Call, HandlerResult};
+use crate::clients::quotas::Excess;
 use crate::outbox::Wake;
-use crate::quotas::Excess;
 use headwater_metadata::command::{Command, CommandReply, DeleteTopics, TopicRef};
 use headwater_protocol::messages::delete_topics::{
     DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse,
@@ -24,7 +24,7 @@ use std::sync::Arc;
 const DELETION_DISABLED_FROM: i16 = 3;
 
 /// A topic as the request gives it.
-type Given = (Option<Str>, TopicId);
+type RequestedTopic = (Option<Str>, TopicId);
 
 /// First version whose clients know THROTTLING_QUOTA_EXCEEDED (KIP-599).
 const KNOWS_QUOTA_FROM: i16 = 5;
@@ -32,32 +32,34 @@ const KNOWS_QUOTA_FROM: i16 = 5;
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: DeleteTopicsRequest,
-) -> Answer<DeleteTopicsResponse> {
+) -> HandlerResult<DeleteTopicsResponse> {
     let timeout_ms = request.timeout_ms;
     let by_name = request.topic_names.into_iter().map(|name| (Some(name), TopicId::ZERO));
     let by_either = request.topics.into_iter().map(|topic| (topic.name, topic.topic_id));
-    let topics: Vec<Given> = by_name.chain(by_either).collect();
-    if let Some(refusal) = refusal_at_once(topics.len(), timeout_ms) {
-        let topics = topics.into_iter().take(ANSWERED_MAX);
-        return Answer::Now(response(topics.map(|given| result(given, refusal.clone())).collect()));
+    let topics: Vec<RequestedTopic> = by_name.chain(by_either).collect();
+    if let Some(refusal) = early_refusal(topics.len(), timeout_ms) {
+        let topics = topics.into_iter().take(RESPONSE_ITEMS_MAX);
+        return HandlerResult::Now(response(
+            topics.map(|given| result(given, refusal.clone())).collect(),
+        ));
     }
-    let (results, places, command) = sort_out(call, topics);
+    let (results, indexes, command) = preprocess(call, topics);
     if command.topics.is_empty() {
-        return Answer::Now(response(results));
+        return HandlerResult::Now(response(results));
     }
     call.command(Command::DeleteTopics(command));
     let deadline_ms = Some(call.now.deadline_after(i64::from(timeout_ms)));
-    let mut waiting = Waiting { results, places };
+    let mut waiting = PendingDeletion { results, result_indexes: indexes };
     AwaitCommand::park(deadline_ms, move |call, wake| waiting.finish(call, wake))
 }
 
 /// Decides the topics that need no controller. The others go into the command, and their indexes in the results are
 /// returned too.
-fn sort_out(
+fn preprocess(
     call: &mut Call<'_>,
-    topics: Vec<Given>,
+    topics: Vec<RequestedTopic>,
 ) -> (Vec<DeletableTopicResult>, Vec<usize>, DeleteTopics) {
-    let twice = repeated(topics.iter().filter(|given| is_one_name(given)).cloned());
+    let twice = repeated(topics.iter().filter(|given| has_either_name_or_id(given)).cloned());
     let image = Arc::clone(&call.view.image);
     let named: BTreeSet<TopicId> = topics
         .iter()
@@ -67,7 +69,7 @@ fn sort_out(
     let ids: BTreeSet<TopicId> =
         topics.iter().filter(|(name, _)| name.is_none()).map(|(_, id)| *id).collect();
     let mut results = Vec::new();
-    let mut places = Vec::new();
+    let mut indexes = Vec::new();
     let mut command = DeleteTopics::default();
     let mut answered = BTreeSet::new();
     for given in topics {
@@ -113,13 +115,13 @@ fn sort_out(
         match checked.and_then(|topic| charge(call, &topic).map(|()| topic)) {
             Err(refusal) => results.push(result(given, refusal)),
             Ok(topic) => {
-                places.push(results.len());
+                indexes.push(results.len());
                 results.push(result(given, (ErrorCode::UnknownServerError, None)));
                 command.topics.push(topic);
             }
         }
     }
-    (results, places, command)
+    (results, indexes, command)
 }
 
 fn charge(call: &mut Call<'_>, topic: &TopicRef) -> Result<(), Refusal> {
@@ -132,12 +134,12 @@ fn charge(call: &mut Call<'_>, topic: &TopicRef) -> Result<(), Refusal> {
 }
 
 /// Whether the topic is given by exactly one of name and id.
-fn is_one_name((name, id): &Given) -> bool {
+fn has_either_name_or_id((name, id): &RequestedTopic) -> bool {
     name.is_some() == id.is_zero()
 }
 
 fn may_delete(call: &Call<'_>, name: &str) -> bool {
-    call.has_cluster_right(Operation::Delete) || call.allows_on_topic(Operation::Delete, name)
+    call.has_cluster_permission(Operation::Delete) || call.allows_on_topic(Operation::Delete, name)
 }
 
 fn may_delete_id(call: &Call<'_>, id: TopicId) -> bool {
@@ -147,7 +149,7 @@ fn may_delete_id(call: &Call<'_>, id: TopicId) -> bool {
 fn may_delete_by_name(call: &Call<'_>, name: &str, known: bool) -> Result<(), Refusal> {
     let may = |operation| call.allows_on_topic(operation, name);
     // DELETE implies DESCRIBE, but another ACL may deny that.
-    if call.has_cluster_right(Operation::Delete)
+    if call.has_cluster_permission(Operation::Delete)
         || (may(Operation::Delete) && may(Operation::Describe))
     {
         return Ok(());
@@ -158,13 +160,13 @@ fn may_delete_by_name(call: &Call<'_>, name: &str, known: bool) -> Result<(), Re
     Err((ErrorCode::TopicAuthorizationFailed, Some(TOPIC_NOT_ALLOWED)))
 }
 
-struct Waiting {
+struct PendingDeletion {
     results: Vec<DeletableTopicResult>,
     /// For each topic in the command, its index in `results`.
-    places: Vec<usize>,
+    result_indexes: Vec<usize>,
 }
 
-impl Waiting {
+impl PendingDeletion {
     fn finish(&mut self, call: &mut Call<'_>, wake: Wake) -> DeleteTopicsResponse {
         let mut results = std::mem::take(&mut self.results);
         let outcomes = outcome(wake, |reply| match reply {
@@ -173,8 +175,8 @@ impl Waiting {
         });
         match outcomes {
             Ok(outcomes) => {
-                for (&place, deleted) in self.places.iter().zip(outcomes) {
-                    let Some(result) = results.get_mut(place) else { continue };
+                for (&index, deleted) in self.result_indexes.iter().zip(outcomes) {
+                    let Some(result) = results.get_mut(index) else { continue };
                     let (error, message) = match deleted.outcome {
                         Ok(()) => (ErrorCode::None, None),
                         Err(error) => refusal_of(error),
@@ -194,8 +196,8 @@ impl Waiting {
                     }
                     refusal => refusal,
                 };
-                for &place in &self.places {
-                    let Some(result) = results.get_mut(place) else { continue };
+                for &index in &self.result_indexes {
+                    let Some(result) = results.get_mut(index) else { continue };
                     result.error_code = error.code();
                     result.error_message.clone_from(&message);
                 }
@@ -205,7 +207,7 @@ impl Waiting {
     }
 }
 
-fn result((name, topic_id): Given, (error, message): Refusal) -> DeletableTopicResult {
+fn result((name, topic_id): RequestedTopic, (error, message): Refusal) -> DeletableTopicResult {
     DeletableTopicResult {
         name,
         topic_id,

@@ -2,7 +2,7 @@
 
 use super::metadata::controller_of;
 use crate::authorizer::Resource;
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::peer_identity::PeerIdentity;
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::describe_cluster::{
@@ -18,9 +18,9 @@ const CONTROLLERS: i8 = 2;
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: DescribeClusterRequest,
-) -> Answer<DescribeClusterResponse> {
+) -> HandlerResult<DescribeClusterResponse> {
     let refused = |error: ErrorCode, message: &'static str| {
-        Answer::Now(request.refused(error, Some(Str::from_static(message))))
+        HandlerResult::Now(request.refused(error, Some(Str::from_static(message))))
     };
     match request.endpoint_type {
         BROKERS => {}
@@ -64,6 +64,6 @@ pub(super) fn handle(
         },
         ..DescribeClusterResponse::default()
     };
-    PeerIdentity::answer(call.node, &request, &mut response);
-    Answer::Now(response)
+    PeerIdentity::add_to_response(call.node, &request, &mut response);
+    HandlerResult::Now(response)
 }

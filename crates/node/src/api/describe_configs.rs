@@ -3,7 +3,7 @@
 use super::configs::{BROKER_LOGGER, check_allowed};
 use super::support::Refusal;
 use crate::authorizer::Operation;
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::settings::{described_topic, layers};
 use headwater_metadata::config::{
     ConfigSpec, ConfigTable, DescribedConfig, Layers, describe_broker, describe_client_metrics,
@@ -22,26 +22,28 @@ use std::sync::Arc;
 
 /// The maximum number of configs in one response, enough for 10,000 topics. Repeating a topic costs the request a few
 /// bytes, but the response kilobytes.
-const CONFIGS_ANSWERED_MAX: usize = 400_000;
+const RESPONSE_CONFIGS_MAX: usize = 400_000;
 /// The maximum number of resources in one response. Resources with an error do not count toward the config limit.
-const RESOURCES_ANSWERED_MAX: usize = 100_000;
+const RESPONSE_RESOURCES_MAX: usize = 100_000;
 
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: DescribeConfigsRequest,
-) -> Answer<DescribeConfigsResponse> {
+) -> HandlerResult<DescribeConfigsResponse> {
     let known = |resource: &DescribeConfigsResource| {
         resource.resource_type == BROKER_LOGGER
             || ConfigResourceKind::from_code(resource.resource_type).is_some()
     };
     // As in Kafka, one unknown resource type fails the whole request.
     let all_known = request.resources.iter().all(known);
-    let told =
-        Told { synonyms: request.include_synonyms, documentation: request.include_documentation };
-    let mut room = CONFIGS_ANSWERED_MAX;
-    let results = request.resources.into_iter().take(RESOURCES_ANSWERED_MAX).map(|resource| {
+    let options = DescribeOptions {
+        synonyms: request.include_synonyms,
+        documentation: request.include_documentation,
+    };
+    let mut capacity = RESPONSE_CONFIGS_MAX;
+    let results = request.resources.into_iter().take(RESPONSE_RESOURCES_MAX).map(|resource| {
         let described = if all_known {
-            describe(call, &resource, told, &mut room)
+            describe(call, &resource, options, &mut capacity)
         } else {
             let text = "This most likely occurs because of a request being malformed by the \
                         client library or the message was sent to an incompatible broker. See the \
@@ -62,7 +64,7 @@ pub(super) fn handle(
             ..DescribeConfigsResult::default()
         }
     });
-    Answer::Now(DescribeConfigsResponse {
+    HandlerResult::Now(DescribeConfigsResponse {
         results: results.collect(),
         ..DescribeConfigsResponse::default()
     })
@@ -70,7 +72,7 @@ pub(super) fn handle(
 
 /// The optional details that the request wants for each config.
 #[derive(Clone, Copy)]
-struct Told {
+struct DescribeOptions {
     synonyms: bool,
     documentation: bool,
 }
@@ -78,14 +80,14 @@ struct Told {
 fn describe(
     call: &Call<'_>,
     resource: &DescribeConfigsResource,
-    told: Told,
-    room: &mut usize,
+    options: DescribeOptions,
+    capacity: &mut usize,
 ) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
     let kind = ConfigResourceKind::from_code(resource.resource_type);
     check_allowed(call, Operation::DescribeConfigs, kind, &resource.resource_name)?;
-    if *room == 0 {
+    if *capacity == 0 {
         let text = format!(
-            "The request asks for more than {CONFIGS_ANSWERED_MAX} configs; ask for less at a time."
+            "The request asks for more than {RESPONSE_CONFIGS_MAX} configs; ask for less at a time."
         );
         return Err((ErrorCode::PolicyViolation, Some(Str::from(text))));
     }
@@ -94,16 +96,20 @@ fn describe(
     let wanted =
         |config: &DescribedConfig| keys.as_ref().is_none_or(|keys| keys.contains(&*config.name));
     let all = match kind {
-        Some(kind) => all_of(call, kind, &resource.resource_name)?,
+        Some(kind) => resource_configs(call, kind, &resource.resource_name)?,
         None => loggers_of(call, &resource.resource_name)?,
     };
-    let configs: Vec<_> =
-        all.into_iter().filter(wanted).take(*room).map(|config| on_wire(config, told)).collect();
-    *room = room.saturating_sub(configs.len());
+    let configs: Vec<_> = all
+        .into_iter()
+        .filter(wanted)
+        .take(*capacity)
+        .map(|config| to_wire(config, options))
+        .collect();
+    *capacity = capacity.saturating_sub(configs.len());
     Ok(configs)
 }
 
-fn all_of(
+fn resource_configs(
     call: &Call<'_>,
     kind: ConfigResourceKind,
     name: &str,
@@ -122,7 +128,7 @@ fn all_of(
                 image.topic_named(name).ok_or((ErrorCode::UnknownTopicOrPartition, None))?;
             Ok(described_topic(layers, &topic.configs, topic.replication_factor()))
         }
-        ConfigResourceKind::Broker => brokers(call, layers, name),
+        ConfigResourceKind::Broker => broker_configs(call, layers, name),
         ConfigResourceKind::ClientMetrics if name.is_empty() => {
             invalid("Client metrics subscription name must not be empty")
         }
@@ -136,7 +142,7 @@ fn all_of(
 }
 
 /// The configs of this broker, or the cluster-wide defaults if the name is empty.
-fn brokers(
+fn broker_configs(
     call: &Call<'_>,
     layers: Layers<'_>,
     name: &str,
@@ -168,25 +174,25 @@ fn loggers_of(call: &Call<'_>, name: &str) -> Result<Vec<DescribedConfig>, Refus
     Err((ErrorCode::InvalidRequest, Some(Str::from(text))))
 }
 
-fn on_wire(config: DescribedConfig, told: Told) -> DescribeConfigsResourceResult {
-    let synonyms = if told.synonyms { config.synonyms } else { Vec::new() };
+fn to_wire(config: DescribedConfig, options: DescribeOptions) -> DescribeConfigsResourceResult {
+    let synonyms = if options.synonyms { config.synonyms } else { Vec::new() };
     DescribeConfigsResourceResult {
-        value: config.value.map(|value| known_value(&config.name, value)),
-        name: known_name(config.name),
+        value: config.value.map(|value| interned_value(&config.name, value)),
+        name: interned_name(config.name),
         read_only: config.read_only,
         config_source: config.source.code(),
         is_sensitive: config.sensitive,
         synonyms: synonyms
             .into_iter()
             .map(|synonym| DescribeConfigsSynonym {
-                value: synonym.value.map(|value| known_value(&synonym.name, value)),
-                name: known_name(synonym.name),
+                value: synonym.value.map(|value| interned_value(&synonym.name, value)),
+                name: interned_name(synonym.name),
                 source: synonym.source.code(),
                 ..DescribeConfigsSynonym::default()
             })
             .collect(),
         config_type: config.config_type.map_or(0, |kind| kind.code()),
-        documentation: config.documentation.filter(|_| told.documentation).map(Str::from_static),
+        documentation: config.documentation.filter(|_| options.documentation).map(Str::from_static),
         ..DescribeConfigsResourceResult::default()
     }
 }
@@ -198,12 +204,12 @@ fn spec_of(name: &str) -> Option<&'static ConfigSpec> {
 
 /// Uses the config table's static string if possible, so that a response for thousands of topics does not hold
 /// thousands of copies of the name.
-fn known_name(name: String) -> Str {
+fn interned_name(name: String) -> Str {
     spec_of(&name).map_or_else(|| Str::from(name), |spec| Str::from_static(spec.name))
 }
 
 /// Uses the table's static string if the value is the default, as most are.
-fn known_value(name: &str, value: String) -> Str {
+fn interned_value(name: &str, value: String) -> Str {
     match spec_of(name).and_then(ConfigSpec::default_text) {
         Some(default) if default == value => Str::from_static(default),
         _ => Str::from(value),

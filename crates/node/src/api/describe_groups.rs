@@ -1,8 +1,8 @@
 //! DescribeGroups: classic groups with their members.
 
 use crate::authorizer::{Operation, Resource};
-use crate::call::{Answer, Call};
-use crate::groups::{answer_to, ask_about};
+use crate::call::{Call, HandlerResult};
+use crate::groups::{response_of, send_to_groups};
 use headwater_group::internal::{Api, Response};
 use headwater_protocol::messages::describe_groups::{
     DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup,
@@ -12,22 +12,30 @@ use headwater_types::ErrorCode;
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: DescribeGroupsRequest,
-) -> Answer<DescribeGroupsResponse> {
+) -> HandlerResult<DescribeGroupsResponse> {
     let says_operations = request.include_authorized_operations;
     let api = |groups| {
         Api::DescribeGroups(DescribeGroupsRequest { groups, ..DescribeGroupsRequest::default() })
     };
-    ask_about(call, Operation::Describe, request.groups, api, described, move |call, mut groups| {
-        let known = groups.iter_mut().filter(|group| group.error_code == ErrorCode::None.code());
-        for group in known.filter(|_| says_operations) {
-            let resource = Resource::Group(&group.group_id);
-            let operations = call.authorized_operations(resource);
-            group.authorized_operations = operations;
-        }
-        DescribeGroupsResponse { groups, ..DescribeGroupsResponse::default() }
-    })
+    send_to_groups(
+        call,
+        Operation::Describe,
+        request.groups,
+        api,
+        described_groups,
+        move |call, mut groups| {
+            let known =
+                groups.iter_mut().filter(|group| group.error_code == ErrorCode::None.code());
+            for group in known.filter(|_| says_operations) {
+                let resource = Resource::Group(&group.group_id);
+                let operations = call.authorized_operations(resource);
+                group.authorized_operations = operations;
+            }
+            DescribeGroupsResponse { groups, ..DescribeGroupsResponse::default() }
+        },
+    )
 }
 
-fn described(response: Response) -> Vec<DescribedGroup> {
-    answer_to!(DescribeGroups)(response).map(|answer| answer.groups).unwrap_or_default()
+fn described_groups(response: Response) -> Vec<DescribedGroup> {
+    response_of!(DescribeGroups)(response).map(|answer| answer.groups).unwrap_or_default()
 }

@@ -3,9 +3,9 @@
 //! The work runs as a background job, because the sizes of unopened logs are read from disk.
 
 use crate::authorizer::Operation;
-use crate::call::{Answer, Call};
-use crate::folder::Folder;
+use crate::call::{Call, HandlerResult};
 use crate::partition::{FutureStatus, Partition};
+use crate::storage::log_dir::BrokerLogDir;
 use crate::waiting::after_job;
 use headwater_protocol::extension::{Compaction, WaitingProducer};
 use headwater_protocol::messages::describe_log_dirs::{
@@ -20,14 +20,14 @@ use std::sync::Arc;
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: DescribeLogDirsRequest,
-) -> Answer<DescribeLogDirsResponse> {
+) -> HandlerResult<DescribeLogDirsResponse> {
     if !call.allows_on_cluster(Operation::Describe) {
-        return Answer::Now(refused(ErrorCode::ClusterAuthorizationFailed));
+        return HandlerResult::Now(error_response(ErrorCode::ClusterAuthorizationFailed));
     }
-    let folders = call.node.folders().to_vec();
-    let is_cordoned = |folder| call.node.is_cordoned(folder, &call.view.settings);
-    let cordoned: Vec<bool> = folders.iter().map(is_cordoned).collect();
-    let partitions = wanted(call, &request);
+    let log_dirs = call.node.log_dirs().to_vec();
+    let is_cordoned = |log_dir| call.node.is_cordoned(log_dir, &call.view.settings);
+    let cordoned: Vec<bool> = log_dirs.iter().map(is_cordoned).collect();
+    let partitions = requested_partitions(call, &request);
     let now = call.now;
     let tells_compaction = call.api_version >= Compaction::FROM_VERSION;
     let mut response = DescribeLogDirsResponse::default();
@@ -36,16 +36,18 @@ pub(super) fn handle(
         WaitingProducer::add_all(&waiting, &mut response.unknown_tagged_fields);
     }
     let measure = move || {
-        let mut found: Vec<_> = folders.iter().map(|folder| Found::new(folder)).collect();
+        let mut found: Vec<_> =
+            log_dirs.iter().map(|log_dir| LogDirReplicas::new(log_dir)).collect();
         for partition in partitions {
-            let place_of = |one: &Arc<Folder>| folders.iter().position(|it| Arc::ptr_eq(it, one));
-            let place = place_of(&partition.folder());
-            if let Some(found) = place.and_then(|place| found.get_mut(place)) {
+            let place_of =
+                |one: &Arc<BrokerLogDir>| log_dirs.iter().position(|it| Arc::ptr_eq(it, one));
+            let index = place_of(&partition.log_dir());
+            if let Some(found) = index.and_then(|index| found.get_mut(index)) {
                 found.add(&partition, tells_compaction.then_some(now));
             }
             let Some(future) = partition.future() else { continue };
-            let place = place_of(&future.folder);
-            if let Some(found) = place.and_then(|place| found.get_mut(place)) {
+            let index = place_of(&future.folder);
+            if let Some(found) = index.and_then(|index| found.get_mut(index)) {
                 found.add_future(&partition, &future);
             }
         }
@@ -55,32 +57,34 @@ pub(super) fn handle(
             .map(|(found, is_cordoned)| DescribeLogDirsResult { is_cordoned, ..found.result() });
         DescribeLogDirsResponse { results: results.collect(), ..response }
     };
-    after_job(call, measure, |_, response| Answer::Now(response.unwrap_or_else(refused)))
+    after_job(call, measure, |_, response| {
+        HandlerResult::Now(response.unwrap_or_else(error_response))
+    })
 }
 
 /// The partitions held here that the request asks for, each once.
-fn wanted(call: &Call<'_>, request: &DescribeLogDirsRequest) -> Vec<Arc<Partition>> {
+fn requested_partitions(call: &Call<'_>, request: &DescribeLogDirsRequest) -> Vec<Arc<Partition>> {
     let held = &call.view.partitions;
     let Some(topics) = &request.topics else { return held.values().map(Arc::clone).collect() };
     let mut keys = BTreeSet::new();
     for topic in topics {
         let Some(id) = call.view.image.topic_id(&topic.topic) else { continue };
         let indexes = topic.partitions.iter().map(|&index| PartitionIndex(index));
-        let asked = indexes.map(|partition| TopicPartition { topic: id, partition });
-        keys.extend(asked.filter(|key| held.contains_key(key)));
+        let requested = indexes.map(|partition| TopicPartition { topic: id, partition });
+        keys.extend(requested.filter(|key| held.contains_key(key)));
     }
     keys.into_iter().filter_map(|key| held.get(&key)).map(Arc::clone).collect()
 }
 
 /// The replicas found in one log directory.
-struct Found<'a> {
-    folder: &'a Folder,
+struct LogDirReplicas<'a> {
+    log_dir: &'a BrokerLogDir,
     topics: BTreeMap<Arc<str>, Vec<DescribeLogDirsPartition>>,
 }
 
-impl<'a> Found<'a> {
-    fn new(folder: &'a Folder) -> Self {
-        Self { folder, topics: BTreeMap::new() }
+impl<'a> LogDirReplicas<'a> {
+    fn new(log_dir: &'a BrokerLogDir) -> Self {
+        Self { log_dir, topics: BTreeMap::new() }
     }
 
     /// Adds a partition, unless it is offline, because Kafka does not list those. `now` is set if the response can
@@ -106,8 +110,8 @@ impl<'a> Found<'a> {
     }
 
     fn result(self) -> DescribeLogDirsResult {
-        let log_dir = Str::from(self.folder.path().to_string_lossy().into_owned());
-        if self.folder.has_failed() {
+        let log_dir = Str::from(self.log_dir.path().to_string_lossy().into_owned());
+        if self.log_dir.has_failed() {
             return DescribeLogDirsResult {
                 error_code: ErrorCode::KafkaStorageError.code(),
                 log_dir,
@@ -121,7 +125,7 @@ impl<'a> Found<'a> {
         });
         let topics = topics.collect();
         let bytes = |n: u64| i64::try_from(n).unwrap_or(i64::MAX);
-        match self.folder.log_folder().space() {
+        match self.log_dir.storage().space() {
             Ok(space) => DescribeLogDirsResult {
                 log_dir,
                 topics,
@@ -148,6 +152,6 @@ fn entry(partition: &Partition, size_bytes: u64) -> DescribeLogDirsPartition {
     }
 }
 
-fn refused(error: ErrorCode) -> DescribeLogDirsResponse {
+fn error_response(error: ErrorCode) -> DescribeLogDirsResponse {
     DescribeLogDirsResponse { error_code: error.code(), ..DescribeLogDirsResponse::default() }
 }

@@ -1,11 +1,11 @@
 //! DescribeProducers: the active producers of partitions (KIP-664).
 
-use super::opening::once_open;
+use super::opening::when_open;
 use super::support::{
-    ANSWERED_MAX, NOT_HOSTED, Refusal, TOPIC_NOT_ALLOWED, refusal_of, refusal_of_size,
+    NOT_HOSTED, RESPONSE_ITEMS_MAX, Refusal, TOPIC_NOT_ALLOWED, refusal_of, refusal_of_size,
 };
 use crate::authorizer::Operation;
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::error::code_of;
 use headwater_log::ActiveProducer;
 use headwater_metadata::decide::check_topic_name;
@@ -17,39 +17,41 @@ use headwater_types::{ErrorCode, LeaderEpoch};
 use std::collections::BTreeSet;
 
 /// The maximum number of producers in one response. A partition may have many, and a request may name many partitions.
-const PRODUCERS_ANSWERED_MAX: usize = 500_000;
+const RESPONSE_PRODUCERS_MAX: usize = 500_000;
 
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: DescribeProducersRequest,
-) -> Answer<DescribeProducersResponse> {
-    let asked = request
+) -> HandlerResult<DescribeProducersResponse> {
+    let requested = request
         .topics
         .iter()
         .flat_map(|topic| topic.partition_indexes.iter().map(move |&index| (&*topic.name, index)));
-    let unopened = call.unopened(Some(Operation::Read), asked.take(ANSWERED_MAX));
-    once_open(call, unopened, move |call| answer(call, request))
+    let unopened = call.unopened(Some(Operation::Read), requested.take(RESPONSE_ITEMS_MAX));
+    when_open(call, unopened, move |call| respond(call, request))
 }
 
-fn answer(
+fn respond(
     call: &mut Call<'_>,
     request: DescribeProducersRequest,
-) -> Answer<DescribeProducersResponse> {
+) -> HandlerResult<DescribeProducersResponse> {
     let partitions = request.topics.iter().map(|topic| topic.partition_indexes.len()).sum();
     let too_many = refusal_of_size(partitions);
-    let mut room = PRODUCERS_ANSWERED_MAX;
+    let mut capacity = RESPONSE_PRODUCERS_MAX;
     let mut described = BTreeSet::new();
-    let topics = request.topics.into_iter().take(ANSWERED_MAX).map(|topic| {
+    let topics = request.topics.into_iter().take(RESPONSE_ITEMS_MAX).map(|topic| {
         let refusal = too_many.clone().or_else(|| check_topic(call, &topic.name).err());
         let mut partitions = Vec::new();
         for index in topic.partition_indexes {
             // Describe a repeated partition only once.
-            if described.len() >= ANSWERED_MAX || !described.insert((topic.name.clone(), index)) {
+            if described.len() >= RESPONSE_ITEMS_MAX
+                || !described.insert((topic.name.clone(), index))
+            {
                 continue;
             }
             let found = match &refusal {
                 Some(refusal) => Err(refusal.clone()),
-                None => producers_of(call, &topic.name, index, &mut room),
+                None => producers_of(call, &topic.name, index, &mut capacity),
             };
             let (error_code, error_message, active_producers) = match found {
                 Ok(producers) => (ErrorCode::None.code(), None, producers),
@@ -65,7 +67,7 @@ fn answer(
         }
         TopicResponse { name: topic.name, partitions, ..TopicResponse::default() }
     });
-    Answer::Now(DescribeProducersResponse {
+    HandlerResult::Now(DescribeProducersResponse {
         topics: topics.collect(),
         ..DescribeProducersResponse::default()
     })
@@ -86,14 +88,14 @@ fn producers_of(
     call: &Call<'_>,
     topic: &str,
     index: i32,
-    room: &mut usize,
+    capacity: &mut usize,
 ) -> Result<Vec<ProducerState>, Refusal> {
-    let partition = call.held_partition(topic, index).map_err(|error| (error, None))?;
+    let partition = call.hosted_partition(topic, index).map_err(|error| (error, None))?;
     let producers = partition
         .with_log(LeaderEpoch::NONE, call.now, |view| view.log.active_producers())
         .map_err(|error| (code_of(&error), None))?;
-    let states: Vec<_> = producers.iter().take(*room).map(state).collect();
-    *room = room.saturating_sub(states.len());
+    let states: Vec<_> = producers.iter().take(*capacity).map(state).collect();
+    *capacity = capacity.saturating_sub(states.len());
     Ok(states)
 }
 

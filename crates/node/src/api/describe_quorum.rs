@@ -2,7 +2,7 @@
 
 use super::support::{CLUSTER_NOT_ALLOWED, NOT_HOSTED, outcome};
 use crate::authorizer::Operation;
-use crate::call::{Answer, AwaitCommand, Call};
+use crate::call::{AwaitCommand, Call, HandlerResult};
 use crate::quorum::{QuorumReplica, QuorumStatus};
 use crate::topic_name::METADATA_TOPIC;
 use headwater_metadata::command::{Command, CommandReply, MemberProgress, QuorumProgress};
@@ -20,27 +20,27 @@ const METADATA_PARTITION: i32 = 0;
 /// First version that reports the voters' directory ids and endpoints (KIP-853).
 const NAMES_DIRECTORIES_FROM: i16 = 2;
 /// The maximum number of unknown topics in a response, and of partitions for each.
-const TOLD_MAX: usize = 100;
+const UNKNOWN_LISTED_MAX: usize = 100;
 /// How long the leader may take to answer.
 const LEADER_WAIT_MS: i64 = 5_000;
 
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: DescribeQuorumRequest,
-) -> Answer<DescribeQuorumResponse> {
+) -> HandlerResult<DescribeQuorumResponse> {
     if !call.allows_on_cluster(Operation::Describe) {
         let error = ErrorCode::ClusterAuthorizationFailed;
-        return Answer::Now(request.refused(error, Some(CLUSTER_NOT_ALLOWED)));
+        return HandlerResult::Now(request.refused(error, Some(CLUSTER_NOT_ALLOWED)));
     }
     let [topic] = request.topics.as_slice() else {
-        return Answer::Now(not_hosted(request.topics));
+        return HandlerResult::Now(not_hosted(request.topics));
     };
     if !is_metadata_log(topic) {
-        return Answer::Now(not_hosted(request.topics));
+        return HandlerResult::Now(not_hosted(request.topics));
     }
     let status = call.node.quorum();
     if status.leader.is_none() || call.view.image.members().next().is_none() {
-        return Answer::Now(describe(call, &request, &status));
+        return HandlerResult::Now(describe(call, &request, &status));
     }
     // Only the leader knows the other members' progress.
     call.command(Command::DescribeQuorum);
@@ -157,11 +157,11 @@ fn nodes(status: &QuorumStatus) -> Vec<Node> {
 
 /// Reports every requested partition as unknown, because the request must name the metadata log and nothing else.
 fn not_hosted(topics: Vec<TopicData>) -> DescribeQuorumResponse {
-    let topics = topics.into_iter().take(TOLD_MAX).map(|topic| ResponseTopicData {
+    let topics = topics.into_iter().take(UNKNOWN_LISTED_MAX).map(|topic| ResponseTopicData {
         partitions: topic
             .partitions
             .iter()
-            .take(TOLD_MAX)
+            .take(UNKNOWN_LISTED_MAX)
             .map(|partition| ResponsePartitionData {
                 partition_index: partition.partition_index,
                 error_code: ErrorCode::UnknownTopicOrPartition.code(),

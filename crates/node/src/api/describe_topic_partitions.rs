@@ -3,7 +3,7 @@
 //! A response holds a bounded number of partitions. If there are more, its cursor says where the next page begins.
 
 use crate::authorizer::{Operation, Resource};
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::topic_name::{is_internal, is_valid_topic_name};
 use headwater_metadata::image::{PartitionImage, TopicImage};
 use headwater_protocol::Refuse;
@@ -16,12 +16,12 @@ use headwater_types::{BrokerId, ErrorCode, PartitionIndex, TopicId};
 use std::collections::BTreeSet;
 
 /// Kafka's value for omitted authorized operations.
-const OPERATIONS_NOT_ASKED: i32 = i32::MIN;
+const AUTHORIZED_OPERATIONS_OMITTED: i32 = i32::MIN;
 
 pub(super) fn handle(
     call: &mut Call<'_>,
     mut request: DescribeTopicPartitionsRequest,
-) -> Answer<DescribeTopicPartitionsResponse> {
+) -> HandlerResult<DescribeTopicPartitionsResponse> {
     let image = &call.view.image;
     let (first_topic, first_partition) = match &request.cursor {
         Some(cursor) => (cursor.topic_name.clone(), cursor.partition_index),
@@ -31,13 +31,14 @@ pub(super) fn handle(
         let listed = request.topics.iter().any(|topic| topic.name == cursor.topic_name);
         cursor.partition_index < 0 || (!request.topics.is_empty() && !listed)
     };
-    let room = call.view.settings.max_request_partitions;
-    let asked = usize::try_from(request.response_partition_limit).unwrap_or(0);
-    let mut page = Page { topics: Vec::new(), room: room.min(asked).max(1), next: None };
+    let capacity = call.view.settings.max_request_partitions;
+    let requested = usize::try_from(request.response_partition_limit).unwrap_or(0);
+    let mut page =
+        Page { topics: Vec::new(), capacity: capacity.min(requested).max(1), next: None };
     if request.cursor.as_ref().is_some_and(is_misplaced) {
         // Kafka reports this error on every topic.
-        request.topics.truncate(room.max(1));
-        return Answer::Now(request.refused(ErrorCode::InvalidRequest, None));
+        request.topics.truncate(capacity.max(1));
+        return HandlerResult::Now(request.refused(ErrorCode::InvalidRequest, None));
     }
     if request.topics.is_empty() {
         let topics = image.topics_by_name_from(&first_topic);
@@ -49,7 +50,7 @@ pub(super) fn handle(
                 break;
             }
         }
-        return Answer::Now(page.response());
+        return HandlerResult::Now(page.response());
     }
     let named: BTreeSet<Str> = request.topics.into_iter().map(|topic| topic.name).collect();
     for name in named.range(first_topic.clone()..) {
@@ -66,14 +67,14 @@ pub(super) fn handle(
             break;
         }
     }
-    Answer::Now(page.response())
+    HandlerResult::Now(page.response())
 }
 
 /// The response page that is being built.
 struct Page {
     topics: Vec<DescribeTopicPartitionsResponseTopic>,
     /// How many partitions still fit.
-    room: usize,
+    capacity: usize,
     /// Where the next page begins, once this one is full.
     next: Option<Cursor>,
 }
@@ -86,13 +87,13 @@ impl Page {
         }
         let count = i32::try_from(topic.partition_count()).unwrap_or(i32::MAX);
         let partitions: Vec<_> = (from.min(count)..count)
-            .take(self.room)
+            .take(self.capacity)
             .filter_map(|index| {
                 let partition = topic.partition(PartitionIndex(index))?;
-                Some(described(call, index, partition))
+                Some(describe_partition(call, index, partition))
             })
             .collect();
-        self.room = self.room.saturating_sub(partitions.len());
+        self.capacity = self.capacity.saturating_sub(partitions.len());
         let next = partitions.last().map_or(count, |last| last.partition_index.saturating_add(1));
         let complete = next >= count;
         if !complete {
@@ -115,13 +116,13 @@ impl Page {
         if self.is_full_before(name) {
             return false;
         }
-        self.room = self.room.saturating_sub(1);
+        self.capacity = self.capacity.saturating_sub(1);
         self.topics.push(DescribeTopicPartitionsResponseTopic {
             error_code: error.code(),
             name: Some(name.clone()),
             topic_id: TopicId::ZERO,
             topic_authorized_operations: match error {
-                ErrorCode::TopicAuthorizationFailed => OPERATIONS_NOT_ASKED,
+                ErrorCode::TopicAuthorizationFailed => AUTHORIZED_OPERATIONS_OMITTED,
                 _ => {
                     let resource = Resource::Topic(name);
                     call.authorized_operations(resource)
@@ -133,10 +134,10 @@ impl Page {
     }
 
     fn is_full_before(&mut self, name: &str) -> bool {
-        if self.room == 0 {
+        if self.capacity == 0 {
             self.set_next(name, 0);
         }
-        self.room == 0
+        self.capacity == 0
     }
 
     fn set_next(&mut self, name: &str, partition_index: i32) {
@@ -153,7 +154,7 @@ impl Page {
     }
 }
 
-fn described(
+fn describe_partition(
     call: &Call<'_>,
     index: i32,
     partition: &PartitionImage,

@@ -1,8 +1,8 @@
 //! DescribeUserScramCredentials (KIP-554): the mechanisms and iterations of users, never their keys.
 
-use super::support::{ANSWERED_MAX, CLUSTER_NOT_ALLOWED, repeated};
+use super::support::{CLUSTER_NOT_ALLOWED, RESPONSE_ITEMS_MAX, repeated};
 use crate::authorizer::Operation;
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::describe_user_scram_credentials::{
     CredentialInfo, DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
@@ -16,13 +16,13 @@ use std::collections::BTreeSet;
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: DescribeUserScramCredentialsRequest,
-) -> Answer<DescribeUserScramCredentialsResponse> {
+) -> HandlerResult<DescribeUserScramCredentialsResponse> {
     if !call.allows_on_cluster(Operation::Describe) {
         let error = ErrorCode::ClusterAuthorizationFailed;
-        return Answer::Now(request.refused(error, Some(CLUSTER_NOT_ALLOWED)));
+        return HandlerResult::Now(request.refused(error, Some(CLUSTER_NOT_ALLOWED)));
     }
     let users = request.users.unwrap_or_default();
-    let names = || users.iter().take(ANSWERED_MAX).map(|user| user.name.clone());
+    let names = || users.iter().take(RESPONSE_ITEMS_MAX).map(|user| user.name.clone());
     let twice = repeated(names());
     let image = &call.view.image;
     let each: BTreeSet<Str> = match users.is_empty() {
@@ -59,7 +59,7 @@ pub(super) fn handle(
             ..DescribeUserScramCredentialsResult::default()
         }
     });
-    Answer::Now(DescribeUserScramCredentialsResponse {
+    HandlerResult::Now(DescribeUserScramCredentialsResponse {
         results: results.collect(),
         ..DescribeUserScramCredentialsResponse::default()
     })

@@ -2,10 +2,11 @@
 //! leader.
 
 use super::support::{
-    ANSWERED_MAX, CLUSTER_NOT_ALLOWED, Refusal, outcome, refusal_of, refusal_of_size, told,
+    CLUSTER_NOT_ALLOWED, RESPONSE_ITEMS_MAX, Refusal, code_and_message, outcome, refusal_of,
+    refusal_of_size,
 };
 use crate::authorizer::Operation;
-use crate::call::{Answer, AwaitCommand, Call};
+use crate::call::{AwaitCommand, Call, HandlerResult};
 use headwater_metadata::command::{Command, CommandReply, ElectLeaders, ElectionType, ItemResult};
 use headwater_protocol::messages::elect_leaders::{
     ElectLeadersRequest, ElectLeadersResponse, PartitionResult, ReplicaElectionResult,
@@ -18,17 +19,17 @@ use std::collections::BTreeMap;
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: ElectLeadersRequest,
-) -> Answer<ElectLeadersResponse> {
+) -> HandlerResult<ElectLeadersResponse> {
     let named = request.topic_partitions.as_deref().unwrap_or_default();
     let election = match parse(call, &request, named) {
         Ok(election) => election,
-        Err(refusal) => return Answer::Now(refused(call, named, &refusal)),
+        Err(refusal) => return HandlerResult::Now(error_response(call, named, &refusal)),
     };
-    let mut results: Vec<_> = named.iter().map(|topic| of_topic(call, topic)).collect();
-    let known = named.iter().flat_map(|topic| known(call, topic));
+    let mut results: Vec<_> = named.iter().map(|topic| initial_results(call, topic)).collect();
+    let known = named.iter().flat_map(|topic| existing_partitions(call, topic));
     let partitions = request.topic_partitions.as_ref().map(|_| known.collect::<Vec<_>>());
     if partitions.as_ref().is_some_and(Vec::is_empty) {
-        return Answer::Now(response(results));
+        return HandlerResult::Now(response(results));
     }
     let are_named = partitions.is_some();
     call.command(Command::ElectLeaders(ElectLeaders { election, partitions }));
@@ -39,12 +40,13 @@ pub(super) fn handle(
             _ => None,
         });
         let elected = elected.map_err(refusal_of);
-        let error_code = elected.as_ref().err().map_or(0, |(error, _)| code_of_whole(call, *error));
+        let error_code =
+            elected.as_ref().err().map_or(0, |(error, _)| top_level_code(call, *error));
         let results = match elected {
-            Ok(elected) if !are_named => of_all(call, elected),
+            Ok(elected) if !are_named => results_for_all_topics(call, elected),
             elected => {
                 let mut results = std::mem::take(&mut results);
-                tell(&mut results, elected);
+                apply_results(&mut results, elected);
                 results
             }
         };
@@ -57,7 +59,7 @@ fn response(replica_election_results: Vec<ReplicaElectionResult>) -> ElectLeader
 }
 
 /// The top-level error code. Version 0 has only per-partition errors.
-fn code_of_whole(call: &Call<'_>, error: ErrorCode) -> i16 {
+fn top_level_code(call: &Call<'_>, error: ErrorCode) -> i16 {
     if call.api_version == 0 { 0 } else { error.code() }
 }
 
@@ -87,19 +89,23 @@ fn parse(
 }
 
 /// A response with the same error for every requested partition.
-fn refused(call: &Call<'_>, named: &[TopicPartitions], refusal: &Refusal) -> ElectLeadersResponse {
-    let topics = named.iter().take(ANSWERED_MAX).map(|topic| ReplicaElectionResult {
+fn error_response(
+    call: &Call<'_>,
+    named: &[TopicPartitions],
+    refusal: &Refusal,
+) -> ElectLeadersResponse {
+    let topics = named.iter().take(RESPONSE_ITEMS_MAX).map(|topic| ReplicaElectionResult {
         topic: topic.topic.clone(),
         partition_result: topic
             .partitions
             .iter()
-            .take(ANSWERED_MAX)
+            .take(RESPONSE_ITEMS_MAX)
             .map(|index| result(*index, refusal.clone()))
             .collect(),
         ..ReplicaElectionResult::default()
     });
     ElectLeadersResponse {
-        error_code: code_of_whole(call, refusal.0),
+        error_code: top_level_code(call, refusal.0),
         replica_election_results: topics.collect(),
         ..ElectLeadersResponse::default()
     }
@@ -107,33 +113,33 @@ fn refused(call: &Call<'_>, named: &[TopicPartitions], refusal: &Refusal) -> Ele
 
 /// The initial results for a topic. Unknown partitions get their error here, and those that go to the controller have
 /// none yet.
-fn of_topic(call: &Call<'_>, asked: &TopicPartitions) -> ReplicaElectionResult {
-    let topic = call.view.image.topic_named(&asked.topic);
-    let partitions = asked.partitions.iter().map(|&index| {
+fn initial_results(call: &Call<'_>, requested: &TopicPartitions) -> ReplicaElectionResult {
+    let topic = call.view.image.topic_named(&requested.topic);
+    let partitions = requested.partitions.iter().map(|&index| {
         let text = match topic.map(|topic| topic.partition(PartitionIndex(index)).is_some()) {
-            None => format!("No such topic as {}", asked.topic),
-            Some(false) => format!("No such partition as {}-{index}", asked.topic),
+            None => format!("No such topic as {}", requested.topic),
+            Some(false) => format!("No such partition as {}-{index}", requested.topic),
             Some(true) => return result(index, (ErrorCode::None, None)),
         };
         result(index, (ErrorCode::UnknownTopicOrPartition, Some(text.into())))
     });
     ReplicaElectionResult {
-        topic: asked.topic.clone(),
+        topic: requested.topic.clone(),
         partition_result: partitions.collect(),
         ..ReplicaElectionResult::default()
     }
 }
 
 /// Those of the named partitions that exist, in their order.
-fn known(call: &Call<'_>, asked: &TopicPartitions) -> Vec<TopicPartition> {
-    let Some(topic) = call.view.image.topic_named(&asked.topic) else { return Vec::new() };
-    let indexes = asked.partitions.iter().copied().map(PartitionIndex);
+fn existing_partitions(call: &Call<'_>, requested: &TopicPartitions) -> Vec<TopicPartition> {
+    let Some(topic) = call.view.image.topic_named(&requested.topic) else { return Vec::new() };
+    let indexes = requested.partitions.iter().copied().map(PartitionIndex);
     let known = indexes.filter(|index| topic.partition(*index).is_some());
     known.map(|partition| TopicPartition { topic: topic.id, partition }).collect()
 }
 
 /// Fills in the controller's result for each partition that has no error yet, or the error of the whole command.
-fn tell(
+fn apply_results(
     results: &mut [ReplicaElectionResult],
     elected: Result<Vec<(TopicPartition, ItemResult<()>)>, Refusal>,
 ) {
@@ -143,20 +149,23 @@ fn tell(
         Ok(elected) => (elected, (ErrorCode::UnknownServerError, None)),
         Err(refusal) => (Vec::new(), refusal),
     };
-    let mut outcomes = elected.into_iter().map(|(_, outcome)| told(outcome));
+    let mut outcomes = elected.into_iter().map(|(_, outcome)| code_and_message(outcome));
     for one in open {
         *one = result(one.partition_id, outcomes.next().unwrap_or_else(|| refusal.clone()));
     }
 }
 
 /// Every topic, and those of its partitions that needed an election.
-fn of_all(
+fn results_for_all_topics(
     call: &Call<'_>,
     elected: Vec<(TopicPartition, ItemResult<()>)>,
 ) -> Vec<ReplicaElectionResult> {
     let mut by_topic: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for (place, outcome) in elected {
-        by_topic.entry(place.topic).or_default().push(result(place.partition.0, told(outcome)));
+    for (topic_partition, outcome) in elected {
+        by_topic
+            .entry(topic_partition.topic)
+            .or_default()
+            .push(result(topic_partition.partition.0, code_and_message(outcome)));
     }
     let topics = call.view.image.topics_by_name().map(|topic| {
         let partition_result = by_topic.remove(&topic.id).unwrap_or_default();

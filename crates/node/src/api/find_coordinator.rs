@@ -4,7 +4,7 @@
 
 use super::support::{controller_deadline, outcome};
 use crate::authorizer::{Operation, Resource};
-use crate::call::{Answer, AwaitCommand, Call};
+use crate::call::{AwaitCommand, Call, HandlerResult};
 use crate::coordinators::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, internal_topic, leader_of};
 use headwater_metadata::command::{Command, CommandReply, CreateTopics};
 use headwater_metadata::decide::SHARE_STATE_TOPIC;
@@ -15,7 +15,7 @@ use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, TopicId};
 
 /// First version with several keys in one request (KIP-699).
-const SEVERAL_FROM: i16 = 4;
+const BATCHED_FROM: i16 = 4;
 /// First version that knows share coordinators (KIP-932).
 const SHARE_FROM: i16 = 6;
 /// Kafka's coordinator key types.
@@ -26,8 +26,8 @@ const SHARE: i8 = 2;
 pub(super) fn handle(
     call: &mut Call<'_>,
     mut request: FindCoordinatorRequest,
-) -> Answer<FindCoordinatorResponse> {
-    let keys = match call.api_version >= SEVERAL_FROM {
+) -> HandlerResult<FindCoordinatorResponse> {
+    let keys = match call.api_version >= BATCHED_FROM {
         true => std::mem::take(&mut request.coordinator_keys),
         false => vec![std::mem::take(&mut request.key)],
     };
@@ -39,7 +39,7 @@ pub(super) fn handle(
         .filter(|name| image.topic_named(name).is_none());
     let Some(topic) = missing.and_then(|name| internal_topic(name, call.node.server(), image))
     else {
-        return Answer::Now(answer(call, key_type, keys));
+        return HandlerResult::Now(build_response(call, key_type, keys));
     };
     let command = CreateTopics { topics: vec![topic], validate_only: false };
     call.command(Command::CreateTopics(command));
@@ -50,13 +50,13 @@ pub(super) fn handle(
             CommandReply::TopicsCreated(_) => Some(()),
             _ => None,
         });
-        answer(call, key_type, keys.take().unwrap_or_default())
+        build_response(call, key_type, keys.take().unwrap_or_default())
     })
 }
 
-fn answer(call: &Call<'_>, key_type: i8, keys: Vec<Str>) -> FindCoordinatorResponse {
+fn build_response(call: &Call<'_>, key_type: i8, keys: Vec<Str>) -> FindCoordinatorResponse {
     let mut coordinators = keys.into_iter().map(|key| coordinator(call, key_type, key));
-    if call.api_version >= SEVERAL_FROM {
+    if call.api_version >= BATCHED_FROM {
         let coordinators = coordinators.collect();
         return FindCoordinatorResponse { coordinators, ..FindCoordinatorResponse::default() };
     }

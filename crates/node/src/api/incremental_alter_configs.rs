@@ -1,9 +1,9 @@
 //! IncrementalAlterConfigs: sets, deletes, appends to and subtracts from single configs (KIP-339).
 
-use super::configs::{AlteredResource, check_allowed, sort_out};
-use super::support::{ANSWERED_MAX, Refusal, controller_deadline, refusal_of_size, repeated};
+use super::configs::{AlteredResource, check_allowed, preprocess};
+use super::support::{RESPONSE_ITEMS_MAX, Refusal, controller_deadline, refusal_of_size, repeated};
 use crate::authorizer::Operation;
-use crate::call::{Answer, AwaitCommand, Call};
+use crate::call::{AwaitCommand, Call, HandlerResult};
 use headwater_metadata::command::{Command, ConfigChange, ConfigOp, IncrementalAlterConfigs};
 use headwater_protocol::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterConfigsResourceResponse, IncrementalAlterConfigsRequest,
@@ -15,20 +15,20 @@ use headwater_types::ErrorCode;
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: IncrementalAlterConfigsRequest,
-) -> Answer<IncrementalAlterConfigsResponse> {
+) -> HandlerResult<IncrementalAlterConfigsResponse> {
     let configs = request.resources.iter().map(|one| one.configs.len()).sum();
     if let Some(refusal) = refusal_of_size(request.resources.len().max(configs)) {
-        let resources = request.resources.into_iter().take(ANSWERED_MAX);
+        let resources = request.resources.into_iter().take(RESPONSE_ITEMS_MAX);
         let refusals = resources.map(|one| (one.resource_type, one.resource_name, refusal.clone()));
-        return Answer::Now(response(refusals.collect()));
+        return HandlerResult::Now(response(refusals.collect()));
     }
     let twice = repeated(
         request.resources.iter().map(|one| (one.resource_type, one.resource_name.clone())),
     );
-    let resources = request.resources.into_iter().map(altered).collect();
-    let mut sorted = sort_out(call, resources, &twice, check_loggers);
+    let resources = request.resources.into_iter().map(parse_resource).collect();
+    let mut sorted = preprocess(call, resources, &twice, check_loggers);
     if sorted.changes.is_empty() {
-        return Answer::Now(response(sorted.refusals));
+        return HandlerResult::Now(response(sorted.refusals));
     }
     call.command(Command::IncrementalAlterConfigs(IncrementalAlterConfigs {
         resources: std::mem::take(&mut sorted.changes),
@@ -37,7 +37,7 @@ pub(super) fn handle(
     AwaitCommand::park(controller_deadline(call), move |_call, wake| response(sorted.finish(wake)))
 }
 
-fn altered(resource: AlterConfigsResource) -> AlteredResource {
+fn parse_resource(resource: AlterConfigsResource) -> AlteredResource {
     let changes = resource.configs.into_iter().map(|config| {
         let op = ConfigOp::from_code(config.config_operation).ok_or_else(|| {
             let text = format!("Unknown operations type {}", config.config_operation);

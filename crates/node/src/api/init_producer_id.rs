@@ -2,11 +2,11 @@
 
 use super::support::coordinator_error;
 use crate::authorizer::{Operation, Resource};
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
+use crate::clients::producer_ids::Allocation;
 use crate::node::Node;
 use crate::outbox::Wake;
 use crate::parked::{Parked, Progress};
-use crate::producer_ids::Drawn;
 use crate::transactions::change;
 use headwater_metadata::command::{AllocateProducerIds, Command, CommandReply};
 use headwater_metadata::internal::OpenReply;
@@ -29,17 +29,19 @@ const FENCED_FROM: i16 = 4;
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: InitProducerIdRequest,
-) -> Answer<InitProducerIdResponse> {
+) -> HandlerResult<InitProducerIdResponse> {
     let named = Producer::new(request.producer_id, request.producer_epoch);
     if let Some(error) = refusal(call, request.transactional_id.as_deref(), named) {
-        return answer(call, Err(error));
+        return respond(call, Err(error));
     }
     let Some(id) = request.transactional_id else {
-        return with_id(call, |call, drawn| answer(call, drawn.map(|id| Producer::new(id.0, 0))));
+        return with_id(call, |call, allocation| {
+            respond(call, allocation.map(|id| Producer::new(id.0, 0)))
+        });
     };
     let expected = (named.id != ProducerId::NONE).then_some(named);
     let init = Change::Init { timeout_ms: request.transaction_timeout_ms, expected };
-    change_with_stock(call, id, init, answer)
+    change_with_id_block(call, id, init, respond)
 }
 
 fn refusal(call: &Call<'_>, id: Option<&str>, named: Producer) -> Option<ErrorCode> {
@@ -54,12 +56,12 @@ fn refusal(call: &Call<'_>, id: Option<&str>, named: Producer) -> Option<ErrorCo
     }
 }
 
-fn answer(
+fn respond(
     call: &mut Call<'_>,
     outcome: Result<Producer, ErrorCode>,
-) -> Answer<InitProducerIdResponse> {
+) -> HandlerResult<InitProducerIdResponse> {
     let producer = outcome.unwrap_or(Producer::new(-1, -1));
-    Answer::Now(InitProducerIdResponse {
+    HandlerResult::Now(InitProducerIdResponse {
         error_code: coordinator_error(outcome.err(), call.api_version < FENCED_FROM).code(),
         producer_id: producer.id.0,
         producer_epoch: producer.epoch.0,
@@ -69,33 +71,33 @@ fn answer(
 
 /// Submits a change that may need a new producer id. The coordinator cannot wait for one, so if it rejects the change
 /// for lack of an id, the request waits for the next block and retries.
-pub(super) fn change_with_stock<T: 'static>(
+pub(super) fn change_with_id_block<T: 'static>(
     call: &mut Call<'_>,
     id: Str,
-    asked: Change,
-    finish: fn(&mut Call<'_>, Result<Producer, ErrorCode>) -> Answer<T>,
-) -> Answer<T> {
-    change(call, id.clone(), asked.clone(), move |call, outcome| {
+    requested: Change,
+    finish: fn(&mut Call<'_>, Result<Producer, ErrorCode>) -> HandlerResult<T>,
+) -> HandlerResult<T> {
+    change(call, id.clone(), requested.clone(), move |call, outcome| {
         if outcome != Err(ErrorCode::CoordinatorLoadInProgress)
-            || !call.node.clients.producer_ids.is_missed()
+            || !call.node.clients.producer_ids.needs_block()
         {
             return finish(call, outcome);
         }
-        with_id(call, move |call, _| change(call, id, asked, finish))
+        with_id(call, move |call, _| change(call, id, requested, finish))
     })
 }
 
 /// Calls `then` with a new producer id, or with the reason why there is none.
 fn with_id<T: 'static>(
     call: &mut Call<'_>,
-    then: impl FnOnce(&mut Call<'_>, Result<ProducerId, ErrorCode>) -> Answer<T> + Send + 'static,
-) -> Answer<T> {
-    let wait_ms = match draw(call) {
-        Drawn::Id(id) => return then(call, Ok(id)),
-        Drawn::AskForBlock => BLOCK_WAIT_MS,
-        Drawn::Wait => OTHERS_BLOCK_WAIT_MS,
+    then: impl FnOnce(&mut Call<'_>, Result<ProducerId, ErrorCode>) -> HandlerResult<T> + Send + 'static,
+) -> HandlerResult<T> {
+    let wait_ms = match allocate_id(call) {
+        Allocation::Id(id) => return then(call, Ok(id)),
+        Allocation::RequestBlock => BLOCK_WAIT_MS,
+        Allocation::Wait => OTHERS_BLOCK_WAIT_MS,
     };
-    Answer::Later {
+    HandlerResult::Later {
         parked: Box::new(AwaitBlock(Some(Box::new(then)))),
         deadline_ms: Some(call.now.deadline_after(wait_ms)),
     }
@@ -103,28 +105,33 @@ fn with_id<T: 'static>(
 
 /// A sender that may write to any topic may do so idempotently (KIP-679).
 fn may_be_idempotent(call: &Call<'_>) -> bool {
-    call.has_cluster_right(Operation::IdempotentWrite) || call.may_write_some_topic()
+    call.has_cluster_permission(Operation::IdempotentWrite) || call.may_write_some_topic()
 }
 
 /// Takes the next producer id. If none is left, this request is woken when a new block arrives.
-fn draw(call: &mut Call<'_>) -> Drawn {
+fn allocate_id(call: &mut Call<'_>) -> Allocation {
     let ticket = call.ticket();
-    let drawn = call.node.clients.producer_ids.draw(|| ticket);
-    if drawn == Drawn::AskForBlock {
+    let allocation = call.node.clients.producer_ids.allocate(|| ticket);
+    if allocation == Allocation::RequestBlock {
         let (broker, broker_epoch) = (call.node.me(), call.node.broker_epoch());
         call.command(Command::AllocateProducerIds(AllocateProducerIds { broker, broker_epoch }));
     }
-    drawn
+    allocation
 }
 
-type Then<T> = Box<dyn FnOnce(&mut Call<'_>, Result<ProducerId, ErrorCode>) -> Answer<T> + Send>;
+type Continuation<T> =
+    Box<dyn FnOnce(&mut Call<'_>, Result<ProducerId, ErrorCode>) -> HandlerResult<T> + Send>;
 
 /// Waits for a block of ids, asked for by this request or another.
-struct AwaitBlock<T>(Option<Then<T>>);
+struct AwaitBlock<T>(Option<Continuation<T>>);
 
 impl<T> AwaitBlock<T> {
-    fn finish(&mut self, call: &mut Call<'_>, drawn: Result<ProducerId, ErrorCode>) -> Progress<T> {
-        Progress::Handled(self.0.take().map_or(Answer::Close, |then| then(call, drawn)))
+    fn finish(
+        &mut self,
+        call: &mut Call<'_>,
+        allocation: Result<ProducerId, ErrorCode>,
+    ) -> Progress<T> {
+        Progress::Handled(self.0.take().map_or(HandlerResult::Close, |then| then(call, allocation)))
     }
 }
 
@@ -136,7 +143,7 @@ impl<T> Parked for AwaitBlock<T> {
             Wake::Command(outcome) => {
                 let Ok(OpenReply::Plain(CommandReply::ProducerIds { first, count })) = *outcome
                 else {
-                    for waiting in call.node.clients.producer_ids.failed() {
+                    for waiting in call.node.clients.producer_ids.handle_failure() {
                         call.out.wake(waiting);
                     }
                     return self.finish(call, Err(ErrorCode::CoordinatorLoadInProgress));
@@ -149,13 +156,13 @@ impl<T> Parked for AwaitBlock<T> {
             Wake::Deadline => return self.finish(call, Err(ErrorCode::CoordinatorLoadInProgress)),
             _ => {}
         }
-        match draw(call) {
-            Drawn::Id(id) => self.finish(call, Ok(id)),
-            Drawn::AskForBlock | Drawn::Wait => Progress::Waits,
+        match allocate_id(call) {
+            Allocation::Id(id) => self.finish(call, Ok(id)),
+            Allocation::RequestBlock | Allocation::Wait => Progress::Pending,
         }
     }
 
-    fn retire(&mut self, node: &Node, ticket: Ticket) {
+    fn unregister(&mut self, node: &Node, ticket: Ticket) {
         node.clients.producer_ids.stop_waiting(ticket);
     }
 }

@@ -3,12 +3,15 @@
 //! The response waits until the other members have joined.
 
 use crate::authorizer::Operation;
-use crate::call::{Answer, Call};
-use crate::groups::{answer_to, ask};
+use crate::call::{Call, HandlerResult};
+use crate::groups::{response_of, send_to_group};
 use headwater_group::internal::Api;
 use headwater_protocol::messages::join_group::{JoinGroupRequest, JoinGroupResponse};
 
-pub(super) fn handle(call: &mut Call<'_>, request: JoinGroupRequest) -> Answer<JoinGroupResponse> {
+pub(super) fn handle(
+    call: &mut Call<'_>,
+    request: JoinGroupRequest,
+) -> HandlerResult<JoinGroupResponse> {
     let group = request.group_id.clone();
-    ask(call, Operation::Read, &group, Api::JoinGroup(request), answer_to!(JoinGroup))
+    send_to_group(call, Operation::Read, &group, Api::JoinGroup(request), response_of!(JoinGroup))
 }

@@ -3,7 +3,7 @@
 
 use super::configs::BROKER_LOGGER;
 use crate::authorizer::Operation;
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use headwater_metadata::image::{ConfigResourceKind, Image};
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::list_config_resources::{
@@ -27,16 +27,16 @@ const KINDS: [i8; 5] = [GROUP, CLIENT_METRICS, BROKER_LOGGER, BROKER, TOPIC];
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: ListConfigResourcesRequest,
-) -> Answer<ListConfigResourcesResponse> {
+) -> HandlerResult<ListConfigResourcesResponse> {
     if !call.allows_on_cluster(Operation::DescribeConfigs) {
-        return Answer::Now(request.refused(ErrorCode::ClusterAuthorizationFailed, None));
+        return HandlerResult::Now(request.refused(ErrorCode::ClusterAuthorizationFailed, None));
     }
     let mut kinds: BTreeSet<i8> = request.resource_types.iter().copied().collect();
     if call.api_version < KINDS_FROM {
         kinds.insert(CLIENT_METRICS);
     }
     if kinds.iter().any(|kind| !KINDS.contains(kind)) {
-        return Answer::Now(request.refused(ErrorCode::UnsupportedVersion, None));
+        return HandlerResult::Now(request.refused(ErrorCode::UnsupportedVersion, None));
     }
     let image = &call.view.image;
     let config_resources = KINDS
@@ -50,7 +50,7 @@ pub(super) fn handle(
             })
         })
         .collect();
-    Answer::Now(ListConfigResourcesResponse {
+    HandlerResult::Now(ListConfigResourcesResponse {
         config_resources,
         ..ListConfigResourcesResponse::default()
     })

@@ -4,10 +4,10 @@
 
 mod remote;
 
-use super::opening::{OPEN_WAIT_MAX_MS, once_open};
+use super::opening::{OPEN_WAIT_MAX_MS, when_open};
 use super::own_sync::{OWN_SYNC_WAIT_MAX_MS, after_own_sync};
 use crate::authorizer::{Operation, Resource};
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::error::code_of;
 use crate::partition::{LogView, Partition, SearchError};
 use crate::waiting::{Condition, wait_for};
@@ -17,14 +17,14 @@ use headwater_protocol::messages::list_offsets::{
     ListOffsetsTopicResponse,
 };
 use headwater_types::{EndOffset, ErrorCode, LeaderEpoch, Offset, Ticket};
-use remote::{Search, Searching};
+use remote::{PendingSearches, Search};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The isolation level of consumers that read only committed transactions.
 const READ_COMMITTED: i8 = 1;
 /// First version that returns the leader epoch of the offset.
-const SAYS_EPOCH_FROM: i16 = 4;
+const LEADER_EPOCH_FROM: i16 = 4;
 /// First version whose clients know OFFSET_NOT_AVAILABLE. Older ones get another error that they retry.
 const KNOWS_NOT_AVAILABLE_FROM: i16 = 5;
 /// The replica id of consumers.
@@ -43,7 +43,7 @@ enum Isolation {
 
 /// The meaning of a timestamp in the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Target {
+enum OffsetSpec {
     Latest,
     Earliest,
     MaxTimestamp,
@@ -56,40 +56,41 @@ enum Target {
     AtOrAfter(i64),
 }
 
-impl Target {
+impl OffsetSpec {
     /// Returns `None` if the request's version does not support this special timestamp.
     fn parse(timestamp: i64, api_version: i16) -> Option<Self> {
-        let (target, since) = match timestamp {
-            -1 => (Target::Latest, 1),
-            -2 => (Target::Earliest, 1),
-            -3 => (Target::MaxTimestamp, 7),
-            -4 => (Target::EarliestLocal, 8),
-            -5 => (Target::LatestTiered, 9),
-            -6 => (Target::EarliestPendingUpload, 11),
-            at if at >= 0 => (Target::AtOrAfter(at), 1),
+        let (spec, since) = match timestamp {
+            -1 => (OffsetSpec::Latest, 1),
+            -2 => (OffsetSpec::Earliest, 1),
+            -3 => (OffsetSpec::MaxTimestamp, 7),
+            -4 => (OffsetSpec::EarliestLocal, 8),
+            -5 => (OffsetSpec::LatestTiered, 9),
+            -6 => (OffsetSpec::EarliestPendingUpload, 11),
+            at if at >= 0 => (OffsetSpec::AtOrAfter(at), 1),
             _ => return None,
         };
-        (api_version >= since).then_some(target)
+        (api_version >= since).then_some(spec)
     }
 
     /// Whether the result depends on the high watermark.
-    fn looks_at_end(self) -> bool {
+    fn depends_on_high_watermark(self) -> bool {
         matches!(self, Self::Latest | Self::MaxTimestamp | Self::AtOrAfter(_))
     }
 }
 
 /// An offset with its timestamp and epoch; -1 each where there is none.
-struct Found {
+struct TimestampAndOffset {
     offset: i64,
     timestamp: i64,
     epoch: LeaderEpoch,
 }
 
-impl Found {
-    const NOTHING: Found = Found { offset: -1, timestamp: -1, epoch: LeaderEpoch::NONE };
+impl TimestampAndOffset {
+    const UNKNOWN: TimestampAndOffset =
+        TimestampAndOffset { offset: -1, timestamp: -1, epoch: LeaderEpoch::NONE };
 }
 
-impl From<TimestampedOffset> for Found {
+impl From<TimestampedOffset> for TimestampAndOffset {
     fn from(at: TimestampedOffset) -> Self {
         Self { offset: at.offset.0, timestamp: at.timestamp, epoch: at.leader_epoch }
     }
@@ -98,37 +99,43 @@ impl From<TimestampedOffset> for Found {
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: ListOffsetsRequest,
-) -> Answer<ListOffsetsResponse> {
-    let asked = request.topics.iter().flat_map(|topic| {
+) -> HandlerResult<ListOffsetsResponse> {
+    let requested = request.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(move |one| (&*topic.name, one.partition_index))
     });
-    let unopened = call.unopened(Some(Operation::Describe), asked);
-    once_open(call, unopened, move |call| once_warm(call, request))
+    let unopened = call.unopened(Some(Operation::Describe), requested);
+    when_open(call, unopened, move |call| respond_after_warming(call, request))
 }
 
 /// Lets tasks check the cold data that searches by timestamp will read, because a search holds the partition's lock.
-fn once_warm(call: &mut Call<'_>, request: ListOffsetsRequest) -> Answer<ListOffsetsResponse> {
-    let searches = to_wait_for(call, &request, |_, target| match target {
-        Target::AtOrAfter(timestamp) => Some(Condition::WarmTime(timestamp)),
-        Target::MaxTimestamp => Some(Condition::WarmTime(i64::MAX)),
+fn respond_after_warming(
+    call: &mut Call<'_>,
+    request: ListOffsetsRequest,
+) -> HandlerResult<ListOffsetsResponse> {
+    let searches = to_wait_for(call, &request, |_, spec| match spec {
+        OffsetSpec::AtOrAfter(timestamp) => Some(Condition::WarmTime(timestamp)),
+        OffsetSpec::MaxTimestamp => Some(Condition::WarmTime(i64::MAX)),
         _ => None,
     });
-    wait_for(call, searches, OPEN_WAIT_MAX_MS, move |call| once_synced(call, request))
+    wait_for(call, searches, OPEN_WAIT_MAX_MS, move |call| respond_after_sync(call, request))
 }
 
-fn once_synced(call: &mut Call<'_>, request: ListOffsetsRequest) -> Answer<ListOffsetsResponse> {
+fn respond_after_sync(
+    call: &mut Call<'_>,
+    request: ListOffsetsRequest,
+) -> HandlerResult<ListOffsetsResponse> {
     let lagging = lagging(call, &request);
     let wait_ms = match i64::from(request.timeout_ms) {
         asked_ms if asked_ms > 0 => asked_ms.min(OWN_SYNC_WAIT_MAX_MS),
         _ => OWN_SYNC_WAIT_MAX_MS,
     };
-    after_own_sync(call, lagging, wait_ms, move |call| answer(call, request))
+    after_own_sync(call, lagging, wait_ms, move |call| respond(call, request))
 }
 
 /// The partitions whose result depends on a high watermark that waits for this broker's own sync.
 fn lagging(call: &Call<'_>, request: &ListOffsetsRequest) -> Vec<(Arc<Partition>, EndOffset)> {
-    to_wait_for(call, request, |partition, target| {
-        target.looks_at_end().then(|| partition.own_lag())?.map(|lag| lag.log_end)
+    to_wait_for(call, request, |partition, spec| {
+        spec.depends_on_high_watermark().then(|| partition.own_lag())?.map(|lag| lag.log_end)
     })
 }
 
@@ -136,7 +143,7 @@ fn lagging(call: &Call<'_>, request: &ListOffsetsRequest) -> Vec<(Arc<Partition>
 fn to_wait_for<T>(
     call: &Call<'_>,
     request: &ListOffsetsRequest,
-    goal: impl Fn(&Partition, Target) -> Option<T>,
+    goal: impl Fn(&Partition, OffsetSpec) -> Option<T>,
 ) -> Vec<(Arc<Partition>, T)> {
     let mut pending = Vec::new();
     for topic in &request.topics {
@@ -144,10 +151,10 @@ fn to_wait_for<T>(
             continue;
         }
         let Some(id) = call.view.image.topic_id(&topic.name) else { continue };
-        for asked in &topic.partitions {
-            if let Some(target) = Target::parse(asked.timestamp, call.api_version)
-                && let Some(partition) = call.view.partition(id, asked.partition_index)
-                && let Some(goal) = goal(partition, target)
+        for requested in &topic.partitions {
+            if let Some(spec) = OffsetSpec::parse(requested.timestamp, call.api_version)
+                && let Some(partition) = call.view.partition(id, requested.partition_index)
+                && let Some(goal) = goal(partition, spec)
             {
                 pending.push((Arc::clone(partition), goal));
             }
@@ -156,7 +163,7 @@ fn to_wait_for<T>(
     pending
 }
 
-fn answer(call: &mut Call<'_>, request: ListOffsetsRequest) -> Answer<ListOffsetsResponse> {
+fn respond(call: &mut Call<'_>, request: ListOffsetsRequest) -> HandlerResult<ListOffsetsResponse> {
     let mut seen = BTreeSet::new();
     let mut twice = BTreeSet::new();
     for topic in &request.topics {
@@ -176,49 +183,52 @@ fn answer(call: &mut Call<'_>, request: ListOffsetsRequest) -> Answer<ListOffset
     for topic in &request.topics {
         let allowed = call.allows(Operation::Describe, Resource::Topic(&topic.name));
         let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for asked in &topic.partitions {
+        for requested in &topic.partitions {
             let held = if !allowed {
                 Err(ErrorCode::TopicAuthorizationFailed)
-            } else if twice.contains(&(topic.name.clone(), asked.partition_index)) {
+            } else if twice.contains(&(topic.name.clone(), requested.partition_index)) {
                 Err(ErrorCode::InvalidRequest)
             } else {
-                target_of(call, asked)
-                    .and_then(|_| call.held_partition(&topic.name, asked.partition_index))
+                offset_spec_of(call, requested)
+                    .and_then(|_| call.hosted_partition(&topic.name, requested.partition_index))
             };
             let found = held.and_then(|partition| {
-                find_in(call, &partition, asked, isolation, None)?.ok_or_else(|| {
+                find_in(call, &partition, requested, isolation, None)?.ok_or_else(|| {
                     let at = (topics.len(), partitions.len());
-                    pending.push(Search { at, partition, asked: asked.clone() });
+                    pending.push(Search { position: at, partition, requested: requested.clone() });
                     ErrorCode::RequestTimedOut
                 })
             });
-            partitions.push(response(call.api_version, asked.partition_index, found));
+            partitions.push(response(call.api_version, requested.partition_index, found));
         }
         let name = topic.name.clone();
         topics.push(ListOffsetsTopicResponse { partitions, name, ..Default::default() });
     }
     let response = ListOffsetsResponse { topics, ..ListOffsetsResponse::default() };
-    Searching { response, pending, isolation }.answer_or_wait(call, request.timeout_ms)
+    PendingSearches { response, pending, isolation }.respond_or_wait(call, request.timeout_ms)
 }
 
-fn target_of(call: &Call<'_>, asked: &ListOffsetsPartition) -> Result<Target, ErrorCode> {
-    Target::parse(asked.timestamp, call.api_version).ok_or(ErrorCode::UnsupportedVersion)
+fn offset_spec_of(
+    call: &Call<'_>,
+    requested: &ListOffsetsPartition,
+) -> Result<OffsetSpec, ErrorCode> {
+    OffsetSpec::parse(requested.timestamp, call.api_version).ok_or(ErrorCode::UnsupportedVersion)
 }
 
 /// Returns `None` if the lookup must wait for the remote tier. `ticket` is then woken when it should retry.
 fn find_in(
     call: &Call<'_>,
     partition: &Partition,
-    asked: &ListOffsetsPartition,
+    requested: &ListOffsetsPartition,
     isolation: Isolation,
     ticket: Option<Ticket>,
-) -> Result<Option<Found>, ErrorCode> {
-    let target = target_of(call, asked)?;
-    let epoch = LeaderEpoch(asked.current_leader_epoch);
+) -> Result<Option<TimestampAndOffset>, ErrorCode> {
+    let spec = offset_spec_of(call, requested)?;
+    let epoch = LeaderEpoch(requested.current_leader_epoch);
     let (found, is_end_unknown) = partition
         .with_log(epoch, call.now, |mut view| {
             let is_end_unknown = view.is_end_unknown && isolation != Isolation::LogEnd;
-            (view.search(ticket, |view| look_up(view, target, isolation, ticket)), is_end_unknown)
+            (view.search(ticket, |view| look_up(view, spec, isolation, ticket)), is_end_unknown)
         })
         .map_err(|error| code_of(&error))?;
     let found = match found {
@@ -226,9 +236,9 @@ fn find_in(
         Err(SearchError::Pending) => return Ok(None),
         Err(SearchError::Failed(error)) => return Err(code_of(&error)),
     };
-    let is_answer = target != Target::Latest && found.offset >= 0;
+    let is_answer = spec != OffsetSpec::Latest && found.offset >= 0;
     // An earlier leader may have reported a higher end offset, and the end must never move back (KIP-207).
-    if is_end_unknown && target.looks_at_end() && !is_answer {
+    if is_end_unknown && spec.depends_on_high_watermark() && !is_answer {
         return Err(match call.api_version >= KNOWS_NOT_AVAILABLE_FROM {
             true => ErrorCode::OffsetNotAvailable,
             false => ErrorCode::LeaderNotAvailable,
@@ -239,14 +249,14 @@ fn find_in(
 
 fn look_up(
     view: &LogView<'_>,
-    target: Target,
+    spec: OffsetSpec,
     isolation: Isolation,
     ticket: Option<Ticket>,
-) -> Result<Found, SearchError> {
+) -> Result<TimestampAndOffset, SearchError> {
     let visible_end = match isolation {
-        Isolation::LastStable => view.ends.last_stable,
-        Isolation::HighWatermark => view.ends.high_watermark,
-        Isolation::LogEnd => view.ends.log_end,
+        Isolation::LastStable => view.offsets.last_stable,
+        Isolation::HighWatermark => view.offsets.high_watermark,
+        Isolation::LogEnd => view.offsets.log_end,
     };
     // On a mirrored partition, report the log's epoch. With our higher leader epoch, a consumer would treat the
     // source's next batches as older than its position.
@@ -254,45 +264,51 @@ fn look_up(
         true => view.log.latest_epoch().unwrap_or(LeaderEpoch::NONE),
         false => view.epoch,
     };
-    let at =
-        |offset: Offset| Found { offset: offset.0, timestamp: -1, epoch: view.epoch_of(offset) };
-    let found = match target {
-        Target::Latest => Some(Found { offset: visible_end.0, timestamp: -1, epoch }),
-        Target::Earliest => Some(at(view.known_start()?)),
-        Target::EarliestLocal => Some(at(view.log.log_start())),
-        Target::LatestTiered => {
+    let at = |offset: Offset| TimestampAndOffset {
+        offset: offset.0,
+        timestamp: -1,
+        epoch: view.epoch_of(offset),
+    };
+    let found = match spec {
+        OffsetSpec::Latest => {
+            Some(TimestampAndOffset { offset: visible_end.0, timestamp: -1, epoch })
+        }
+        OffsetSpec::Earliest => Some(at(view.known_start()?)),
+        OffsetSpec::EarliestLocal => Some(at(view.log.log_start())),
+        OffsetSpec::LatestTiered => {
             let last = view.manifest()?.and_then(|manifest| manifest.segments.last());
             last.map(|last| at(Offset(last.end.0 - 1)))
         }
-        Target::EarliestPendingUpload => {
-            view.manifest()?.map(|manifest| at(manifest.end().next().max(view.ends.log_start)))
+        OffsetSpec::EarliestPendingUpload => {
+            view.manifest()?.map(|manifest| at(manifest.end().next().max(view.offsets.log_start)))
         }
         // As in Kafka, return nothing if that record is not visible yet, rather than the largest visible timestamp.
-        Target::MaxTimestamp => {
-            view.max_timestamp(ticket)?.filter(|at| visible_end.covers(at.offset)).map(Found::from)
-        }
-        Target::AtOrAfter(timestamp) => {
-            view.offset_for_timestamp(timestamp, visible_end, ticket)?.map(Found::from)
+        OffsetSpec::MaxTimestamp => view
+            .max_timestamp(ticket)?
+            .filter(|at| visible_end.covers(at.offset))
+            .map(TimestampAndOffset::from),
+        OffsetSpec::AtOrAfter(timestamp) => {
+            view.offset_for_timestamp(timestamp, visible_end, ticket)?.map(TimestampAndOffset::from)
         }
     };
-    Ok(found.unwrap_or(Found::NOTHING))
+    Ok(found.unwrap_or(TimestampAndOffset::UNKNOWN))
 }
 
 fn response(
     api_version: i16,
     index: i32,
-    found: Result<Found, ErrorCode>,
+    found: Result<TimestampAndOffset, ErrorCode>,
 ) -> ListOffsetsPartitionResponse {
     let (error, found) = match found {
         Ok(found) => (ErrorCode::None, found),
-        Err(error) => (error, Found::NOTHING),
+        Err(error) => (error, TimestampAndOffset::UNKNOWN),
     };
     ListOffsetsPartitionResponse {
         partition_index: index,
         error_code: error.code(),
         timestamp: found.timestamp,
         offset: found.offset,
-        leader_epoch: if api_version >= SAYS_EPOCH_FROM { found.epoch.0 } else { -1 },
+        leader_epoch: if api_version >= LEADER_EPOCH_FROM { found.epoch.0 } else { -1 },
         ..ListOffsetsPartitionResponse::default()
     }
 }
@@ -303,11 +319,11 @@ mod tests {
 
     #[test]
     fn each_special_timestamp_needs_its_minimum_version() {
-        assert_eq!(Target::parse(-3, 6), None);
-        assert_eq!(Target::parse(-3, 7), Some(Target::MaxTimestamp));
-        assert_eq!(Target::parse(-6, 10), None);
-        assert_eq!(Target::parse(-6, 11), Some(Target::EarliestPendingUpload));
-        assert_eq!(Target::parse(-7, 11), None);
-        assert_eq!(Target::parse(0, 1), Some(Target::AtOrAfter(0)));
+        assert_eq!(OffsetSpec::parse(-3, 6), None);
+        assert_eq!(OffsetSpec::parse(-3, 7), Some(OffsetSpec::MaxTimestamp));
+        assert_eq!(OffsetSpec::parse(-6, 10), None);
+        assert_eq!(OffsetSpec::parse(-6, 11), Some(OffsetSpec::EarliestPendingUpload));
+        assert_eq!(OffsetSpec::parse(-7, 11), None);
+        assert_eq!(OffsetSpec::parse(0, 1), Some(OffsetSpec::AtOrAfter(0)));
     }
 }

@@ -3,9 +3,9 @@
 //! Tools treat an unlisted partition as fully reassigned. So the broker first catches up with the controller, because
 //! another broker may just have begun the reassignment.
 
-use super::support::{CLUSTER_NOT_ALLOWED, outcome, refusal_at_once, refusal_of};
+use super::support::{CLUSTER_NOT_ALLOWED, early_refusal, outcome, refusal_of};
 use crate::authorizer::Operation;
-use crate::call::{Answer, AwaitCommand, Call};
+use crate::call::{AwaitCommand, Call, HandlerResult};
 use headwater_metadata::command::{Command, ReassignPartitions};
 use headwater_metadata::image::Image;
 use headwater_protocol::Refuse;
@@ -20,13 +20,13 @@ use std::collections::BTreeSet;
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: ListPartitionReassignmentsRequest,
-) -> Answer<ListPartitionReassignmentsResponse> {
+) -> HandlerResult<ListPartitionReassignmentsResponse> {
     let refusal = match call.allows_on_cluster(Operation::Describe) {
         false => Some((ErrorCode::ClusterAuthorizationFailed, Some(CLUSTER_NOT_ALLOWED))),
-        true => refusal_at_once(0, request.timeout_ms),
+        true => early_refusal(0, request.timeout_ms),
     };
     if let Some((error, message)) = refusal {
-        return Answer::Now(request.refused(error, message));
+        return HandlerResult::Now(request.refused(error, message));
     }
     // This command changes nothing. It completes once this broker has applied all earlier metadata changes.
     let nothing =
@@ -46,11 +46,13 @@ fn list(
     request: &ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {
     let mut named = BTreeSet::new();
-    for asked in request.topics.iter().flatten() {
-        let Some(topic) = image.topic_named(&asked.name) else { continue };
+    for requested in request.topics.iter().flatten() {
+        let Some(topic) = image.topic_named(&requested.name) else { continue };
         let exists =
             |index: &&i32| usize::try_from(**index).is_ok_and(|at| at < topic.partition_count());
-        named.extend(asked.partition_indexes.iter().filter(exists).map(|&index| (topic.id, index)));
+        named.extend(
+            requested.partition_indexes.iter().filter(exists).map(|&index| (topic.id, index)),
+        );
     }
     let numbers = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect();
     let topics = image.topics_by_name().filter_map(|topic| {

@@ -1,8 +1,10 @@
 //! UnregisterBroker, AddRaftVoter and RemoveRaftVoter: an operator changes the nodes of the cluster (KIP-631, KIP-853).
 
-use super::support::{CLUSTER_NOT_ALLOWED, Refusal, controller_deadline, outcome, told};
+use super::support::{
+    CLUSTER_NOT_ALLOWED, Refusal, code_and_message, controller_deadline, outcome,
+};
 use crate::authorizer::Operation;
-use crate::call::{Answer, AwaitCommand, Call};
+use crate::call::{AwaitCommand, Call, HandlerResult};
 use headwater_metadata::command::{Command, VoterKey};
 use headwater_protocol::messages::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
 use headwater_protocol::messages::remove_raft_voter::{
@@ -16,7 +18,7 @@ use headwater_types::{BrokerId, ErrorCode};
 pub(super) fn unregister_broker(
     call: &mut Call<'_>,
     request: UnregisterBrokerRequest,
-) -> Answer<UnregisterBrokerResponse> {
+) -> HandlerResult<UnregisterBrokerResponse> {
     let command = Command::UnregisterBroker(BrokerId(request.broker_id));
     alter_cluster(call, Ok(command), controller_deadline(call), |(error, error_message)| {
         UnregisterBrokerResponse { error_code: error.code(), error_message, ..Default::default() }
@@ -27,7 +29,7 @@ pub(super) fn unregister_broker(
 pub(super) fn add_voter(
     call: &mut Call<'_>,
     request: AddRaftVoterRequest,
-) -> Answer<AddRaftVoterResponse> {
+) -> HandlerResult<AddRaftVoterResponse> {
     let key = VoterKey { node: BrokerId(request.voter_id), directory: request.voter_directory_id };
     let command =
         check_cluster(call, request.cluster_id.as_deref()).map(|()| Command::AddVoter(key));
@@ -42,7 +44,7 @@ pub(super) fn add_voter(
 pub(super) fn remove_voter(
     call: &mut Call<'_>,
     request: RemoveRaftVoterRequest,
-) -> Answer<RemoveRaftVoterResponse> {
+) -> HandlerResult<RemoveRaftVoterResponse> {
     let key = VoterKey { node: BrokerId(request.voter_id), directory: request.voter_directory_id };
     let command =
         check_cluster(call, request.cluster_id.as_deref()).map(|()| Command::RemoveVoter(key));
@@ -67,16 +69,16 @@ pub(super) fn alter_cluster<T: 'static>(
     command: Result<Command, Refusal>,
     deadline_ms: Option<u64>,
     respond: impl Fn(Refusal) -> T + Send + 'static,
-) -> Answer<T> {
+) -> HandlerResult<T> {
     if !call.allows_on_cluster(Operation::Alter) {
-        return Answer::Now(respond((
+        return HandlerResult::Now(respond((
             ErrorCode::ClusterAuthorizationFailed,
             Some(CLUSTER_NOT_ALLOWED),
         )));
     }
     match command {
         Ok(command) => call.command(command),
-        Err(refusal) => return Answer::Now(respond(refusal)),
+        Err(refusal) => return HandlerResult::Now(respond(refusal)),
     }
-    AwaitCommand::park(deadline_ms, move |_, wake| respond(told(outcome(wake, Some))))
+    AwaitCommand::park(deadline_ms, move |_, wake| respond(code_and_message(outcome(wake, Some))))
 }

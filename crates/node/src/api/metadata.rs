@@ -1,10 +1,10 @@
 //! Metadata: brokers, topics, partitions and who leads them.
 
 use super::create_topics::may_create;
-use super::support::ANSWERED_MAX;
+use super::support::RESPONSE_ITEMS_MAX;
 use crate::authorizer::{Operation, Resource};
 use crate::auto_create;
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::topic_name::{is_internal, is_valid_topic_name};
 use headwater_metadata::image::{BrokerImage, Endpoint, PartitionImage, TopicImage};
 use headwater_protocol::messages::metadata::{
@@ -19,19 +19,22 @@ use std::sync::Arc;
 /// First version in which `null` stands for all topics and an empty list for none.
 const NULL_IS_ALL_FROM: i16 = 1;
 /// First version whose request says whether topics may be created.
-const SAYS_AUTO_CREATE_FROM: i16 = 4;
+const AUTO_CREATE_FLAG_FROM: i16 = 4;
 /// First version in which a topic may be asked for by its id.
-const IDS_WORK_FROM: i16 = 12;
+const BY_ID_FROM: i16 = 12;
 /// Versions that can carry the cluster's authorized operations.
 const CLUSTER_OPERATIONS: std::ops::RangeInclusive<i16> = 8..=10;
 /// Kafka's value for omitted authorized operations.
-const OPERATIONS_NOT_ASKED: i32 = i32::MIN;
+const AUTHORIZED_OPERATIONS_OMITTED: i32 = i32::MIN;
 
-pub(super) fn handle(call: &mut Call<'_>, request: MetadataRequest) -> Answer<MetadataResponse> {
+pub(super) fn handle(
+    call: &mut Call<'_>,
+    request: MetadataRequest,
+) -> HandlerResult<MetadataResponse> {
     // With stale metadata this broker may wrongly name itself as a leader. Only a closed connection makes a client ask
     // another broker.
-    if call.node.is_left_behind() {
-        return Answer::Close;
+    if call.node.is_metadata_stuck() {
+        return HandlerResult::Close;
     }
     let image = call.view.image.clone();
     let topics = match &request.topics {
@@ -41,7 +44,7 @@ pub(super) fn handle(call: &mut Call<'_>, request: MetadataRequest) -> Answer<Me
         }
         Some(named) => {
             if ids_are_misplaced(call.api_version, named) {
-                return Answer::Now(refused_altogether(named));
+                return HandlerResult::Now(invalid_request_response(named));
             }
             let mut missing = Vec::new();
             let mut seen = BTreeSet::new();
@@ -62,9 +65,9 @@ pub(super) fn handle(call: &mut Call<'_>, request: MetadataRequest) -> Answer<Me
     {
         call.authorized_operations(Resource::Cluster)
     } else {
-        OPERATIONS_NOT_ASKED
+        AUTHORIZED_OPERATIONS_OMITTED
     };
-    Answer::Now(response)
+    HandlerResult::Now(response)
 }
 
 /// The part of the response that lists the brokers, with their addresses on the client's listener.
@@ -109,20 +112,20 @@ fn controller_among(call: &Call<'_>, listed: &[(&Arc<BrokerImage>, &Endpoint)]) 
 fn ids_are_misplaced(api_version: i16, topics: &[MetadataRequestTopic]) -> bool {
     topics.iter().any(|topic| {
         let by_id = !topic.topic_id.is_zero();
-        (api_version < IDS_WORK_FROM && (by_id || topic.name.is_none()))
+        (api_version < BY_ID_FROM && (by_id || topic.name.is_none()))
             || (topic.name.is_none() && !by_id)
     })
 }
 
 /// Kafka's response to an invalid request: each topic with the error, and nothing else.
-fn refused_altogether(named: &[MetadataRequestTopic]) -> MetadataResponse {
+fn invalid_request_response(named: &[MetadataRequestTopic]) -> MetadataResponse {
     let error_code = ErrorCode::InvalidRequest.code();
-    let topics = named.iter().take(ANSWERED_MAX).map(|topic| MetadataResponseTopic {
+    let topics = named.iter().take(RESPONSE_ITEMS_MAX).map(|topic| MetadataResponseTopic {
         error_code,
         // The name is not nullable before version 12.
         name: Some(topic.name.clone().unwrap_or(Str::from_static(""))),
         topic_id: topic.topic_id,
-        topic_authorized_operations: OPERATIONS_NOT_ASKED,
+        topic_authorized_operations: AUTHORIZED_OPERATIONS_OMITTED,
         ..MetadataResponseTopic::default()
     });
     MetadataResponse { topics: topics.collect(), error_code, ..MetadataResponse::default() }
@@ -133,30 +136,30 @@ fn all_topics(call: &Call<'_>, request: &MetadataRequest) -> Vec<MetadataRespons
         .image
         .topics_by_name()
         .filter(|topic| call.would_allow(Operation::Describe, Resource::Topic(&topic.name)))
-        .map(|topic| described(call, request, topic))
+        .map(|topic| described_topic(call, request, topic))
         .collect()
 }
 
 fn requested_topic(
     call: &Call<'_>,
     request: &MetadataRequest,
-    asked: &MetadataRequestTopic,
+    requested: &MetadataRequestTopic,
     missing: &mut Vec<Str>,
 ) -> MetadataResponseTopic {
     let refused = |error: ErrorCode| MetadataResponseTopic {
         error_code: error.code(),
-        name: asked.name.clone(),
-        topic_id: asked.topic_id,
-        is_internal: asked.name.as_deref().is_some_and(is_internal),
-        topic_authorized_operations: OPERATIONS_NOT_ASKED,
+        name: requested.name.clone(),
+        topic_id: requested.topic_id,
+        is_internal: requested.name.as_deref().is_some_and(is_internal),
+        topic_authorized_operations: AUTHORIZED_OPERATIONS_OMITTED,
         ..MetadataResponseTopic::default()
     };
     // The id takes precedence if there is one, because Java's consumer sends an empty name with it.
-    let name = asked.name.as_ref().filter(|_| asked.topic_id.is_zero());
+    let name = requested.name.as_ref().filter(|_| requested.topic_id.is_zero());
     let Some(name) = name else {
-        return match call.view.image.topic(asked.topic_id) {
+        return match call.view.image.topic(requested.topic_id) {
             Some(topic) if call.allows(Operation::Describe, Resource::Topic(&topic.name)) => {
-                described(call, request, topic)
+                described_topic(call, request, topic)
             }
             // As in Kafka, the name is a secret and the id is not.
             Some(_) => {
@@ -169,9 +172,9 @@ fn requested_topic(
         return refused(ErrorCode::TopicAuthorizationFailed);
     }
     let creates = call.view.settings.auto_create_topics_enable
-        && (call.api_version < SAYS_AUTO_CREATE_FROM || request.allow_auto_topic_creation);
+        && (call.api_version < AUTO_CREATE_FLAG_FROM || request.allow_auto_topic_creation);
     match call.view.image.topic_named(name) {
-        Some(topic) => described(call, request, topic),
+        Some(topic) => described_topic(call, request, topic),
         None if creates && !may_create(call, name) => refused(ErrorCode::TopicAuthorizationFailed),
         None if !is_valid_topic_name(name) => refused(ErrorCode::InvalidTopicException),
         None => {
@@ -181,7 +184,7 @@ fn requested_topic(
     }
 }
 
-fn described(
+fn described_topic(
     call: &Call<'_>,
     request: &MetadataRequest,
     topic: &TopicImage,
@@ -199,7 +202,7 @@ fn described(
             let resource = Resource::Topic(&topic.name);
             call.authorized_operations(resource)
         } else {
-            OPERATIONS_NOT_ASKED
+            AUTHORIZED_OPERATIONS_OMITTED
         },
         ..MetadataResponseTopic::default()
     }

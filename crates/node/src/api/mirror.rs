@@ -1,16 +1,16 @@
 //! Mirror: Headwater's own API, which creates, describes and stops mirrors of other clusters.
 //!
-//! The request may hold secrets, so no error quotes a setting. The shell reads the source, see `mirror_board.rs`.
+//! The request may hold secrets, so no error quotes a setting. The shell reads the source, see `mirror_state.rs`.
 
 use super::support::{
-    CLUSTER_NOT_ALLOWED, extension_outcome, refusal_at_once, refusal_of, refusal_of_size,
+    CLUSTER_NOT_ALLOWED, early_refusal, extension_outcome, refusal_of, refusal_of_size,
 };
 use crate::authorizer::{Operation, Resource};
-use crate::call::{Answer, AwaitCommand, Call};
-use crate::mirror_board::{MirrorNote, MirrorProbe, MirrorProbed};
+use crate::call::{AwaitCommand, Call, HandlerResult};
 use crate::node::Node;
 use crate::outbox::Wake;
 use crate::parked::{Parked, Progress};
+use crate::replication::mirror_state::{MirrorDiagnostic, MirrorProbe, MirrorProbeResult};
 use headwater_metadata::command::CommandError;
 use headwater_metadata::decide::{check_nodes_support, check_topic_name};
 use headwater_metadata::extension::{
@@ -31,25 +31,25 @@ use std::collections::BTreeSet;
 /// The maximum length of a finding or an error in a response, because they may quote the source cluster.
 const TEXT_CHARS_MAX: usize = 2_000;
 
-type Handled = Result<Answer<MirrorResponse>, CommandError>;
+type ActionResult = Result<HandlerResult<MirrorResponse>, CommandError>;
 
-pub(super) fn handle(call: &mut Call<'_>, request: MirrorRequest) -> Answer<MirrorResponse> {
+pub(super) fn handle(call: &mut Call<'_>, request: MirrorRequest) -> HandlerResult<MirrorResponse> {
     let items = request.topics.len() + request.settings.len();
     let not_allowed = Some((ErrorCode::ClusterAuthorizationFailed, Some(CLUSTER_NOT_ALLOWED)));
     let refusal = match request.action {
         action::DESCRIBE_TOPICS => refusal_of_size(items),
         action::DESCRIBE if call.allows_on_cluster(Operation::Describe) => None,
         action::DESCRIBE => not_allowed,
-        _ if call.allows_on_cluster(Operation::Alter) => refusal_at_once(items, request.timeout_ms),
+        _ if call.allows_on_cluster(Operation::Alter) => early_refusal(items, request.timeout_ms),
         _ => not_allowed,
     };
     if let Some((error, message)) = refusal {
-        return Answer::Now(request.refused(error, message));
+        return HandlerResult::Now(request.refused(error, message));
     }
-    act(call, &request).unwrap_or_else(|error| Answer::Now(respond(Err(error))))
+    run_action(call, &request).unwrap_or_else(|error| HandlerResult::Now(respond(Err(error))))
 }
 
-fn act(call: &mut Call<'_>, request: &MirrorRequest) -> Handled {
+fn run_action(call: &mut Call<'_>, request: &MirrorRequest) -> ActionResult {
     let name = request.name.to_string();
     let deadline_ms = Some(call.now.deadline_after(i64::from(request.timeout_ms)));
     let set_state = |state| MirrorChange::SetState {
@@ -58,15 +58,16 @@ fn act(call: &mut Call<'_>, request: &MirrorRequest) -> Handled {
         fences_source: request.fences_source,
     };
     let change = match request.action {
-        action::DESCRIBE => return Ok(Answer::Now(respond(describe(call, &name)))),
+        action::DESCRIBE => return Ok(HandlerResult::Now(respond(describe(call, &name)))),
         action::DESCRIBE_TOPICS => {
-            return Ok(Answer::Now(respond(Ok(describe_topics(call, &request.topics)))));
+            return Ok(HandlerResult::Now(respond(Ok(describe_topics(call, &request.topics)))));
         }
         action::CHECK | action::CREATE | action::ALTER => {
             let given = request.settings.iter();
             let given = given.map(|one| (one.name.to_string(), one.value.to_string()));
             let settings = MirrorSettings(given.collect());
-            return Probing { action: request.action, name, settings, deadline_ms }.begin(call);
+            return PendingProbe { action: request.action, name, settings, deadline_ms }
+                .begin(call);
         }
         action::DELETE => MirrorChange::Delete,
         action::PAUSE => set_state(MirrorState::Paused),
@@ -102,7 +103,7 @@ fn submit(
     name: String,
     change: MirrorChange,
     deadline_ms: Option<u64>,
-) -> Answer<MirrorResponse> {
+) -> HandlerResult<MirrorResponse> {
     call.extension(Extension::Mirror { name, change });
     AwaitCommand::park(deadline_ms, |_, wake| {
         respond(extension_outcome(wake, Reply::items).map(|_| Vec::new()))
@@ -110,7 +111,7 @@ fn submit(
 }
 
 /// A request that waits for the shell to read the source.
-struct Probing {
+struct PendingProbe {
     action: i8,
     name: String,
     /// The settings from the request.
@@ -118,8 +119,8 @@ struct Probing {
     deadline_ms: Option<u64>,
 }
 
-impl Probing {
-    fn begin(mut self, call: &mut Call<'_>) -> Handled {
+impl PendingProbe {
+    fn begin(mut self, call: &mut Call<'_>) -> ActionResult {
         check_nodes_support(&call.view.image, version::MIRRORS)?;
         let mut settings = MirrorSettings::default();
         if self.action == action::ALTER {
@@ -132,17 +133,17 @@ impl Probing {
         settings.0.extend(self.settings.0.clone());
         settings.0.retain(|_, value| !value.is_empty());
         let (name, is_thorough) = (self.name.clone(), self.action == action::CHECK);
-        let Some(ticket) = call.ticket() else { return Ok(Answer::Close) };
+        let Some(ticket) = call.ticket() else { return Ok(HandlerResult::Close) };
         let probe = MirrorProbe { name, settings, is_thorough, ticket };
-        if !call.node.mirror_board().queue_probe(probe) {
+        if !call.node.mirror_state().queue_probe(probe) {
             let text = "Too many requests wait for the source of a mirror.";
             return Err(CommandError::new(ErrorCode::ThrottlingQuotaExceeded, text));
         }
         let deadline_ms = self.deadline_ms;
-        Ok(Answer::Later { parked: Box::new(self), deadline_ms })
+        Ok(HandlerResult::Later { parked: Box::new(self), deadline_ms })
     }
 
-    fn finish(&self, call: &mut Call<'_>, probed: MirrorProbed) -> Handled {
+    fn finish(&self, call: &mut Call<'_>, probed: MirrorProbeResult) -> ActionResult {
         let (image, settings) = (&call.view.image, self.settings.clone());
         let found = &probed.source_cluster_id;
         if image.cluster_id().is_some_and(|own| **own == **found) {
@@ -151,7 +152,9 @@ impl Probing {
         }
         let change = match self.action {
             action::CHECK => {
-                return Ok(Answer::Now(respond(Ok(vec![self.checked(image, probed)]))));
+                return Ok(HandlerResult::Now(respond(Ok(vec![
+                    self.describe_check(image, probed),
+                ]))));
             }
             action::CREATE => MirrorChange::Create { source_cluster_id: found.clone(), settings },
             _ => {
@@ -166,10 +169,10 @@ impl Probing {
         Ok(submit(call, self.name.clone(), change, self.deadline_ms))
     }
 
-    fn checked(&self, image: &Image, mut probed: MirrorProbed) -> DescribedMirror {
+    fn describe_check(&self, image: &Image, mut probed: MirrorProbeResult) -> DescribedMirror {
         if image.mirror(&self.name).is_some_and(|known| known.settings != self.settings) {
             let message = format!("Mirror '{}' already exists with other settings.", self.name);
-            probed.notes.push(blocker(finding::CONFLICT, message));
+            probed.diagnostics.push(blocker(finding::CONFLICT, message));
         }
         let topics = probed.topics.into_iter().map(|(name, partition_count)| {
             DescribedMirrorTopic { name: name.into(), partition_count, ..Default::default() }
@@ -177,14 +180,14 @@ impl Probing {
         DescribedMirror {
             name: self.name.as_str().into(),
             source_cluster_id: probed.source_cluster_id.into(),
-            findings: probed.notes.iter().map(finding_of).collect(),
+            findings: probed.diagnostics.iter().map(finding_of).collect(),
             topics: topics.collect(),
             ..Default::default()
         }
     }
 }
 
-impl Parked for Probing {
+impl Parked for PendingProbe {
     type Response = MirrorResponse;
 
     fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<MirrorResponse> {
@@ -194,16 +197,16 @@ impl Parked for Probing {
                 let text = "The source has not answered in time. Nothing was changed.";
                 Err(CommandError::new(ErrorCode::RequestTimedOut, text))
             }
-            _ => return Progress::Waits,
+            _ => return Progress::Pending,
         };
         match probed.and_then(|probed| self.finish(call, probed)) {
-            Ok(answer) => Progress::Handled(answer),
+            Ok(response) => Progress::Handled(response),
             Err(error) => Progress::Done(respond(Err(error))),
         }
     }
 
-    fn retire(&mut self, node: &Node, ticket: Ticket) {
-        node.mirror_board().withdraw_probe(ticket);
+    fn unregister(&mut self, node: &Node, ticket: Ticket) {
+        node.mirror_state().withdraw_probe(ticket);
     }
 }
 
@@ -217,15 +220,16 @@ fn describe(call: &Call<'_>, name: &str) -> Result<Vec<DescribedMirror>, Command
 }
 
 fn describe_mirror(call: &Call<'_>, mirror: &Mirror) -> DescribedMirror {
-    let (image, board) = (&call.view.image, call.node.mirror_board());
-    let (mut notes, survey_age_ms) = match board.timed_notes(&mirror.name) {
-        Some((notes, at_ms)) => (notes, age_ms(call, at_ms)),
+    let (image, board) = (&call.view.image, call.node.mirror_state());
+    let (mut diagnostics, survey_age_ms) = match board.timed_diagnostics(&mirror.name) {
+        Some((diagnostics, at_ms)) => (diagnostics, age_ms(call, at_ms)),
         None => (Vec::new(), -1),
     };
     if mirror.state != MirrorState::Stopped {
-        notes.extend(board.source_problem(&mirror.name).map(|it| blocker(finding::SOURCE, it)));
+        diagnostics
+            .extend(board.source_problem(&mirror.name).map(|it| blocker(finding::SOURCE, it)));
     }
-    let settings = mirror.settings.shown().map(|(name, value)| MirrorSetting {
+    let settings = mirror.settings.redacted().map(|(name, value)| MirrorSetting {
         name: name.into(),
         value: value.into(),
         ..Default::default()
@@ -247,7 +251,7 @@ fn describe_mirror(call: &Call<'_>, mirror: &Mirror) -> DescribedMirror {
         source_cluster_id: mirror.source_cluster_id.as_str().into(),
         settings: settings.collect(),
         survey_age_ms,
-        findings: notes.iter().map(finding_of).collect(),
+        findings: diagnostics.iter().map(finding_of).collect(),
         topics: topics.collect(),
         ..Default::default()
     }
@@ -261,12 +265,13 @@ fn led_partition(
     index: i32,
 ) -> Option<DescribedMirrorPartition> {
     let key = TopicPartition { topic: entry.id, partition: PartitionIndex(index) };
-    let progress = call.node.mirror_board().progress(key)?;
-    let ends = call.view.partition(entry.id, index)?.ends(LeaderEpoch::NONE, call.now).ok()?;
+    let progress = call.node.mirror_state().progress(key)?;
+    let offsets =
+        call.view.partition(entry.id, index)?.offsets(LeaderEpoch::NONE, call.now).ok()?;
     Some(DescribedMirrorPartition {
         partition_index: index,
-        high_watermark: ends.high_watermark.0,
-        last_stable_offset: ends.last_stable.0,
+        high_watermark: offsets.high_watermark.0,
+        last_stable_offset: offsets.last_stable.0,
         source_end: progress.source_end.map_or(-1, |end| end.0),
         contact_age_ms: progress.contact_ms.map_or(-1, |at_ms| age_ms(call, at_ms)),
         offsets_per_second: progress.offsets_per_second,
@@ -326,16 +331,16 @@ fn respond(outcome: Result<Vec<DescribedMirror>, CommandError>) -> MirrorRespons
     }
 }
 
-fn blocker(kind: &'static str, message: String) -> MirrorNote {
-    MirrorNote { kind, subject: String::new(), message, is_blocker: true }
+fn blocker(kind: &'static str, message: String) -> MirrorDiagnostic {
+    MirrorDiagnostic { kind, subject: String::new(), message, is_blocker: true }
 }
 
-fn finding_of(note: &MirrorNote) -> MirrorFinding {
+fn finding_of(diagnostic: &MirrorDiagnostic) -> MirrorFinding {
     MirrorFinding {
-        kind: Str::from_static(note.kind),
-        subject: shortened(&note.subject),
-        message: shortened(&note.message),
-        is_blocker: note.is_blocker,
+        kind: Str::from_static(diagnostic.kind),
+        subject: shortened(&diagnostic.subject),
+        message: shortened(&diagnostic.message),
+        is_blocker: diagnostic.is_blocker,
         ..Default::default()
     }
 }

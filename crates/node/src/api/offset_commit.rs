@@ -1,8 +1,8 @@
 //! OffsetCommit: stores a group's offsets.
 
 use crate::authorizer::{Operation, Resource};
-use crate::call::{Answer, Call};
-use crate::groups::{answer_to, ask_until};
+use crate::call::{Call, HandlerResult};
+use crate::groups::{response_of, send_to_shards_until};
 use headwater_group::internal::Api;
 use headwater_protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestTopic, OffsetCommitResponse, OffsetCommitResponseTopic,
@@ -17,16 +17,16 @@ const BY_ID_FROM: i16 = 10;
 pub(super) fn handle(
     call: &mut Call<'_>,
     mut request: OffsetCommitRequest,
-) -> Answer<OffsetCommitResponse> {
+) -> HandlerResult<OffsetCommitResponse> {
     if !call.allows(Operation::Read, Resource::Group(&request.group_id)) {
-        return Answer::Now(request.refused(ErrorCode::GroupAuthorizationFailed, None));
+        return HandlerResult::Now(request.refused(ErrorCode::GroupAuthorizationFailed, None));
     }
     let mut refused = Vec::new();
     let topics = std::mem::take(&mut request.topics);
     request.topics =
-        topics.into_iter().filter_map(|topic| known(call, topic, &mut refused)).collect();
+        topics.into_iter().filter_map(|topic| resolve_topic(call, topic, &mut refused)).collect();
     if request.topics.is_empty() {
-        return Answer::Now(OffsetCommitResponse { topics: refused, ..Default::default() });
+        return HandlerResult::Now(OffsetCommitResponse { topics: refused, ..Default::default() });
     }
     let partition = call.group_partition(&request.group_id);
     let timeout_ms = call.view.settings.offsets_commit_timeout_ms;
@@ -34,20 +34,21 @@ pub(super) fn handle(
     let api = Api::OffsetCommit(request);
     // Let the connection's next commits overlap with this one. A consumer may commit asynchronously after each record,
     // and one sync then covers many commits.
-    call.let_pass(ApiKey::OffsetCommit);
+    call.allow_pipelining(ApiKey::OffsetCommit);
     // Keep a copy for the error response after a timeout. The offsets may still be committed then.
-    let asked = api.clone();
-    ask_until(call, deadline_ms, [(partition, api)].into(), move |_, responses| {
-        let answer = responses.into_iter().next();
-        let answer = answer.unwrap_or_else(|| asked.refuse(ErrorCode::CoordinatorNotAvailable));
-        let mut answer = answer_to!(OffsetCommit)(answer)?;
-        answer.topics.extend(refused);
-        Some(answer)
+    let requested = api.clone();
+    send_to_shards_until(call, deadline_ms, [(partition, api)].into(), move |_, responses| {
+        let response = responses.into_iter().next();
+        let response =
+            response.unwrap_or_else(|| requested.refuse(ErrorCode::CoordinatorNotAvailable));
+        let mut response = response_of!(OffsetCommit)(response)?;
+        response.topics.extend(refused);
+        Some(response)
     })
 }
 
 /// The part of a topic that can be committed, with both its name and its id. Errors for the rest go into `refused`.
-pub(super) fn known(
+pub(super) fn resolve_topic(
     call: &Call<'_>,
     mut topic: OffsetCommitRequestTopic,
     refused: &mut Vec<OffsetCommitResponseTopic>,

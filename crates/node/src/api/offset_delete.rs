@@ -1,8 +1,8 @@
 //! OffsetDelete: deletes a group's committed offsets for some partitions.
 
 use crate::authorizer::{Operation, Resource};
-use crate::call::{Answer, Call};
-use crate::groups::{answer_to, ask_each};
+use crate::call::{Call, HandlerResult};
+use crate::groups::{response_of, send_to_shards};
 use headwater_group::internal::Api;
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::offset_delete::{
@@ -14,9 +14,9 @@ use headwater_types::ErrorCode;
 pub(super) fn handle(
     call: &mut Call<'_>,
     mut request: OffsetDeleteRequest,
-) -> Answer<OffsetDeleteResponse> {
+) -> HandlerResult<OffsetDeleteResponse> {
     if !call.allows(Operation::Delete, Resource::Group(&request.group_id)) {
-        return Answer::Now(request.refused(ErrorCode::GroupAuthorizationFailed, None));
+        return HandlerResult::Now(request.refused(ErrorCode::GroupAuthorizationFailed, None));
     }
     let mut refused = Vec::new();
     request.topics.retain(|topic| match refusal_of(call, topic) {
@@ -28,13 +28,13 @@ pub(super) fn handle(
     });
     // Ask the coordinator even if no topic is left, because the error for a missing group takes precedence.
     let partition = call.group_partition(&request.group_id);
-    ask_each(call, [(partition, Api::OffsetDelete(request))].into(), move |_, responses| {
-        let mut answer = responses.into_iter().find_map(answer_to!(OffsetDelete))?;
+    send_to_shards(call, [(partition, Api::OffsetDelete(request))].into(), move |_, responses| {
+        let mut response = responses.into_iter().find_map(response_of!(OffsetDelete))?;
         // A group-level error covers the whole request, so add topic errors only without one.
-        if answer.error_code == ErrorCode::None.code() {
-            answer.topics.extend(refused);
+        if response.error_code == ErrorCode::None.code() {
+            response.topics.extend(refused);
         }
-        Some(answer)
+        Some(response)
     })
 }
 

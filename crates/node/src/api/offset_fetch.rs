@@ -4,8 +4,8 @@
 //! and its response is converted back.
 
 use crate::authorizer::{Operation, Resource};
-use crate::call::{Answer, Call};
-use crate::groups::{answer_to, ask_each};
+use crate::call::{Call, HandlerResult};
+use crate::groups::{response_of, send_to_shards};
 use headwater_group::internal::Api;
 use headwater_protocol::messages::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics, OffsetFetchResponse,
@@ -26,63 +26,64 @@ const GROUP_ERROR_FROM: i16 = 2;
 
 /// The maximum number of partitions, and of groups, in one request. Each takes many times more bytes in the response
 /// than in the request.
-const ANSWERED_MAX: usize = 1_000_000;
+const RESPONSE_ITEMS_MAX: usize = 1_000_000;
 
 pub(super) fn handle(
     call: &mut Call<'_>,
     mut request: OffsetFetchRequest,
-) -> Answer<OffsetFetchResponse> {
+) -> HandlerResult<OffsetFetchResponse> {
     let groups = match call.api_version >= GROUPS_FROM {
         true => std::mem::take(&mut request.groups),
-        false => vec![only_group(&mut request)],
+        false => vec![single_group(&mut request)],
     };
-    let groups = each_once(groups);
+    let groups = deduplicate(groups);
     // Old versions need a group's error on each partition. Otherwise the client would assume that nothing was
     // committed, and reset its position.
     let asked_at_first = match groups.first() {
         Some(group) if call.api_version < GROUP_ERROR_FROM => group.topics.clone(),
         Some(_) | None => None,
     };
-    let mut room = ANSWERED_MAX;
-    let mut told = Vec::new();
+    let mut capacity = RESPONSE_ITEMS_MAX;
+    let mut results = Vec::new();
     // The topics that were already rejected, for each group that goes to the coordinator.
     let mut refused: BTreeMap<Str, Vec<OffsetFetchResponseTopics>> = BTreeMap::new();
-    let mut asked: BTreeMap<i32, Vec<OffsetFetchRequestGroup>> = BTreeMap::new();
-    for mut group in groups.into_iter().take(ANSWERED_MAX) {
+    let mut requested: BTreeMap<i32, Vec<OffsetFetchRequestGroup>> = BTreeMap::new();
+    for mut group in groups.into_iter().take(RESPONSE_ITEMS_MAX) {
         let partitions = group.topics.iter().flatten().map(|topic| topic.partition_indexes.len());
         let partitions: usize = partitions.sum();
         let refusal = if !call.allows(Operation::Describe, Resource::Group(&group.group_id)) {
             Some(ErrorCode::GroupAuthorizationFailed)
-        } else if partitions > room {
+        } else if partitions > capacity {
             Some(ErrorCode::PolicyViolation)
         } else {
             None
         };
         if let Some(error) = refusal {
-            told.push(OffsetFetchResponseGroup {
+            results.push(OffsetFetchResponseGroup {
                 group_id: group.group_id,
                 error_code: error.code(),
                 ..OffsetFetchResponseGroup::default()
             });
             continue;
         }
-        room -= partitions;
+        capacity -= partitions;
         if let Some(topics) = group.topics.take() {
             let refused = refused.entry(group.group_id.clone()).or_default();
-            let known = topics.into_iter().filter_map(|topic| known(call, topic, refused));
+            let known = topics.into_iter().filter_map(|topic| resolve_topic(call, topic, refused));
             group.topics = Some(known.collect());
         }
-        asked.entry(call.group_partition(&group.group_id)).or_default().push(group);
+        requested.entry(call.group_partition(&group.group_id)).or_default().push(group);
     }
     let require_stable = request.require_stable;
     let api = |groups| {
         let request = OffsetFetchRequest { groups, require_stable, ..Default::default() };
         Api::OffsetFetch(request)
     };
-    let asked = asked.into_iter().map(|(partition, groups)| (partition, api(groups))).collect();
-    ask_each(call, asked, move |call, responses| {
-        for answer in responses.into_iter().filter_map(answer_to!(OffsetFetch)) {
-            for mut group in answer.groups {
+    let requested =
+        requested.into_iter().map(|(partition, groups)| (partition, api(groups))).collect();
+    send_to_shards(call, requested, move |call, responses| {
+        for response in responses.into_iter().filter_map(response_of!(OffsetFetch)) {
+            for mut group in response.groups {
                 if group.error_code == ErrorCode::None.code() {
                     // Omit a deleted topic in versions that identify topics by id, because it has none.
                     let is_told = |id: TopicId| call.api_version < BY_ID_FROM || !id.is_zero();
@@ -92,30 +93,31 @@ pub(super) fn handle(
                     });
                     group.topics.extend(refused.remove(&group.group_id).unwrap_or_default());
                 }
-                told.push(group);
+                results.push(group);
             }
         }
         if call.api_version >= GROUPS_FROM {
-            return Some(OffsetFetchResponse { groups: told, ..OffsetFetchResponse::default() });
+            return Some(OffsetFetchResponse { groups: results, ..OffsetFetchResponse::default() });
         }
-        told.pop().map(|mut group| {
+        results.pop().map(|mut group| {
             let error = group.error_code;
-            if let Some(asked) = asked_at_first.filter(|_| error != ErrorCode::None.code()) {
-                group.topics = asked.into_iter().map(|topic| refused_topic(topic, error)).collect();
+            if let Some(requested) = asked_at_first.filter(|_| error != ErrorCode::None.code()) {
+                group.topics =
+                    requested.into_iter().map(|topic| refused_topic(topic, error)).collect();
             }
-            only_answer(call.api_version, group)
+            single_group_response(call.api_version, group)
         })
     })
 }
 
 /// Deduplicates the requested groups and partitions. Kafka responds to every duplicate, which lets a small request
 /// cause a huge response. Clients look results up by key, so they see no difference.
-fn each_once(groups: Vec<OffsetFetchRequestGroup>) -> Vec<OffsetFetchRequestGroup> {
+fn deduplicate(groups: Vec<OffsetFetchRequestGroup>) -> Vec<OffsetFetchRequestGroup> {
     let mut all: BTreeMap<Str, OffsetFetchRequestGroup> = BTreeMap::new();
     for group in groups {
         match all.entry(group.group_id.clone()) {
-            Entry::Vacant(place) => {
-                place.insert(group);
+            Entry::Vacant(index) => {
+                index.insert(group);
             }
             Entry::Occupied(mut first) => match (&mut first.get_mut().topics, group.topics) {
                 (Some(topics), Some(more)) => topics.extend(more),
@@ -125,22 +127,22 @@ fn each_once(groups: Vec<OffsetFetchRequestGroup>) -> Vec<OffsetFetchRequestGrou
         }
     }
     let mut groups: Vec<_> = all.into_values().collect();
-    for asked in groups.iter_mut().filter_map(|group| group.topics.as_mut()) {
+    for requested in groups.iter_mut().filter_map(|group| group.topics.as_mut()) {
         let mut topics: BTreeMap<(TopicId, Str), BTreeSet<i32>> = BTreeMap::new();
-        for topic in std::mem::take(asked) {
+        for topic in std::mem::take(requested) {
             topics.entry((topic.topic_id, topic.name)).or_default().extend(topic.partition_indexes);
         }
         let topics = topics.into_iter().map(|((topic_id, name), partitions)| {
             let partition_indexes = partitions.into_iter().collect();
             OffsetFetchRequestTopics { name, topic_id, partition_indexes, ..Default::default() }
         });
-        *asked = topics.collect();
+        *requested = topics.collect();
     }
     groups
 }
 
 /// Resolves a topic's name and id, if the sender may describe it. Otherwise its error goes into `refused`.
-fn known(
+fn resolve_topic(
     call: &Call<'_>,
     mut topic: OffsetFetchRequestTopics,
     refused: &mut Vec<OffsetFetchResponseTopics>,
@@ -185,7 +187,7 @@ fn refused_topic(topic: OffsetFetchRequestTopics, error_code: i16) -> OffsetFetc
 }
 
 /// The group that an older request is about.
-fn only_group(request: &mut OffsetFetchRequest) -> OffsetFetchRequestGroup {
+fn single_group(request: &mut OffsetFetchRequest) -> OffsetFetchRequestGroup {
     let topics = request.topics.take().map(|topics| {
         let topics = topics.into_iter().map(|topic| OffsetFetchRequestTopics {
             name: topic.name,
@@ -202,7 +204,7 @@ fn only_group(request: &mut OffsetFetchRequest) -> OffsetFetchRequestGroup {
 }
 
 /// Converts one group's result to the layout of older versions.
-fn only_answer(api_version: i16, group: OffsetFetchResponseGroup) -> OffsetFetchResponse {
+fn single_group_response(api_version: i16, group: OffsetFetchResponseGroup) -> OffsetFetchResponse {
     let partition = |one: OffsetFetchResponsePartitions| OffsetFetchResponsePartition {
         partition_index: one.partition_index,
         committed_offset: one.committed_offset,

@@ -3,7 +3,7 @@
 //! After a crash, opening may take seconds per log. A handler names the partitions that it is about to use. If one must
 //! be opened first, the request waits while the worker handles other requests.
 
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::partition::Partition;
 use crate::waiting::{Condition, wait_for};
 use std::sync::Arc;
@@ -13,11 +13,11 @@ use std::sync::Arc;
 pub(super) const OPEN_WAIT_MAX_MS: i64 = 15_000;
 
 /// Handles a request once none of these partitions needs to be opened any more.
-pub(super) fn once_open<T: 'static>(
+pub(super) fn when_open<T: 'static>(
     call: &mut Call<'_>,
     unopened: Vec<Arc<Partition>>,
-    handle: impl FnOnce(&mut Call<'_>) -> Answer<T> + Send + 'static,
-) -> Answer<T> {
+    handle: impl FnOnce(&mut Call<'_>) -> HandlerResult<T> + Send + 'static,
+) -> HandlerResult<T> {
     let pending = unopened.into_iter().map(|partition| (partition, Condition::Open));
     wait_for(call, pending.collect(), OPEN_WAIT_MAX_MS, handle)
 }

@@ -5,7 +5,7 @@
 //! or deletes all records, may expect those records to be included. With `durability=fsync` they are committed one sync
 //! later, so a request in between waits for that sync.
 
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::partition::Partition;
 use crate::waiting::{Condition, wait_for};
 use headwater_types::EndOffset;
@@ -24,8 +24,8 @@ pub(super) fn after_own_sync<T: 'static>(
     call: &mut Call<'_>,
     lagging: Vec<Lagging>,
     wait_ms: i64,
-    handle: impl FnOnce(&mut Call<'_>) -> Answer<T> + Send + 'static,
-) -> Answer<T> {
+    handle: impl FnOnce(&mut Call<'_>) -> HandlerResult<T> + Send + 'static,
+) -> HandlerResult<T> {
     let pending = lagging.into_iter().map(|(one, end)| (one, Condition::Committed(end)));
     wait_for(call, pending.collect(), wait_ms, handle)
 }

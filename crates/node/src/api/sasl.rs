@@ -1,11 +1,11 @@
 //! SaslHandshake and SaslAuthenticate. [`Login`] decides; this file encodes the responses and delays the rejections.
 
 use crate::call::{Call, Step};
-use crate::login::{Exchanged, Framing, Login};
 use crate::node::Node;
 use crate::outbox::Wake;
-use crate::parked::{ParkedReply, Resumed};
+use crate::parked::{ParkedReply, ResumeOutcome};
 use crate::reply::Reply;
+use crate::security::login::{Framing, Login, SaslOutcome};
 use bytes::Bytes;
 use headwater_metadata::KnownUsers;
 use headwater_protocol::Message;
@@ -23,7 +23,7 @@ pub(super) fn handshake(call: &mut Call<'_>, reader: &mut Reader) -> Result<Step
     let framing = if call.api_version == 0 { Framing::Bare } else { Framing::Requests };
     let (error, enabled) = match &mut call.login {
         Some(login) => (
-            login.shake_hands(&request.mechanism, framing, call.now),
+            login.handshake(&request.mechanism, framing, call.now),
             login.server().settings().mechanisms(),
         ),
         None => (ErrorCode::IllegalSaslState, Vec::new()),
@@ -40,7 +40,7 @@ pub(super) fn authenticate(call: &mut Call<'_>, reader: &mut Reader) -> Result<S
     if call.login.as_deref().is_some_and(Login::expects_bare_message) {
         let message = std::mem::replace(reader, Reader::new(Bytes::new())).into_rest();
         // A raw SASL token has no field for an error.
-        let Some(Exchanged::Accepted { answer, .. }) = exchange(call, &message) else {
+        let Some(SaslOutcome::Accepted { response: answer, .. }) = exchange(call, &message) else {
             return Ok(send(call, None));
         };
         let frame = [&(answer.len() as u32).to_be_bytes(), answer.as_slice()].concat();
@@ -53,19 +53,19 @@ pub(super) fn authenticate(call: &mut Call<'_>, reader: &mut Reader) -> Result<S
         ..Default::default()
     };
     let response = match exchange(call, &request.auth_bytes) {
-        Some(Exchanged::Accepted { answer, lifetime_ms }) => SaslAuthenticateResponse {
+        Some(SaslOutcome::Accepted { response: answer, lifetime_ms }) => SaslAuthenticateResponse {
             auth_bytes: answer.into(),
             session_lifetime_ms: lifetime_ms,
             ..Default::default()
         },
-        Some(Exchanged::Refused { text }) => refused(ErrorCode::SaslAuthenticationFailed, &text),
+        Some(SaslOutcome::Refused { text }) => refused(ErrorCode::SaslAuthenticationFailed, &text),
         None => refused(ErrorCode::IllegalSaslState, NO_LOGIN),
     };
     let reply = call.encode::<SaslAuthenticateRequest>(&response);
     Ok(send(call, reply))
 }
 
-fn exchange(call: &mut Call<'_>, message: &[u8]) -> Option<Exchanged> {
+fn exchange(call: &mut Call<'_>, message: &[u8]) -> Option<SaslOutcome> {
     let users = KnownUsers::new(&call.view.image, call.node.server());
     call.login.as_mut()?.exchange(message, &users, call.now)
 }
@@ -78,17 +78,17 @@ fn send(call: &Call<'_>, reply: Option<Reply>) -> Step {
     let delay_ms =
         i64::try_from(login.server().settings().failure_delay().as_millis()).unwrap_or(i64::MAX);
     Step::Park {
-        request: Box::new(LastAnswer(reply)),
+        request: Box::new(DelayedFailure(reply)),
         deadline_ms: Some(call.now.deadline_after(delay_ms)),
     }
 }
 
-struct LastAnswer(Option<Reply>);
+struct DelayedFailure(Option<Reply>);
 
-impl ParkedReply for LastAnswer {
-    fn resume(&mut self, _: &mut Call<'_>, _: Wake) -> Resumed {
-        self.0.take().map_or(Resumed::Close, Resumed::Last)
+impl ParkedReply for DelayedFailure {
+    fn resume(&mut self, _: &mut Call<'_>, _: Wake) -> ResumeOutcome {
+        self.0.take().map_or(ResumeOutcome::Close, ResumeOutcome::ReadyThenClose)
     }
 
-    fn retire(&mut self, _: &Node, _: Ticket) {}
+    fn unregister(&mut self, _: &Node, _: Ticket) {}
 }

@@ -5,7 +5,7 @@
 use super::leader_hints::{LeaderHints, node_endpoints};
 use super::support::{GROUP_NOT_ALLOWED, Refusal};
 use crate::authorizer::{Operation, Resource};
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::features::has_share_groups;
 use crate::outbox::Wake;
 use crate::parked::{Parked, Progress};
@@ -29,15 +29,15 @@ const RENEW: i8 = 4;
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: ShareAcknowledgeRequest,
-) -> Answer<ShareAcknowledgeResponse> {
-    let Some(ticket) = call.ticket() else { return Answer::Close };
+) -> HandlerResult<ShareAcknowledgeResponse> {
+    let Some(ticket) = call.ticket() else { return HandlerResult::Close };
     match begin(call, ticket, &request) {
         Ok(mut waiting) => match waiting.advance(call) {
-            Some(response) => Answer::Now(response),
+            Some(response) => HandlerResult::Now(response),
             // Each write has its own deadline.
-            None => Answer::Later { parked: Box::new(waiting), deadline_ms: None },
+            None => HandlerResult::Later { parked: Box::new(waiting), deadline_ms: None },
         },
-        Err((error, error_message)) => Answer::Now(ShareAcknowledgeResponse {
+        Err((error, error_message)) => HandlerResult::Now(ShareAcknowledgeResponse {
             error_code: error.code(),
             error_message,
             ..ShareAcknowledgeResponse::default()
@@ -49,7 +49,7 @@ fn begin(
     call: &mut Call<'_>,
     ticket: Ticket,
     request: &ShareAcknowledgeRequest,
-) -> Result<Waiting, Refusal> {
+) -> Result<PendingAcknowledge, Refusal> {
     let (group, member) = admit(call, request.group_id.as_deref(), request.member_id.as_deref())?;
     let session = SessionRequest {
         group,
@@ -62,9 +62,13 @@ fn begin(
         forgotten: &[],
     };
     let sessions_max = call.view.settings.group_share_max_share_sessions;
-    let (step, _) =
-        call.node.shares.partitions.step(&session, sessions_max).map_err(|error| (error, None))?;
-    let mut sent = Sent::new();
+    let (step, _) = call
+        .node
+        .shares
+        .partitions
+        .step_session(&session, sessions_max)
+        .map_err(|error| (error, None))?;
+    let mut sent = AcksByPartition::new();
     for topic in &request.topics {
         for one in &topic.partitions {
             let acks = one.acknowledgement_batches.iter().map(|batch| Ack {
@@ -76,7 +80,7 @@ fn begin(
         }
     }
     let acknowledgements = Acknowledgements::apply(call, &step, &sent, request.is_renew_ack);
-    Ok(Waiting { ticket, group: step.group, acknowledgements })
+    Ok(PendingAcknowledge { ticket, group: step.group, acknowledgements })
 }
 
 /// Checks the feature and the sender. Returns the group id and the member id.
@@ -126,12 +130,16 @@ pub(super) fn config_of(call: &Call<'_>, group: &str) -> ShareGroupConfig {
 }
 
 /// The leader of a partition and its epoch, for the error NOT_LEADER_OR_FOLLOWER.
-pub(super) fn hint(call: &Call<'_>, hints: &mut LeaderHints, id: TopicPartition) -> (i32, i32) {
+pub(super) fn leader_hint(
+    call: &Call<'_>,
+    hints: &mut LeaderHints,
+    id: TopicPartition,
+) -> (i32, i32) {
     hints.leader_of(call.view.image.topic(id.topic).map(|topic| &**topic), id.partition.0)
 }
 
 /// The acknowledgements in a request. Those of a partition that is named twice are joined.
-pub(super) type Sent<'r> = BTreeMap<TopicPartition, Vec<Ack<'r>>>;
+pub(super) type AcksByPartition<'r> = BTreeMap<TopicPartition, Vec<Ack<'r>>>;
 
 /// The acknowledgements of a request, after they were applied.
 #[derive(Default)]
@@ -143,7 +151,12 @@ pub(super) struct Acknowledgements {
 
 impl Acknowledgements {
     /// Applies the acknowledgements. If the request closes its session, the member's other locks are released.
-    pub fn apply(call: &mut Call<'_>, step: &SessionStep, sent: &Sent<'_>, is_renew: bool) -> Self {
+    pub fn apply(
+        call: &mut Call<'_>,
+        step: &SessionStep,
+        sent: &AcksByPartition<'_>,
+        is_renew: bool,
+    ) -> Self {
         let mut all = Self::default();
         for (id, acks) in sent {
             match acknowledge(call, step, *id, acks, is_renew) {
@@ -211,13 +224,13 @@ fn acknowledge(
     }
 }
 
-struct Waiting {
+struct PendingAcknowledge {
     ticket: Ticket,
     group: Arc<str>,
     acknowledgements: Acknowledgements,
 }
 
-impl Waiting {
+impl PendingAcknowledge {
     fn advance(&mut self, call: &Call<'_>) -> Option<ShareAcknowledgeResponse> {
         if !self.acknowledgements.are_done(call, self.ticket) {
             return None;
@@ -232,7 +245,7 @@ impl Waiting {
                 ..PartitionData::default()
             };
             if error == ErrorCode::NotLeaderOrFollower {
-                let (leader_id, leader_epoch) = hint(call, &mut hints, id);
+                let (leader_id, leader_epoch) = leader_hint(call, &mut hints, id);
                 data.current_leader =
                     LeaderIdAndEpoch { leader_id, leader_epoch, ..LeaderIdAndEpoch::default() };
             }
@@ -255,10 +268,10 @@ impl Waiting {
     }
 }
 
-impl Parked for Waiting {
+impl Parked for PendingAcknowledge {
     type Response = ShareAcknowledgeResponse;
 
     fn resume(&mut self, call: &mut Call<'_>, _: Wake) -> Progress<ShareAcknowledgeResponse> {
-        self.advance(call).map_or(Progress::Waits, Progress::Done)
+        self.advance(call).map_or(Progress::Pending, Progress::Done)
     }
 }

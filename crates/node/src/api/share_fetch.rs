@@ -4,15 +4,16 @@
 
 use super::leader_hints::{LeaderHints, node_endpoints};
 use super::share_acknowledge::{
-    Acknowledgements, Sent, admit, check_partition, config_of, connection, hint, id_of, invalid,
+    Acknowledgements, AcksByPartition, admit, check_partition, config_of, connection, id_of,
+    invalid, leader_hint,
 };
 use super::support::Refusal;
 use crate::authorizer::{Operation, Resource};
-use crate::call::{Answer, AwaitCommand, Call};
+use crate::call::{AwaitCommand, Call, HandlerResult};
 use crate::node::Node;
 use crate::outbox::Wake;
 use crate::parked::{Parked, Progress};
-use crate::share::{Delivery, Demand, Entry, Env, Outcome, Session};
+use crate::share::{Delivery, Demand, Entry, Env, NoRecords, Session};
 use headwater_log::ReadSlice;
 use headwater_protocol::messages::share_fetch::{
     AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchRequest,
@@ -34,14 +35,14 @@ const ENTRIES_MAX: u8 = 3;
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: ShareFetchRequest,
-) -> Answer<ShareFetchResponse> {
-    let Some(ticket) = call.ticket() else { return Answer::Close };
+) -> HandlerResult<ShareFetchResponse> {
+    let Some(ticket) = call.ticket() else { return HandlerResult::Close };
     let wait_ms = i64::from(request.max_wait_ms).clamp(0, WAIT_MAX_MS);
     let deadline_ms = Some(call.now.deadline_after(wait_ms));
     match begin(call, ticket, &request) {
         Ok(mut fetch) => match fetch.advance(call) {
-            Some(response) => Answer::Now(response),
-            None => Answer::Later { parked: Box::new(fetch), deadline_ms },
+            Some(response) => HandlerResult::Now(response),
+            None => HandlerResult::Later { parked: Box::new(fetch), deadline_ms },
         },
         Err((error, error_message)) => {
             let response = ShareFetchResponse {
@@ -55,7 +56,7 @@ pub(super) fn handle(
                     response.clone()
                 });
             }
-            Answer::Now(response)
+            HandlerResult::Now(response)
         }
     }
 }
@@ -91,18 +92,22 @@ fn begin(
         forgotten: &forgotten,
     };
     let sessions_max = call.view.settings.group_share_max_share_sessions;
-    let (step, session) =
-        call.node.shares.partitions.step(&session, sessions_max).map_err(|error| (error, None))?;
+    let (step, session) = call
+        .node
+        .shares
+        .partitions
+        .step_session(&session, sessions_max)
+        .map_err(|error| (error, None))?;
     // Each slot must wait for a state write (its mark) before it acquires. Create the slots first, so that the
     // acknowledgements' writes count.
     let added: BTreeSet<_> = step.added.iter().collect();
     let wanted = step.partitions.iter().filter(|_| !step.is_final);
     let slots = wanted.map(|id| Slot::new(call, &step.group, *id, added.contains(id))).collect();
     let acknowledgements = Acknowledgements::apply(call, &step, &sent, request.is_renew_ack);
-    let size = |asked: i32| usize::try_from(asked).unwrap_or(0);
+    let size = |requested: i32| usize::try_from(requested).unwrap_or(0);
     let bytes_max = size(request.max_bytes.min(call.view.settings.fetch_max_bytes))
         .min(call.fetch_quota().map_or(0, |bytes| bytes.max(1)));
-    let terms = Terms {
+    let params = FetchParams {
         ticket,
         session,
         member: Arc::clone(&step.member),
@@ -111,14 +116,14 @@ fn begin(
         bytes_max,
         batch_size: if request.batch_size > 0 { size(request.batch_size) } else { size(i32::MAX) },
         is_strict: request.share_acquire_mode == RECORD_LIMIT,
-        is_late: request.max_wait_ms <= 0 || request.min_bytes <= 0,
+        is_expired: request.max_wait_ms <= 0 || request.min_bytes <= 0,
     };
-    Ok(Fetch { group: Arc::clone(&step.group), terms, slots, acknowledgements })
+    Ok(Fetch { group: Arc::clone(&step.group), params, slots, acknowledgements })
 }
 
 /// The partitions that a request names, and its acknowledgements.
-fn partitions_of(request: &ShareFetchRequest) -> (Vec<TopicPartition>, Sent<'_>) {
-    let (mut named, mut sent) = (Vec::new(), Sent::new());
+fn partitions_of(request: &ShareFetchRequest) -> (Vec<TopicPartition>, AcksByPartition<'_>) {
+    let (mut named, mut sent) = (Vec::new(), AcksByPartition::new());
     for topic in &request.topics {
         for one in &topic.partitions {
             let id = id_of(topic.topic_id, one.partition_index);
@@ -138,13 +143,13 @@ fn partitions_of(request: &ShareFetchRequest) -> (Vec<TopicPartition>, Sent<'_>)
 
 struct Fetch {
     group: Arc<str>,
-    terms: Terms,
+    params: FetchParams,
     /// The session's partitions. The first partition rotates from fetch to fetch.
     slots: Vec<Slot>,
     acknowledgements: Acknowledgements,
 }
 
-struct Terms {
+struct FetchParams {
     ticket: Ticket,
     session: Session,
     member: Arc<str>,
@@ -153,10 +158,10 @@ struct Terms {
     bytes_max: usize,
     batch_size: usize,
     is_strict: bool,
-    is_late: bool,
+    is_expired: bool,
 }
 
-impl Terms {
+impl FetchParams {
     fn demand(&self, bytes_max: usize) -> Demand<'_> {
         Demand {
             ticket: self.ticket,
@@ -167,7 +172,7 @@ impl Terms {
             batch_size: self.batch_size,
             is_strict: self.is_strict,
             is_response_empty: true,
-            is_late: self.is_late,
+            is_expired: self.is_expired,
         }
     }
 }
@@ -175,44 +180,48 @@ impl Terms {
 impl Fetch {
     /// Advances the fetch as far as possible. After `None`, the fetch is woken when it may be able to continue.
     fn advance(&mut self, call: &mut Call<'_>) -> Option<ShareFetchResponse> {
-        let may_acquire = self.terms.records_max > 0
-            && self.terms.bytes_max > 0
-            && !self.terms.session.has_ended()
+        let may_acquire = self.params.records_max > 0
+            && self.params.bytes_max > 0
+            && !self.params.session.has_ended()
             && call.would_allow(Operation::Read, Resource::Group(&self.group));
         if may_acquire {
-            self.request_marks(call);
+            self.request_state_writes(call);
         }
-        if !self.acknowledgements.are_done(call, self.terms.ticket) {
+        if !self.acknowledgements.are_done(call, self.params.ticket) {
             return None;
         }
         if may_acquire {
-            let is_enough = self.has_enough(call) || self.is_urgent();
+            let is_enough = self.has_min_bytes(call) || self.is_urgent();
             if !is_enough || !self.acquire(call) {
                 return None;
             }
         }
-        Some(self.answer(call))
+        Some(self.respond(call))
     }
 
     /// Requests the state writes that must precede acquiring, for as many partitions as can fill the response.
-    fn request_marks(&self, call: &mut Call<'_>) {
-        let mut wanted = self.terms.records_max;
+    fn request_state_writes(&self, call: &mut Call<'_>) {
+        let mut wanted = self.params.records_max;
         for slot in &self.slots {
-            if let Some(entry) = slot.entry.as_ref().filter(|_| slot.mark > 0 && wanted > 0) {
-                wanted = wanted.saturating_sub(entry.prepare(&mut Env::of(call), slot.mark));
+            if let Some(entry) =
+                slot.entry.as_ref().filter(|_| slot.required_write > 0 && wanted > 0)
+            {
+                wanted =
+                    wanted.saturating_sub(entry.prepare(&mut Env::of(call), slot.required_write));
             }
         }
     }
 
     /// Whether the partitions have `MinBytes`, or that does not matter.
-    fn has_enough(&mut self, call: &mut Call<'_>) -> bool {
-        if self.terms.bytes_min <= 1 || self.terms.is_late {
+    fn has_min_bytes(&mut self, call: &mut Call<'_>) -> bool {
+        if self.params.bytes_min <= 1 || self.params.is_expired {
             return true;
         }
-        let mut demand = self.terms.demand(self.terms.bytes_min);
+        let mut demand = self.params.demand(self.params.bytes_min);
         for slot in &mut self.slots {
-            let bytes =
-                slot.visit(call, demand.ticket, |entry, env, _| entry.measure(env, &demand));
+            let bytes = slot.with_entry(call, demand.ticket, |entry, env, _| {
+                entry.available_bytes(env, &demand)
+            });
             demand.bytes_max = demand.bytes_max.saturating_sub(bytes.unwrap_or(0));
             if demand.bytes_max == 0 {
                 return true;
@@ -223,12 +232,12 @@ impl Fetch {
 
     /// Acquires records in each partition. Returns whether to respond now.
     fn acquire(&mut self, call: &mut Call<'_>) -> bool {
-        let mut demand = self.terms.demand(self.terms.bytes_max);
+        let mut demand = self.params.demand(self.params.bytes_max);
         let mut is_soon = false;
         for slot in &mut self.slots {
-            match slot
-                .visit(call, demand.ticket, |entry, env, mark| entry.acquire(env, &demand, mark))
-            {
+            match slot.with_entry(call, demand.ticket, |entry, env, required_write| {
+                entry.acquire(env, &demand, required_write)
+            }) {
                 Ok(delivery) => {
                     demand.is_response_empty &= delivery.ranges.is_empty();
                     demand.records_max = demand.records_max.saturating_sub(delivery.records);
@@ -243,11 +252,11 @@ impl Fetch {
                 }
                 // Later partitions must not overtake this one, or a partition with a slower coordinator would never be
                 // served.
-                Err(Outcome::Unconfirmed) => return false,
-                Err(outcome) => is_soon |= outcome == Outcome::Soon,
+                Err(NoRecords::Unconfirmed) => return false,
+                Err(outcome) => is_soon |= outcome == NoRecords::AwaitingState,
             }
         }
-        !demand.is_response_empty || self.is_urgent() || (self.terms.is_late && !is_soon)
+        !demand.is_response_empty || self.is_urgent() || (self.params.is_expired && !is_soon)
     }
 
     /// Whether an error requires an immediate response. As in Fetch, an unknown partition waits for the other
@@ -267,7 +276,7 @@ impl Fetch {
             || self.slots.iter().any(|slot| !is_unknown(slot) && !can_wait(slot))
     }
 
-    fn answer(&mut self, call: &mut Call<'_>) -> ShareFetchResponse {
+    fn respond(&mut self, call: &mut Call<'_>) -> ShareFetchResponse {
         let mut parts: BTreeMap<TopicPartition, PartitionData> = BTreeMap::new();
         for mut slot in std::mem::take(&mut self.slots) {
             let has_records = !slot.delivery.ranges.is_empty();
@@ -275,7 +284,7 @@ impl Fetch {
                 entry.log.count_answered(slot.delivery.bytes, false);
                 call.charge_fetch(slot.delivery.bytes);
             }
-            slot.leave(call, self.terms.ticket);
+            slot.stop_waiting(call, self.params.ticket);
             if has_records || slot.is_added || slot.error != ErrorCode::None {
                 parts.insert(slot.key.partition, partition_data(call, slot.error, slot.delivery));
             }
@@ -291,7 +300,7 @@ impl Fetch {
             if [data.error_code, data.acknowledge_error_code]
                 .contains(&ErrorCode::NotLeaderOrFollower.code())
             {
-                let (leader_id, leader_epoch) = hint(call, &mut hints, id);
+                let (leader_id, leader_epoch) = leader_hint(call, &mut hints, id);
                 data.current_leader =
                     LeaderIdAndEpoch { leader_id, leader_epoch, ..LeaderIdAndEpoch::default() };
             }
@@ -317,13 +326,13 @@ impl Parked for Fetch {
     type Response = ShareFetchResponse;
 
     fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<ShareFetchResponse> {
-        self.terms.is_late |= matches!(wake, Wake::Deadline);
-        self.advance(call).map_or(Progress::Waits, Progress::Done)
+        self.params.is_expired |= matches!(wake, Wake::Deadline);
+        self.advance(call).map_or(Progress::Pending, Progress::Done)
     }
 
-    fn retire(&mut self, node: &Node, ticket: Ticket) {
+    fn unregister(&mut self, node: &Node, ticket: Ticket) {
         for entry in self.slots.drain(..).filter_map(|slot| slot.entry) {
-            entry.forget(node, ticket);
+            entry.abandon_fetch(node, ticket);
         }
     }
 }
@@ -334,7 +343,7 @@ struct Slot {
     /// `None` if there is an error.
     entry: Option<Arc<Entry>>,
     error: ErrorCode,
-    mark: u64,
+    required_write: u64,
     /// Whether this fetch has added the partition to its session.
     is_added: bool,
     entries_tried: u8,
@@ -353,7 +362,7 @@ impl Slot {
             key: ShareKey { group: Arc::clone(group), partition },
             entry: None,
             error: ErrorCode::None,
-            mark: 0,
+            required_write: 0,
             is_added,
             entries_tried: 0,
             has_waited_for_log: false,
@@ -372,58 +381,58 @@ impl Slot {
         let shares = &call.node.shares.partitions;
         let env = &mut Env::of(call);
         let entry = shares.open(env, self.key.clone())?;
-        self.mark = entry.arrive(env, self.is_added);
+        self.required_write = entry.register_fetch(env, self.is_added);
         self.entry = Some(entry);
         Ok(())
     }
 
     /// Runs `step` with the entry and the mark. Replaces a dropped entry, starts opening the log if needed, and stores
     /// any error in the slot.
-    fn visit<T>(
+    fn with_entry<T>(
         &mut self,
         call: &mut Call<'_>,
         ticket: Ticket,
-        step: impl Fn(&Arc<Entry>, &mut Env<'_>, u64) -> Result<T, Outcome>,
-    ) -> Result<T, Outcome> {
+        step: impl Fn(&Arc<Entry>, &mut Env<'_>, u64) -> Result<T, NoRecords>,
+    ) -> Result<T, NoRecords> {
         while let Some(entry) = &self.entry {
             // The ACLs may have changed while the fetch has waited.
             let result = match call.would_allow(Operation::Read, Resource::Topic(entry.log.name()))
             {
-                true => step(entry, &mut Env::of(call), self.mark),
-                false => Err(Outcome::Failed(ErrorCode::TopicAuthorizationFailed)),
+                true => step(entry, &mut Env::of(call), self.required_write),
+                false => Err(NoRecords::Failed(ErrorCode::TopicAuthorizationFailed)),
             };
             let error = match result {
-                Err(Outcome::Dropped) => {
-                    self.leave(call, ticket);
+                Err(NoRecords::Dropped) => {
+                    self.stop_waiting(call, ticket);
                     self.open(call).err()
                 }
-                Err(Outcome::Unopened)
+                Err(NoRecords::Unopened)
                     if !self.has_waited_for_log || entry.log.is_being_opened() =>
                 {
                     self.has_waited_for_log = true;
                     if !entry.log.wait_for_open(ticket, call.now, call.out) {
                         call.out.wake(ticket);
                     }
-                    return Err(Outcome::Waits);
+                    return Err(NoRecords::AwaitingRecords);
                 }
-                Err(Outcome::Unopened) => Some(ErrorCode::NotLeaderOrFollower),
-                Err(Outcome::Failed(error)) => {
+                Err(NoRecords::Unopened) => Some(ErrorCode::NotLeaderOrFollower),
+                Err(NoRecords::Failed(error)) => {
                     entry.log.count_answered(0, true);
                     Some(error)
                 }
                 result => return result,
             };
             if let Some(error) = error {
-                self.leave(call, ticket);
+                self.stop_waiting(call, ticket);
                 self.error = error;
             }
         }
-        Err(Outcome::Failed(self.error))
+        Err(NoRecords::Failed(self.error))
     }
 
-    fn leave(&mut self, call: &mut Call<'_>, ticket: Ticket) {
+    fn stop_waiting(&mut self, call: &mut Call<'_>, ticket: Ticket) {
         if let Some(entry) = self.entry.take() {
-            entry.leave(&mut Env::of(call), ticket);
+            entry.unregister_fetch(&mut Env::of(call), ticket);
         }
     }
 }

@@ -3,9 +3,9 @@
 use super::consumer_group_describe::TOPICS_HIDDEN;
 use super::share_group_heartbeat::TURNED_OFF;
 use crate::authorizer::{Operation, Resource};
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::features::has_share_groups;
-use crate::groups::ask_about_then;
+use crate::groups::send_to_groups_then;
 use headwater_group::internal::{Api, Response};
 use headwater_protocol::messages::share_group_describe::{
     DescribedGroup, Member, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
@@ -17,24 +17,24 @@ use std::collections::BTreeSet;
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: ShareGroupDescribeRequest,
-) -> Answer<ShareGroupDescribeResponse> {
+) -> HandlerResult<ShareGroupDescribeResponse> {
     let (ids, says_operations) = (request.group_ids, request.include_authorized_operations);
     if !has_share_groups(&call.view.image) {
         let ids: BTreeSet<Str> = ids.into_iter().collect();
         let groups =
-            ids.into_iter().map(|id| refused(id, ErrorCode::UnsupportedVersion, TURNED_OFF));
-        return answer(groups.collect());
+            ids.into_iter().map(|id| refused_group(id, ErrorCode::UnsupportedVersion, TURNED_OFF));
+        return respond(groups.collect());
     }
-    ask_about_then(
+    send_to_groups_then(
         call,
         Operation::Describe,
         ids,
         Api::ShareGroupDescribe,
-        described,
+        described_groups,
         move |call, mut groups| {
             for group in groups.iter_mut().filter(|one| one.error_code == ErrorCode::None.code()) {
                 if group.members.iter().any(|member| !may_see_topics(call, member)) {
-                    *group = refused(
+                    *group = refused_group(
                         group.group_id.clone(),
                         ErrorCode::TopicAuthorizationFailed,
                         TOPICS_HIDDEN,
@@ -44,13 +44,13 @@ pub(super) fn handle(
                     group.authorized_operations = call.authorized_operations(resource);
                 }
             }
-            answer(groups)
+            respond(groups)
         },
     )
 }
 
-fn described(answer: Response) -> Vec<DescribedGroup> {
-    match answer {
+fn described_groups(response: Response) -> Vec<DescribedGroup> {
+    match response {
         Response::ShareGroupDescribe(groups) => groups,
         _ => Vec::new(),
     }
@@ -62,7 +62,7 @@ fn may_see_topics(call: &Call<'_>, member: &Member) -> bool {
     topics.all(|topic| call.allows(Operation::Describe, Resource::Topic(topic)))
 }
 
-fn refused(group_id: Str, error: ErrorCode, message: Str) -> DescribedGroup {
+fn refused_group(group_id: Str, error: ErrorCode, message: Str) -> DescribedGroup {
     DescribedGroup {
         group_id,
         error_code: error.code(),
@@ -71,6 +71,6 @@ fn refused(group_id: Str, error: ErrorCode, message: Str) -> DescribedGroup {
     }
 }
 
-fn answer(groups: Vec<DescribedGroup>) -> Answer<ShareGroupDescribeResponse> {
-    Answer::Now(ShareGroupDescribeResponse { groups, ..Default::default() })
+fn respond(groups: Vec<DescribedGroup>) -> HandlerResult<ShareGroupDescribeResponse> {
+    HandlerResult::Now(ShareGroupDescribeResponse { groups, ..Default::default() })
 }

@@ -1,9 +1,9 @@
 //! ShareGroupHeartbeat: a member joins, stays in or leaves a share group (KIP-932).
 
 use crate::authorizer::{Operation, Resource};
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::features::has_share_groups;
-use crate::groups::{answer_to, ask_share_group};
+use crate::groups::{response_of, send_to_share_group};
 use headwater_group::internal::Api;
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::share_group_heartbeat::{
@@ -19,20 +19,20 @@ pub(super) const TURNED_OFF: Str =
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: ShareGroupHeartbeatRequest,
-) -> Answer<ShareGroupHeartbeatResponse> {
+) -> HandlerResult<ShareGroupHeartbeatResponse> {
     let group = request.group_id.clone();
     if let Some((error, message)) = refusal(call, Operation::Read, &group) {
-        return Answer::Now(request.refused(error, message));
+        return HandlerResult::Now(request.refused(error, message));
     }
     let topics = request.subscribed_topic_names.as_deref().unwrap_or_default();
     if topics.iter().any(|topic| !call.allows(Operation::Describe, Resource::Topic(topic))) {
-        return Answer::Now(request.refused(ErrorCode::TopicAuthorizationFailed, None));
+        return HandlerResult::Now(request.refused(ErrorCode::TopicAuthorizationFailed, None));
     }
-    ask_share_group(
+    send_to_share_group(
         call,
         &group,
         Api::ShareGroupHeartbeat(request),
-        answer_to!(ShareGroupHeartbeat),
+        response_of!(ShareGroupHeartbeat),
     )
 }
 

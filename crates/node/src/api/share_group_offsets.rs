@@ -5,9 +5,9 @@
 
 use super::share_group_heartbeat::refusal;
 use crate::authorizer::{Operation, Resource};
-use crate::call::{Answer, Call};
-use crate::groups::{ask_about_then, ask_share_group};
-use crate::share_state::{answer_as_leader, ask_leaders, ask_states};
+use crate::call::{Call, HandlerResult};
+use crate::groups::{send_to_groups_then, send_to_share_group};
+use crate::share_state::{query_leaders, respond_as_leader, submit_state_ops};
 use headwater_group::internal::{Api, Response};
 use headwater_protocol::Refuse;
 use headwater_protocol::extension::share::{ShareProgress, is_addressed_to_leader};
@@ -37,37 +37,39 @@ const ITEMS_MAX: usize = 100_000;
 const TOO_MANY: Str = Str::from_static("A request may cover 100,000 topics and partitions.");
 
 /// The partitions of one group, by topic name.
-type Named = BTreeMap<Str, BTreeSet<i32>>;
+type PartitionsByTopic = BTreeMap<Str, BTreeSet<i32>>;
 
 /// A group with the partitions that its coordinator knows.
-type Known = (Str, Result<Vec<TopicPartition>, ErrorCode>);
+type GroupPartitions = (Str, Result<Vec<TopicPartition>, ErrorCode>);
 
 pub(super) fn describe(
     call: &mut Call<'_>,
     request: DescribeShareGroupOffsetsRequest,
-) -> Answer<DescribeShareGroupOffsetsResponse> {
+) -> HandlerResult<DescribeShareGroupOffsetsResponse> {
     if is_addressed_to_leader(&request.unknown_tagged_fields) {
-        return answer_as_leader(call, request);
+        return respond_as_leader(call, request);
     }
-    let (mut groups, mut whole, mut room) = (Vec::new(), Vec::new(), ITEMS_MAX);
-    for (group_id, named) in each_once(request).into_iter().take(ITEMS_MAX) {
+    let (mut groups, mut whole, mut capacity) = (Vec::new(), Vec::new(), ITEMS_MAX);
+    for (group_id, named) in deduplicate(request).into_iter().take(ITEMS_MAX) {
         match (refusal(call, Operation::Describe, &group_id), named) {
-            (Some((error, message)), _) => groups.push(refused(group_id, error, message)),
-            (None, Some(named)) => groups.push(without_offsets(call, group_id, named, &mut room)),
+            (Some((error, message)), _) => groups.push(refused_group(group_id, error, message)),
+            (None, Some(named)) => {
+                groups.push(without_offsets(call, group_id, named, &mut capacity))
+            }
             (None, None) => whole.push(group_id),
         }
     }
-    ask_about_then(
+    send_to_groups_then(
         call,
         Operation::Describe,
         whole,
         Api::ShareGroupPartitions,
-        known,
+        known_partitions,
         move |call, known| {
             for (group_id, partitions) in known {
                 groups.push(match partitions {
-                    Ok(all) => without_offsets(call, group_id, visible(call, &all), &mut room),
-                    Err(error) => refused(group_id, error, None),
+                    Ok(all) => without_offsets(call, group_id, visible(call, &all), &mut capacity),
+                    Err(error) => refused_group(group_id, error, None),
                 });
             }
             add_offsets(call, groups)
@@ -76,10 +78,12 @@ pub(super) fn describe(
 }
 
 /// Merges entries that name the same group. `None` requests all of its partitions.
-fn each_once(request: DescribeShareGroupOffsetsRequest) -> BTreeMap<Str, Option<Named>> {
-    let mut groups: BTreeMap<Str, Option<Named>> = BTreeMap::new();
+fn deduplicate(
+    request: DescribeShareGroupOffsetsRequest,
+) -> BTreeMap<Str, Option<PartitionsByTopic>> {
+    let mut groups: BTreeMap<Str, Option<PartitionsByTopic>> = BTreeMap::new();
     for group in request.groups {
-        let named = groups.entry(group.group_id).or_insert_with(|| Some(Named::new()));
+        let named = groups.entry(group.group_id).or_insert_with(|| Some(PartitionsByTopic::new()));
         let Some(topics) = group.topics else {
             *named = None;
             continue;
@@ -93,15 +97,15 @@ fn each_once(request: DescribeShareGroupOffsetsRequest) -> BTreeMap<Str, Option<
     groups
 }
 
-fn known(answer: Response) -> Vec<Known> {
-    match answer {
+fn known_partitions(response: Response) -> Vec<GroupPartitions> {
+    match response {
         Response::ShareGroupPartitions(groups) => groups,
         _ => Vec::new(),
     }
 }
 
 /// The partitions of the topics that exist and that the sender may describe.
-fn visible(call: &Call<'_>, partitions: &[TopicPartition]) -> Named {
+fn visible(call: &Call<'_>, partitions: &[TopicPartition]) -> PartitionsByTopic {
     let topics = partitions.chunk_by(|one, next| one.topic == next.topic).filter_map(|same| {
         let name = Str::from(&*call.view.image.topic(same.first()?.topic)?.name);
         let indexes: BTreeSet<i32> = same.iter().map(|it| it.partition.0).collect();
@@ -111,12 +115,17 @@ fn visible(call: &Call<'_>, partitions: &[TopicPartition]) -> Named {
 }
 
 /// A group's response with -1 for each start offset. As in Kafka, an unknown partition is not an error.
-fn without_offsets(call: &Call<'_>, group_id: Str, named: Named, room: &mut usize) -> Group {
+fn without_offsets(
+    call: &Call<'_>,
+    group_id: Str,
+    named: PartitionsByTopic,
+    capacity: &mut usize,
+) -> Group {
     let items: usize = named.values().map(|indexes| indexes.len() + 1).sum();
-    let Some(left) = room.checked_sub(items) else {
-        return refused(group_id, ErrorCode::PolicyViolation, Some(TOO_MANY));
+    let Some(left) = capacity.checked_sub(items) else {
+        return refused_group(group_id, ErrorCode::PolicyViolation, Some(TOO_MANY));
     };
-    *room = left;
+    *capacity = left;
     let topics = named.into_iter().map(|(topic_name, indexes)| {
         let (id, error) = match call.allows(Operation::Describe, Resource::Topic(&topic_name)) {
             true => (call.view.image.topic_id(&topic_name), ErrorCode::None),
@@ -135,7 +144,7 @@ fn without_offsets(call: &Call<'_>, group_id: Str, named: Named, room: &mut usiz
     Group { group_id, topics: topics.collect(), ..Default::default() }
 }
 
-fn refused(group_id: Str, error: ErrorCode, error_message: Option<Str>) -> Group {
+fn refused_group(group_id: Str, error: ErrorCode, error_message: Option<Str>) -> Group {
     Group { group_id, error_code: error.code(), error_message, ..Default::default() }
 }
 
@@ -143,7 +152,7 @@ fn refused(group_id: Str, error: ErrorCode, error_message: Option<Str>) -> Group
 fn add_offsets(
     call: &mut Call<'_>,
     mut groups: Vec<Group>,
-) -> Answer<DescribeShareGroupOffsetsResponse> {
+) -> HandlerResult<DescribeShareGroupOffsetsResponse> {
     let mut keys = Vec::new();
     each_partition(&mut groups, |key, _| {
         let topic = call.view.image.topic(key.partition.topic);
@@ -152,18 +161,18 @@ fn add_offsets(
         }
     });
     let ops = keys.iter().map(|key| (key.clone(), StateOp::Summary)).collect();
-    ask_states(call, ops, move |call, results| {
+    submit_state_ops(call, ops, move |call, results| {
         let states: BTreeMap<ShareKey, StateResult> = keys.into_iter().zip(results).collect();
         let stored = states.iter().filter(|(_, state)| matches!(state, Ok(Some(_))));
         let stored: Vec<ShareKey> = stored.map(|(key, _)| key.clone()).collect();
-        ask_leaders(call, stored.clone(), move |_, results| {
+        query_leaders(call, stored.clone(), move |_, results| {
             let answered =
                 stored.into_iter().zip(results).filter_map(|(key, it)| Some((key, it.ok()?)));
             let progress: BTreeMap<ShareKey, ShareProgress> = answered.collect();
             each_partition(&mut groups, |key, partition| {
                 fill(partition, states.get(&key), progress.get(&key))
             });
-            Answer::Now(DescribeShareGroupOffsetsResponse { groups, ..Default::default() })
+            HandlerResult::Now(DescribeShareGroupOffsetsResponse { groups, ..Default::default() })
         })
     })
 }
@@ -172,29 +181,29 @@ fn each_partition(groups: &mut [Group], mut visit: impl FnMut(ShareKey, &mut Par
     for group in groups {
         let group_id: Arc<str> = Arc::from(&*group.group_id);
         for topic in &mut group.topics {
-            for answer in &mut topic.partitions {
-                let index = PartitionIndex(answer.partition_index);
+            for response in &mut topic.partitions {
+                let index = PartitionIndex(response.partition_index);
                 let partition = TopicPartition { topic: topic.topic_id, partition: index };
-                visit(ShareKey { group: Arc::clone(&group_id), partition }, answer);
+                visit(ShareKey { group: Arc::clone(&group_id), partition }, response);
             }
         }
     }
 }
 
 /// Without the leader's answer the lag stays -1.
-fn fill(answer: &mut Partition, state: Option<&StateResult>, progress: Option<&ShareProgress>) {
+fn fill(response: &mut Partition, state: Option<&StateResult>, progress: Option<&ShareProgress>) {
     match state {
         None | Some(Ok(None)) => {}
-        Some(Err(error)) => answer.error_code = error.code(),
+        Some(Err(error)) => response.error_code = error.code(),
         Some(Ok(Some(state))) => {
-            answer.start_offset = state.start.0;
-            answer.leader_epoch = state.leader_epoch.0;
+            response.start_offset = state.start.0;
+            response.leader_epoch = state.leader_epoch.0;
             if let Some(progress) = progress {
                 match state.is_hidden(progress.end_offset) {
-                    true => answer.start_offset = -1,
-                    false => answer.lag = state.lag(progress.end_offset).unwrap_or(-1),
+                    true => response.start_offset = -1,
+                    false => response.lag = state.lag(progress.end_offset).unwrap_or(-1),
                 }
-                progress.add_to(&mut answer.unknown_tagged_fields);
+                progress.add_to(&mut response.unknown_tagged_fields);
             }
         }
     }
@@ -203,11 +212,11 @@ fn fill(answer: &mut Partition, state: Option<&StateResult>, progress: Option<&S
 pub(super) fn alter(
     call: &mut Call<'_>,
     mut request: AlterShareGroupOffsetsRequest,
-) -> Answer<AlterShareGroupOffsetsResponse> {
+) -> HandlerResult<AlterShareGroupOffsetsResponse> {
     let group = request.group_id.clone();
     let items = request.topics.iter().map(|topic| topic.partitions.len() + 1).sum();
     if let Some((error, message)) = refusal(call, Operation::Read, &group).or(too_many(items)) {
-        return Answer::Now(request.refused(error, message));
+        return HandlerResult::Now(request.refused(error, message));
     }
     let mut denied = Vec::new();
     request.topics.retain(|topic| {
@@ -227,22 +236,22 @@ pub(super) fn alter(
         }
         is_allowed
     });
-    ask_share_group(call, &group, Api::AlterShareGroupOffsets(request), move |answer| {
-        let Response::AlterShareGroupOffsets(mut answer) = answer else { return None };
-        if answer.error_code == ErrorCode::None.code() {
-            answer.responses.extend(denied);
+    send_to_share_group(call, &group, Api::AlterShareGroupOffsets(request), move |response| {
+        let Response::AlterShareGroupOffsets(mut response) = response else { return None };
+        if response.error_code == ErrorCode::None.code() {
+            response.responses.extend(denied);
         }
-        Some(answer)
+        Some(response)
     })
 }
 
 pub(super) fn delete(
     call: &mut Call<'_>,
     mut request: DeleteShareGroupOffsetsRequest,
-) -> Answer<DeleteShareGroupOffsetsResponse> {
+) -> HandlerResult<DeleteShareGroupOffsetsResponse> {
     let (group, items) = (request.group_id.clone(), request.topics.len());
     if let Some((error, message)) = refusal(call, Operation::Delete, &group).or(too_many(items)) {
-        return Answer::Now(request.refused(error, message));
+        return HandlerResult::Now(request.refused(error, message));
     }
     let mut denied = Vec::new();
     request.topics.retain(|topic| {
@@ -256,12 +265,12 @@ pub(super) fn delete(
         }
         is_allowed
     });
-    ask_share_group(call, &group, Api::DeleteShareGroupOffsets(request), move |answer| {
-        let Response::DeleteShareGroupOffsets(mut answer) = answer else { return None };
-        if answer.error_code == ErrorCode::None.code() {
-            answer.responses.extend(denied);
+    send_to_share_group(call, &group, Api::DeleteShareGroupOffsets(request), move |response| {
+        let Response::DeleteShareGroupOffsets(mut response) = response else { return None };
+        if response.error_code == ErrorCode::None.code() {
+            response.responses.extend(denied);
         }
-        Some(answer)
+        Some(response)
     })
 }
 

@@ -2,8 +2,8 @@
 
 use super::consumer_group_describe::TOPICS_HIDDEN;
 use crate::authorizer::{Operation, Resource};
-use crate::call::{Answer, Call};
-use crate::groups::{answer_to, ask_about};
+use crate::call::{Call, HandlerResult};
+use crate::groups::{response_of, send_to_groups};
 use headwater_group::internal::Api;
 use headwater_protocol::messages::streams_group_describe::{
     DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
@@ -13,22 +13,28 @@ use headwater_types::ErrorCode;
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: StreamsGroupDescribeRequest,
-) -> Answer<StreamsGroupDescribeResponse> {
+) -> HandlerResult<StreamsGroupDescribeResponse> {
     let says_operations = request.include_authorized_operations;
     let api = |group_ids| {
         Api::StreamsGroupDescribe(StreamsGroupDescribeRequest { group_ids, ..Default::default() })
     };
     let pick = |response| {
-        answer_to!(StreamsGroupDescribe)(response).map(|answer| answer.groups).unwrap_or_default()
+        response_of!(StreamsGroupDescribe)(response).map(|answer| answer.groups).unwrap_or_default()
     };
-    ask_about(call, Operation::Describe, request.group_ids, api, pick, move |call, groups| {
-        let groups =
-            groups.into_iter().map(|group| as_allowed(call, group, says_operations)).collect();
+    send_to_groups(call, Operation::Describe, request.group_ids, api, pick, move |call, groups| {
+        let groups = groups
+            .into_iter()
+            .map(|group| filter_authorized(call, group, says_operations))
+            .collect();
         StreamsGroupDescribeResponse { groups, ..Default::default() }
     })
 }
 
-fn as_allowed(call: &Call<'_>, mut group: DescribedGroup, says_operations: bool) -> DescribedGroup {
+fn filter_authorized(
+    call: &Call<'_>,
+    mut group: DescribedGroup,
+    says_operations: bool,
+) -> DescribedGroup {
     let subtopologies =
         group.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten());
     let topics = subtopologies.flat_map(|one| {

@@ -4,9 +4,9 @@
 use super::create_topics::may_create;
 use super::support::outcome;
 use crate::authorizer::{Operation, Resource};
-use crate::call::{Answer, AwaitCommand, Call};
-use crate::groups::{answer_to, ask_then};
-use crate::quotas::Excess;
+use crate::call::{AwaitCommand, Call, HandlerResult};
+use crate::clients::quotas::Excess;
+use crate::groups::{response_of, send_to_group_then};
 use crate::topic_name::{is_internal, is_valid_topic_name};
 use headwater_group::StreamsHeartbeatAnswer;
 use headwater_group::internal::Api;
@@ -24,7 +24,7 @@ use headwater_types::ErrorCode;
 const CREATION_WAIT_MS: i64 = 2_000;
 
 /// Topics that one heartbeat creates.
-const CREATED_AT_ONCE: usize = 500;
+const CREATED_TOPICS_MAX: usize = 500;
 
 /// The maximum heartbeat interval right after a member's topics were created, in ms.
 const AFTER_CREATION_MS: i32 = 500;
@@ -32,17 +32,20 @@ const AFTER_CREATION_MS: i32 = 500;
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: StreamsGroupHeartbeatRequest,
-) -> Answer<StreamsGroupHeartbeatResponse> {
+) -> HandlerResult<StreamsGroupHeartbeatResponse> {
     if let Err((error, message)) = check(call, &request) {
-        return Answer::Now(request.refused(error, message));
+        return HandlerResult::Now(request.refused(error, message));
     }
     let group = request.group_id.clone();
-    ask_then(call, &group, Api::StreamsGroupHeartbeat(Box::new(request)), |call, response| {
-        match response.and_then(answer_to!(StreamsGroupHeartbeat)) {
+    send_to_group_then(
+        call,
+        &group,
+        Api::StreamsGroupHeartbeat(Box::new(request)),
+        |call, response| match response.and_then(response_of!(StreamsGroupHeartbeat)) {
             Some(answer) => create_missing(call, *answer),
-            None => Answer::Close,
-        }
-    })
+            None => HandlerResult::Close,
+        },
+    )
 }
 
 fn check(
@@ -79,18 +82,18 @@ fn check(
 fn create_missing(
     call: &mut Call<'_>,
     answer: StreamsHeartbeatAnswer,
-) -> Answer<StreamsGroupHeartbeatResponse> {
+) -> HandlerResult<StreamsGroupHeartbeatResponse> {
     let StreamsHeartbeatAnswer { mut response, missing_topics } = answer;
     if missing_topics.is_empty() {
-        return Answer::Now(response);
+        return HandlerResult::Now(response);
     }
     if let Some(topic) = missing_topics.iter().find(|topic| !may_create(call, &topic.name)) {
         explain(&mut response, &format!("Unauthorized to CREATE on topics {}", topic.name));
-        return Answer::Now(response);
+        return HandlerResult::Now(response);
     }
     // The controller refuses a whole command that has too many records. Later heartbeats create the other topics.
     let mut records = 0;
-    let fitting = missing_topics.iter().take(CREATED_AT_ONCE).take_while(|topic| {
+    let fitting = missing_topics.iter().take(CREATED_TOPICS_MAX).take_while(|topic| {
         let is_first = records == 0;
         records += 1 + topic.partitions.unsigned_abs() as usize + topic.topic_configs.len();
         is_first || records <= RECORDS_PER_COMMAND_MAX
@@ -101,7 +104,7 @@ fn create_missing(
         .collect();
     if topics.is_empty() {
         explain(&mut response, "Creation waits for the quota controller_mutation_rate");
-        return Answer::Now(response);
+        return HandlerResult::Now(response);
     }
     call.command(Command::CreateTopics(CreateTopics { topics, validate_only: false }));
     AwaitCommand::park(Some(call.now.deadline_after(CREATION_WAIT_MS)), move |_, wake| {

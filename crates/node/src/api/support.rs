@@ -29,10 +29,10 @@ pub(super) type Refusal = (ErrorCode, Option<Str>);
 
 /// The maximum number of items in a response. A request with more is rejected as a whole, and the response lists only
 /// this many. Only an attacker sends such a request, so the response's memory must not grow with it.
-pub(super) const ANSWERED_MAX: usize = limits::ITEMS_PER_COMMAND_MAX;
+pub(super) const RESPONSE_ITEMS_MAX: usize = limits::ITEMS_PER_COMMAND_MAX;
 
 /// Rejects a request that would become one controller command, if it has too many items or no time left.
-pub(super) fn refusal_at_once(items: usize, timeout_ms: i32) -> Option<Refusal> {
+pub(super) fn early_refusal(items: usize, timeout_ms: i32) -> Option<Refusal> {
     if let Some(refusal) = refusal_of_size(items) {
         return Some(refusal);
     }
@@ -42,7 +42,7 @@ pub(super) fn refusal_at_once(items: usize, timeout_ms: i32) -> Option<Refusal> 
 
 /// The error for a request with more items than one command may have.
 pub(super) fn refusal_of_size(items: usize) -> Option<Refusal> {
-    (items > ANSWERED_MAX).then(|| {
+    (items > RESPONSE_ITEMS_MAX).then(|| {
         let text = "Unable to perform excessively large batch operation.";
         (ErrorCode::PolicyViolation, Some(Str::from_static(text)))
     })
@@ -54,7 +54,7 @@ pub(super) fn refusal_of(error: CommandError) -> Refusal {
 }
 
 /// The error code and message for one item's outcome.
-pub(super) fn told<T>(outcome: Result<T, CommandError>) -> Refusal {
+pub(super) fn code_and_message<T>(outcome: Result<T, CommandError>) -> Refusal {
     match outcome {
         Ok(_) => (ErrorCode::None, None),
         Err(error) => refusal_of(error),
@@ -145,16 +145,16 @@ mod tests {
 
     #[test]
     fn more_items_than_fit_in_a_command_are_rejected() {
-        assert_eq!(refusal_of_size(ANSWERED_MAX), None);
-        let refusal = refusal_of_size(ANSWERED_MAX + 1).map(|(code, _)| code);
+        assert_eq!(refusal_of_size(RESPONSE_ITEMS_MAX), None);
+        let refusal = refusal_of_size(RESPONSE_ITEMS_MAX + 1).map(|(code, _)| code);
         assert_eq!(refusal, Some(ErrorCode::PolicyViolation));
     }
 
     #[test]
     fn a_zero_or_negative_timeout_expires_at_once() {
-        assert_eq!(refusal_at_once(1, 1), None);
+        assert_eq!(early_refusal(1, 1), None);
         for timeout_ms in [0, -1] {
-            assert_eq!(refusal_at_once(1, timeout_ms), Some((ErrorCode::RequestTimedOut, None)));
+            assert_eq!(early_refusal(1, timeout_ms), Some((ErrorCode::RequestTimedOut, None)));
         }
     }
 

@@ -3,9 +3,9 @@
 //! The handler checks permissions. The shell does the work, because the store's calls block.
 
 use super::create_topics::may_create;
-use super::support::{Refusal, refusal_at_once};
+use super::support::{Refusal, early_refusal};
 use crate::authorizer::{Operation, Resource};
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::outbox::Wake;
 use crate::parked::{Parked, Progress};
 use headwater_protocol::Refuse;
@@ -23,21 +23,21 @@ const NEEDS_ALTER: Str =
 const NEEDS_CREATE: Str =
     Str::from_static("Topic authorization failed. This needs CREATE on each restored topic.");
 
-pub(super) fn handle(call: &mut Call<'_>, request: TierRequest) -> Answer<TierResponse> {
+pub(super) fn handle(call: &mut Call<'_>, request: TierRequest) -> HandlerResult<TierResponse> {
     if let Some((error, message)) = refusal(call, &request) {
-        return Answer::Now(request.refused(error, message));
+        return HandlerResult::Now(request.refused(error, message));
     }
     let Some(tier) = call.node.remote_tier().cloned() else {
         let text = Str::from_static("This node has no tiered storage.");
-        return Answer::Now(request.refused(ErrorCode::InvalidConfig, Some(text)));
+        return HandlerResult::Now(request.refused(ErrorCode::InvalidConfig, Some(text)));
     };
-    let Some(ticket) = call.ticket() else { return Answer::Close };
+    let Some(ticket) = call.ticket() else { return HandlerResult::Close };
     let deadline_ms = Some(call.now.deadline_after(i64::from(request.timeout_ms)));
-    let parked = Box::new(Asking { action: request.action });
+    let parked = Box::new(PendingTierRequest { action: request.action });
     let topics = request.topics.iter().map(|name| Str::from(name.to_string())).collect();
     let unknown_tagged_fields = TaggedFields::default();
     tier.request(TierRequest { topics, unknown_tagged_fields, ..request }, ticket);
-    Answer::Later { parked, deadline_ms }
+    HandlerResult::Later { parked, deadline_ms }
 }
 
 fn refusal(call: &Call<'_>, request: &TierRequest) -> Option<Refusal> {
@@ -48,7 +48,7 @@ fn refusal(call: &Call<'_>, request: &TierRequest) -> Option<Refusal> {
     if !call.allows_on_cluster(needed) {
         return Some((ErrorCode::ClusterAuthorizationFailed, Some(denial)));
     }
-    refusal_at_once(request.topics.len(), request.timeout_ms).or_else(|| {
+    early_refusal(request.topics.len(), request.timeout_ms).or_else(|| {
         let is_denied = request.action == action::RESTORE
             && !request.topics.iter().all(|name| may_create(call, name));
         is_denied.then_some((ErrorCode::TopicAuthorizationFailed, Some(NEEDS_CREATE)))
@@ -56,11 +56,11 @@ fn refusal(call: &Call<'_>, request: &TierRequest) -> Option<Refusal> {
 }
 
 /// A request that waits for the shell.
-struct Asking {
+struct PendingTierRequest {
     action: i8,
 }
 
-impl Parked for Asking {
+impl Parked for PendingTierRequest {
     type Response = TierResponse;
 
     fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<TierResponse> {
@@ -69,7 +69,7 @@ impl Parked for Asking {
             Wake::Deadline => {
                 TierRequest::default().refused(ErrorCode::RequestTimedOut, Some(TOO_LATE))
             }
-            _ => return Progress::Waits,
+            _ => return Progress::Pending,
         };
         if self.action == action::STATUS {
             response.topics.retain(|topic| {

@@ -1,10 +1,10 @@
 //! ListTransactions and DescribeTransactions (KIP-664).
 
-use super::support::ANSWERED_MAX;
+use super::support::RESPONSE_ITEMS_MAX;
 use crate::authorizer::{Operation, Resource};
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::coordinators::{TRANSACTIONS_TOPIC, partition_in};
-use crate::transactions::ask_each;
+use crate::transactions::send_to_shards;
 use headwater_protocol::messages::describe_transactions::{
     self, DescribeTransactionsRequest, DescribeTransactionsResponse, TopicData,
 };
@@ -21,9 +21,12 @@ use std::sync::Arc;
 pub(super) fn list(
     call: &mut Call<'_>,
     request: ListTransactionsRequest,
-) -> Answer<ListTransactionsResponse> {
+) -> HandlerResult<ListTransactionsResponse> {
     let refuse = |error: ErrorCode| {
-        Answer::Now(ListTransactionsResponse { error_code: error.code(), ..Default::default() })
+        HandlerResult::Now(ListTransactionsResponse {
+            error_code: error.code(),
+            ..Default::default()
+        })
     };
     let filter = match Filter::new(&request) {
         Ok(filter) => Arc::new(filter),
@@ -34,11 +37,11 @@ pub(super) fn list(
         ..Default::default()
     };
     // A leader asks for the ids of the producers that block its partitions, and has only CLUSTER_ACTION.
-    let is_broker =
-        !request.producer_id_filters.is_empty() && call.has_cluster_right(Operation::ClusterAction);
+    let is_broker = !request.producer_id_filters.is_empty()
+        && call.has_cluster_permission(Operation::ClusterAction);
     let hosted = call.node.transactions.coordinator.all();
-    let asked = hosted.iter().map(|one| (one.index(), Request::List(Arc::clone(&filter))));
-    ask_each(call, asked.collect(), move |call, responses| {
+    let requested = hosted.iter().map(|one| (one.index(), Request::List(Arc::clone(&filter))));
+    send_to_shards(call, requested.collect(), move |call, responses| {
         for response in responses {
             let listed = match response.outcome {
                 Ok(Told::Listed(listed)) => listed,
@@ -61,7 +64,7 @@ pub(super) fn list(
                 }
             }));
         }
-        Answer::Now(answer)
+        HandlerResult::Now(answer)
     })
 }
 
@@ -69,9 +72,9 @@ pub(super) fn list(
 pub(super) fn describe(
     call: &mut Call<'_>,
     request: DescribeTransactionsRequest,
-) -> Answer<DescribeTransactionsResponse> {
-    let (mut seen, mut refused, mut asked) = (BTreeSet::new(), Vec::new(), Vec::new());
-    let ids = request.transactional_ids.into_iter().take(ANSWERED_MAX);
+) -> HandlerResult<DescribeTransactionsResponse> {
+    let (mut seen, mut refused, mut requested) = (BTreeSet::new(), Vec::new(), Vec::new());
+    let ids = request.transactional_ids.into_iter().take(RESPONSE_ITEMS_MAX);
     for id in ids.filter(|id| seen.insert(id.clone())) {
         let error = if !call.allows(Operation::Describe, Resource::TransactionalId(&id)) {
             ErrorCode::TransactionalIdAuthorizationFailed
@@ -80,7 +83,7 @@ pub(super) fn describe(
         } else if call.view.image.topic_named(TRANSACTIONS_TOPIC).is_none() {
             ErrorCode::TransactionalIdNotFound
         } else {
-            asked.push((
+            requested.push((
                 partition_in(&call.view.image, TRANSACTIONS_TOPIC, &id),
                 Request::Describe(id),
             ));
@@ -88,16 +91,19 @@ pub(super) fn describe(
         };
         refused.push(Response { id, outcome: Err(error) });
     }
-    ask_each(call, asked, move |call, responses| {
-        let states = responses.into_iter().chain(refused).map(|response| described(call, response));
-        Answer::Now(DescribeTransactionsResponse {
+    send_to_shards(call, requested, move |call, responses| {
+        let states = responses
+            .into_iter()
+            .chain(refused)
+            .map(|response| describe_transaction(call, response));
+        HandlerResult::Now(DescribeTransactionsResponse {
             transaction_states: states.collect(),
             ..Default::default()
         })
     })
 }
 
-fn described(
+fn describe_transaction(
     call: &Call<'_>,
     Response { id, outcome }: Response,
 ) -> describe_transactions::TransactionState {

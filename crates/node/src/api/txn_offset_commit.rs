@@ -2,11 +2,11 @@
 //!
 //! The group coordinator receives the request as an OffsetCommit.
 
-use super::offset_commit::known;
+use super::offset_commit::resolve_topic;
 use crate::authorizer::{Operation, Resource};
-use crate::call::{Answer, Call};
-use crate::coordinators::{InTransaction, OFFSETS_TOPIC};
-use crate::groups::{answer_to, ask_in_transaction};
+use crate::call::{Call, HandlerResult};
+use crate::coordinators::{OFFSETS_TOPIC, TransactionContext};
+use crate::groups::{response_of, send_in_transaction};
 use crate::transactions::verify;
 use headwater_group::internal::Api;
 use headwater_protocol::Refuse;
@@ -27,54 +27,55 @@ const LOADING_FROM: i16 = 2;
 /// First version that knows TRANSACTION_ABORTABLE.
 const ABORTABLE_FROM: i16 = 4;
 /// First version that adds the partition of the offsets topic itself (KIP-890).
-const SECOND_PROTOCOL_FROM: i16 = 5;
+const TRANSACTION_V2_FROM: i16 = 5;
 
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: TxnOffsetCommitRequest,
-) -> Answer<TxnOffsetCommitResponse> {
+) -> HandlerResult<TxnOffsetCommitResponse> {
     let id = request.transactional_id.clone();
     let producer = Producer::new(request.producer_id, request.producer_epoch);
     let mut request = as_offset_commit(request);
     if let Some(error) = refusal(call, &id, producer, &request.group_id) {
-        return Answer::Now(answer(call, request.refused(error, None).topics));
+        return HandlerResult::Now(build_response(call, request.refused(error, None).topics));
     }
     let mut refused = Vec::new();
     let topics = std::mem::take(&mut request.topics);
     request.topics =
-        topics.into_iter().filter_map(|topic| known(call, topic, &mut refused)).collect();
+        topics.into_iter().filter_map(|topic| resolve_topic(call, topic, &mut refused)).collect();
     if request.topics.is_empty() {
-        return Answer::Now(answer(call, refused));
+        return HandlerResult::Now(build_response(call, refused));
     }
     let partition = call.group_partition(&request.group_id);
     let protocol =
-        if call.api_version >= SECOND_PROTOCOL_FROM { Protocol::Second } else { Protocol::First };
+        if call.api_version >= TRANSACTION_V2_FROM { Protocol::Second } else { Protocol::First };
     let groups = call.node.groups.coordinator.hosted(partition);
-    let proof = groups.and_then(|groups| groups.begin_verification(producer, call.now));
+    let guard = groups.and_then(|groups| groups.begin_verification(producer, call.now));
     let is_verified = protocol == Protocol::Second
         || call.view.settings.transaction_partition_verification_enable;
     let mut partitions = Partitions::new();
-    if is_verified && proof.is_ok_and(|proof| proof.needs_coordinator()) {
+    if is_verified && guard.is_ok_and(|guard| guard.needs_coordinator()) {
         partitions.insert(Str::from_static(OFFSETS_TOPIC), [partition].into());
     }
     verify(call, &id.clone(), (producer, protocol), partitions, move |call, verdict| {
         // The ACLs may have changed while the coordinator was asked.
         let verdict = refusal(call, &id, producer, &request.group_id).map_or(verdict, Err);
-        let proof = match verdict.map_err(|error| told_for(error, call.api_version)).and(proof) {
-            Ok(proof) => is_verified.then_some(proof),
-            Err(error) => {
-                refused.extend(request.refused(error, None).topics);
-                return Answer::Now(answer(call, refused));
-            }
-        };
-        let transaction = InTransaction { producer, proof };
-        ask_in_transaction(
+        let guard =
+            match verdict.map_err(|error| error_for_producer(error, call.api_version)).and(guard) {
+                Ok(guard) => is_verified.then_some(guard),
+                Err(error) => {
+                    refused.extend(request.refused(error, None).topics);
+                    return HandlerResult::Now(build_response(call, refused));
+                }
+            };
+        let transaction = TransactionContext { producer, guard };
+        send_in_transaction(
             call,
             (partition, Api::OffsetCommit(request)),
             transaction,
             move |call, responses| {
-                refused.extend(answer_to!(OffsetCommit)(responses.into_iter().next()?)?.topics);
-                Some(answer(call, refused))
+                refused.extend(response_of!(OffsetCommit)(responses.into_iter().next()?)?.topics);
+                Some(build_response(call, refused))
             },
         )
     })
@@ -91,7 +92,7 @@ fn refusal(call: &Call<'_>, id: &str, producer: Producer, group: &str) -> Option
 }
 
 /// The producer's error if the transaction coordinator did not confirm the transaction.
-fn told_for(error: ErrorCode, api_version: i16) -> ErrorCode {
+fn error_for_producer(error: ErrorCode, api_version: i16) -> ErrorCode {
     match error {
         // After this error the producer asks the same broker again.
         ErrorCode::CoordinatorNotAvailable | ErrorCode::ConcurrentTransactions => {
@@ -129,7 +130,10 @@ fn as_offset_commit(request: TxnOffsetCommitRequest) -> OffsetCommitRequest {
     }
 }
 
-fn answer(call: &Call<'_>, topics: Vec<OffsetCommitResponseTopic>) -> TxnOffsetCommitResponse {
+fn build_response(
+    call: &Call<'_>,
+    topics: Vec<OffsetCommitResponseTopic>,
+) -> TxnOffsetCommitResponse {
     let code = |code| match code == ErrorCode::CoordinatorLoadInProgress.code()
         && call.api_version < LOADING_FROM
     {

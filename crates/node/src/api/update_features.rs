@@ -1,8 +1,8 @@
 //! UpdateFeatures: changes the finalised levels of features, all of them or none (KIP-584, KIP-1022).
 
 use super::members::alter_cluster;
-use super::support::{Refusal, refusal_at_once};
-use crate::call::{Answer, Call};
+use super::support::{Refusal, early_refusal};
+use crate::call::{Call, HandlerResult};
 use crate::features;
 use headwater_metadata::command::{Command, FeatureUpdate, UpdateFeatures, UpgradeType};
 use headwater_metadata::limits;
@@ -14,7 +14,7 @@ use headwater_types::ErrorCode;
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: UpdateFeaturesRequest,
-) -> Answer<UpdateFeaturesResponse> {
+) -> HandlerResult<UpdateFeaturesResponse> {
     let command = parse(call, &request).map(Command::UpdateFeatures);
     let deadline_ms = Some(call.now.deadline_after(i64::from(request.timeout_ms)));
     alter_cluster(call, command, deadline_ms, move |(error, error_message)| {
@@ -35,7 +35,7 @@ pub(super) fn handle(
 
 /// Leaves the features with fixed levels out of the command.
 fn parse(call: &Call<'_>, request: &UpdateFeaturesRequest) -> Result<UpdateFeatures, Refusal> {
-    if let Some(refusal) = refusal_at_once(request.feature_updates.len(), request.timeout_ms) {
+    if let Some(refusal) = early_refusal(request.feature_updates.len(), request.timeout_ms) {
         return Err(refusal);
     }
     let mut updates = Vec::new();

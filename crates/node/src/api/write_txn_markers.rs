@@ -1,13 +1,13 @@
 //! WriteTxnMarkers: a coordinator on another broker ends transactions in partitions that this one leads. An operator aborts a
 //! hanging transaction the same way (KIP-664).
 
-use super::opening::once_open;
+use super::opening::when_open;
 use crate::authorizer::Operation;
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::coordinators::TRANSACTIONS_TOPIC;
 use crate::error::code_of;
-use crate::mirrors::read_only;
-use crate::partition::{Partition, Promise};
+use crate::partition::{Partition, PendingAppend};
+use crate::replication::mirrors::read_only;
 use crate::transactions::write_marker;
 use crate::waiting::{Condition, wait_for};
 use headwater_log::TransactionEnd;
@@ -29,24 +29,24 @@ const COMMIT_WAIT_MS: i64 = 5_000;
 const MARKERS_MAX: usize = 100_000;
 
 /// A marker in a log, or the reason why there is none.
-type Written = Result<(Arc<Partition>, Promise), ErrorCode>;
+type MarkerAppend = Result<(Arc<Partition>, PendingAppend), ErrorCode>;
 
 pub(super) fn handle(
     call: &mut Call<'_>,
     request: WriteTxnMarkersRequest,
-) -> Answer<WriteTxnMarkersResponse> {
+) -> HandlerResult<WriteTxnMarkersResponse> {
     if !may_write_markers(call) {
-        return answer(&request, || ErrorCode::ClusterAuthorizationFailed);
+        return respond(&request, || ErrorCode::ClusterAuthorizationFailed);
     }
     if partitions(&request).count() > MARKERS_MAX {
-        return answer(&request, || ErrorCode::InvalidRequest);
+        return respond(&request, || ErrorCode::InvalidRequest);
     }
     let unopened =
         call.unopened(None, partitions(&request).map(|(_, topic, index)| (topic, index)));
     let waits = !unopened.is_empty();
-    once_open(call, unopened, move |call| {
+    when_open(call, unopened, move |call| {
         if waits && !may_write_markers(call) {
-            return answer(&request, || ErrorCode::ClusterAuthorizationFailed);
+            return respond(&request, || ErrorCode::ClusterAuthorizationFailed);
         }
         let coordinators = call
             .view
@@ -60,18 +60,19 @@ pub(super) fn handle(
             .map(|(marker, topic, index)| write(call, marker, topic, index, newest_epoch))
             .collect();
         let pending = written.iter().flatten();
-        let pending = pending.map(|(partition, promise)| {
-            (Arc::clone(partition), Condition::Committed(promise.end()))
+        let pending = pending.map(|(partition, pending_append)| {
+            (Arc::clone(partition), Condition::Committed(pending_append.end()))
         });
         wait_for(call, pending.collect(), COMMIT_WAIT_MS, move |_| {
             let mut outcomes = written.into_iter().map(outcome);
-            answer(&request, || outcomes.next().unwrap_or(ErrorCode::UnknownServerError))
+            respond(&request, || outcomes.next().unwrap_or(ErrorCode::UnknownServerError))
         })
     })
 }
 
 fn may_write_markers(call: &Call<'_>) -> bool {
-    call.has_cluster_right(Operation::Alter) || call.allows_on_cluster(Operation::ClusterAction)
+    call.has_cluster_permission(Operation::Alter)
+        || call.allows_on_cluster(Operation::ClusterAction)
 }
 
 fn partitions(
@@ -91,12 +92,12 @@ fn write(
     topic: &str,
     index: i32,
     newest_epoch: i32,
-) -> Written {
+) -> MarkerAppend {
     if marker.producer_id < 0 || marker.producer_epoch < 0 {
         return Err(ErrorCode::InvalidRequest);
     }
     call.exempt_from_time_quota();
-    let partition = call.held_partition(topic, index)?;
+    let partition = call.hosted_partition(topic, index)?;
     if read_only(&call.view.image, topic).is_some() {
         return Err(ErrorCode::PolicyViolation);
     }
@@ -114,13 +115,13 @@ fn write(
         },
         raises_epoch: Protocol::of_version(marker.transaction_version.into()) == Protocol::Second,
     };
-    let promise = write_marker(call.node, &partition, end, call.now, call.out)?;
-    Ok((partition, promise))
+    let pending_append = write_marker(call.node, &partition, end, call.now, call.out)?;
+    Ok((partition, pending_append))
 }
 
-fn outcome(written: Written) -> ErrorCode {
-    match written.and_then(|(partition, promise)| {
-        partition.is_kept(promise).map_err(|error| code_of(&error))
+fn outcome(written: MarkerAppend) -> ErrorCode {
+    match written.and_then(|(partition, pending_append)| {
+        partition.is_append_committed(pending_append).map_err(|error| code_of(&error))
     }) {
         Ok(true) => ErrorCode::None,
         Ok(false) => ErrorCode::RequestTimedOut,
@@ -129,10 +130,10 @@ fn outcome(written: Written) -> ErrorCode {
 }
 
 /// `next_error` is called for each partition, in the order of the request.
-fn answer(
+fn respond(
     request: &WriteTxnMarkersRequest,
     mut next_error: impl FnMut() -> ErrorCode,
-) -> Answer<WriteTxnMarkersResponse> {
+) -> HandlerResult<WriteTxnMarkersResponse> {
     let mut topic_result = |topic: &WritableTxnMarkerTopic| {
         let partitions =
             topic.partition_indexes.iter().map(|index| WritableTxnMarkerPartitionResult {
@@ -151,5 +152,5 @@ fn answer(
         topics: marker.topics.iter().map(&mut topic_result).collect(),
         ..Default::default()
     });
-    Answer::Now(WriteTxnMarkersResponse { markers: markers.collect(), ..Default::default() })
+    HandlerResult::Now(WriteTxnMarkersResponse { markers: markers.collect(), ..Default::default() })
 }

@@ -2,18 +2,26 @@
 //!
 //! The handlers in [`crate::api`] use it. None of it is durable, and it writes to no log.
 
-use crate::fetch_session::FetchSessions;
+pub(crate) mod fetch_session;
+pub(crate) mod producer_ids;
+pub(crate) mod quotas;
+pub(crate) mod refused_batches;
+pub(crate) mod request_counts;
+pub(crate) mod schemas;
+pub(crate) mod sync_waits;
+
 use crate::node::View;
-use crate::producer_ids::ProducerIds;
-use crate::quotas::Meters;
-use crate::refused_batches::RefusedBatches;
-use crate::request_counts::RequestCounts;
-use crate::schemas::SchemaValidation;
-use crate::sync_waits::WaitingProducers;
+use fetch_session::FetchSessions;
 use headwater_metadata::config::BrokerConfig;
 use headwater_types::Now;
 use parking_lot::Mutex;
+use producer_ids::ProducerIds;
+use quotas::Meters;
+use refused_batches::RefusedBatches;
+use request_counts::RequestCounts;
+use schemas::SchemaValidation;
 use std::sync::Arc;
+use sync_waits::WaitingProducers;
 
 /// Fetch sessions, quotas, and the state that Produce needs.
 pub(crate) struct ClientSubsystem {

@@ -2,7 +2,7 @@
 
 use super::{Ask, Wake};
 use crate::outbox::{self, Job, Outbox, Pool, Task};
-use crate::shell::Due;
+use crate::shell::Timer;
 use headwater_metadata::command::{AlterPartition, Command};
 use headwater_types::{BrokerId, Ticket};
 
@@ -31,7 +31,7 @@ pub enum Effect {
         /// The task to run.
         task: Task,
     },
-    /// Call [`Node::attend`](crate::Node::attend): the groups in a partition have work that is due.
+    /// Call [`Node::poll_groups`](crate::Node::poll_groups): the groups in a partition have work that is due.
     Attend {
         /// Which partition of the offsets topic.
         partition: i32,
@@ -51,10 +51,10 @@ pub enum Effect {
         /// The time on the monotonic clock. `None` or a past time means at once.
         at_ms: Option<u64>,
     },
-    /// Call [`Node::run_due`](crate::Node::run_due).
+    /// Call [`Node::run_timer`](crate::Node::run_timer).
     Schedule {
         /// The work.
-        due: Due,
+        due: Timer,
         /// The time on the monotonic clock. `None` or a past time means at once.
         at_ms: Option<u64>,
     },
@@ -68,11 +68,11 @@ impl Outbox {
             Effect::Command { reply_to, command } => self.submit(command, reply_to),
             Effect::Job { reply_to, job } => self.run_job(job, reply_to),
             Effect::Task { pool, task } => self.run_task(pool, task),
-            Effect::Attend { partition, at_ms } => self.schedule(Due::Groups(partition), at_ms),
+            Effect::Attend { partition, at_ms } => self.schedule(Timer::Groups(partition), at_ms),
             Effect::AlterPartitions(proposal) => self.alter_partition(proposal),
             Effect::Ask(ask) => self.send(ask.into_internal()),
-            Effect::Replicate { leader, at_ms } => self.schedule(Due::Replication(leader), at_ms),
-            Effect::Schedule { due, at_ms } => self.schedule(due, at_ms),
+            Effect::Replicate { leader, at_ms } => self.schedule(Timer::Replication(leader), at_ms),
+            Effect::Schedule { due: timer, at_ms } => self.schedule(timer, at_ms),
         }
     }
 
@@ -95,14 +95,14 @@ impl Effect {
             outbox::Effect::AlterPartition(proposal) => Self::AlterPartitions(proposal),
             outbox::Effect::Job { job, reply_to } => Self::Job { reply_to, job },
             outbox::Effect::Task { pool, task } => Self::Task { pool, task },
-            outbox::Effect::Schedule { due, at_ms } => match due {
-                Due::Groups(partition) => Self::Attend { partition, at_ms },
-                Due::Replication(leader) => Self::Replicate { leader, at_ms },
-                due => Self::Schedule { due, at_ms },
+            outbox::Effect::Schedule { timer, at_ms } => match timer {
+                Timer::Groups(partition) => Self::Attend { partition, at_ms },
+                Timer::Replication(leader) => Self::Replicate { leader, at_ms },
+                timer => Self::Schedule { due: timer, at_ms },
             },
             outbox::Effect::Request(request) => match Ask::from_internal(*request) {
                 Ok(ask) => Self::Ask(ask),
-                Err(id) => Self::Schedule { due: Due::FailRequest(id), at_ms: None },
+                Err(id) => Self::Schedule { due: Timer::FailRequest(id), at_ms: None },
             },
         }
     }
@@ -131,8 +131,8 @@ impl std::fmt::Debug for Effect {
             Effect::AlterPartitions(command) => {
                 f.debug_tuple("AlterPartitions").field(command).finish()
             }
-            Effect::Schedule { due, at_ms } => {
-                f.debug_struct("Schedule").field("due", due).field("at_ms", at_ms).finish()
+            Effect::Schedule { due: timer, at_ms } => {
+                f.debug_struct("Schedule").field("due", timer).field("at_ms", at_ms).finish()
             }
             Effect::Ask(ask) => f.debug_tuple("Ask").field(ask).finish(),
             Effect::Replicate { leader, at_ms } => {

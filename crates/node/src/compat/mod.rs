@@ -1,9 +1,10 @@
 //! Released types that cannot gain variants, and their conversions from and to the node's own types.
 //!
 //! The node and our shells do not use them. A request to another broker that has no released form becomes a
-//! [`Due::FailRequest`](crate::Due::FailRequest), so its sender gets an error.
+//! [`Timer::FailRequest`](crate::Timer::FailRequest), so its sender gets an error.
 
 mod effect;
+mod names;
 mod peers;
 mod shell;
 mod wake;

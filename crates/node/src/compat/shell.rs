@@ -4,7 +4,7 @@ use super::{Ask, Wake};
 use crate::node::Node;
 use crate::outbox::{self, Outbox, Pool, Task};
 use crate::peers::OutboundRequest;
-use crate::shell::{self, Asker, Due};
+use crate::shell::{self, Requester, Timer};
 use headwater_metadata::command::{AlterPartition, Command, CommandError, CommandReply};
 use headwater_metadata::internal::{OpenCommand, OpenReply};
 use headwater_types::Ticket;
@@ -16,14 +16,14 @@ pub trait Shell {
 
     /// Sends a command to the active controller. Once the node's metadata includes the decision, the shell passes the
     /// reply to [`Node::decided`].
-    fn submit(&mut self, command: Command, asker: Option<Asker>);
+    fn submit(&mut self, command: Command, requester: Option<Requester>);
 
     /// Runs a task on an I/O thread and delivers its outbox, also after a panic. Without a pool it is a short job.
     fn run(&mut self, pool: Option<Pool>, task: Task);
 
-    /// Calls [`Node::run_due`] at a time on the monotonic clock. `None` or a past time means at once. An earlier call
+    /// Calls [`Node::run_timer`] at a time on the monotonic clock. `None` or a past time means at once. An earlier call
     /// does not replace this one.
-    fn schedule(&mut self, due: Due, at_ms: Option<u64>);
+    fn schedule(&mut self, timer: Timer, at_ms: Option<u64>);
 
     /// Sends a request to another broker, and passes the response to [`Node::answered`].
     fn ask(&mut self, ask: Box<Ask>);
@@ -43,22 +43,22 @@ impl<S: Shell> shell::Shell for Adapter<'_, S> {
         self.0.wake(ticket, Wake::from_internal(wake));
     }
 
-    fn submit(&mut self, command: OpenCommand, asker: Option<Asker>) {
-        self.0.submit(command.into(), asker);
+    fn submit(&mut self, command: OpenCommand, requester: Option<Requester>) {
+        self.0.submit(command.into(), requester);
     }
 
     fn run(&mut self, pool: Option<Pool>, task: Task) {
         self.0.run(pool, task);
     }
 
-    fn schedule(&mut self, due: Due, at_ms: Option<u64>) {
-        self.0.schedule(due, at_ms);
+    fn schedule(&mut self, timer: Timer, at_ms: Option<u64>) {
+        self.0.schedule(timer, at_ms);
     }
 
     fn send_to_peer(&mut self, request: Box<OutboundRequest>) {
         match Ask::from_internal(*request) {
             Ok(ask) => self.0.ask(ask),
-            Err(id) => self.0.schedule(Due::FailRequest(id), None),
+            Err(id) => self.0.schedule(Timer::FailRequest(id), None),
         }
     }
 }
@@ -67,21 +67,21 @@ impl Node {
     /// The controller has answered a command, or the answer was lost.
     pub fn decided(
         &self,
-        asker: Asker,
+        requester: Requester,
         outcome: Result<CommandReply, CommandError>,
         out: &mut Outbox,
     ) {
-        self.handle_command_reply(asker, outcome.map(OpenReply::from), out);
+        self.handle_command_reply(requester, outcome.map(OpenReply::from), out);
     }
 
     /// Handles the controller's response to an [`Effect::AlterPartitions`](super::Effect::AlterPartitions), or its
     /// loss. This broker's metadata includes the decision by now, unless it lags.
     pub fn partitions_altered(
         &self,
-        asked: &AlterPartition,
+        requested: &AlterPartition,
         outcome: Result<CommandReply, CommandError>,
         out: &mut Outbox,
     ) {
-        self.handle_alter_partition_reply(asked, outcome.map(OpenReply::from), out);
+        self.handle_alter_partition_reply(requested, outcome.map(OpenReply::from), out);
     }
 }

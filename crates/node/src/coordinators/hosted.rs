@@ -5,14 +5,16 @@
 //! machine that was notified of a change must not see the earlier state.
 
 use super::loading::{self, LoadError};
-use super::{Kind, Mailbox};
+use super::{CoordinatorKind, Mailbox};
 use crate::call::Call;
 use crate::context::RequestContext;
 use crate::error::code_of;
-use crate::facts::{Fact, Facts};
+use crate::events::{NodeEvent, NodeEvents};
 use crate::node::Node;
 use crate::outbox::{Outbox, Pool};
-use crate::partition::{Partition, PartitionError, Promise, Proof, TransactionalBatch};
+use crate::partition::{
+    Partition, PartitionError, PendingAppend, TransactionalBatch, VerificationGuard,
+};
 use headwater_coordinator::{Loader, LogRecord, Output, Replies, Shard};
 use headwater_log::{Origin, TransactionEnd};
 use headwater_protocol::records::{
@@ -24,34 +26,34 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 
 /// The backoff before retrying a log that cannot be read at the moment, in ms.
-const LOAD_AGAIN_MS: u64 = 50;
+const LOAD_RETRY_MS: u64 = 50;
 
 /// The maximum backoff, in ms. Each disk failure doubles the backoff.
-const LOAD_AGAIN_MAX_MS: u64 = 30_000;
+const LOAD_RETRY_MAX_MS: u64 = 30_000;
 
 /// The state machine of one partition of an internal topic.
-pub(crate) struct Hosted<K: Kind> {
+pub(crate) struct HostedMachine<K: CoordinatorKind> {
     partition: Arc<Partition>,
     /// The leader epoch in which this broker leads the partition.
     epoch: LeaderEpoch,
-    facts: Arc<Facts>,
+    events: Arc<NodeEvents>,
     mailbox: Mailbox<K>,
     inner: Mutex<Inner<K>>,
 }
 
-struct Inner<K: Kind> {
+struct Inner<K: CoordinatorKind> {
     state: State<K>,
     /// Notifications that the machine has not received yet.
-    news: Vec<K::News>,
-    /// The deadline of the next scheduled call of [`Hosted::attend`], if there is one.
-    attended_ms: Option<u64>,
+    notifications: Vec<K::News>,
+    /// The deadline of the next scheduled call of [`HostedMachine::poll`], if there is one.
+    next_poll_ms: Option<u64>,
     /// The backoff after the next failure to read the log, in ms.
-    pause_ms: u64,
+    backoff_ms: u64,
 }
 
-enum State<K: Kind> {
+enum State<K: CoordinatorKind> {
     /// Loading starts at `until_ms` or later.
-    Waits { until_ms: u64 },
+    AwaitingLoad { until_ms: u64 },
     /// A task reads the log.
     Loading,
     /// All of the log was read.
@@ -61,7 +63,7 @@ enum State<K: Kind> {
     /// Loaded and serving requests.
     Active(Box<Shard<K>>),
     /// Another broker now leads the partition, or it is out of service.
-    Left,
+    Unloaded,
     /// Out of service, because the log is damaged or has a record that cannot be decoded.
     Unreadable,
 }
@@ -90,40 +92,40 @@ impl WriteError {
 
 /// The transaction to which the records of a request belong.
 #[derive(Clone, Copy)]
-pub(crate) struct InTransaction {
+pub(crate) struct TransactionContext {
     pub producer: Producer,
-    /// See [`TransactionalBatch::proof`].
-    pub proof: Option<Proof>,
+    /// See [`TransactionalBatch::guard`].
+    pub guard: Option<VerificationGuard>,
 }
 
 /// The context in which a machine runs a step.
-struct Step<'a, K: Kind> {
+struct Step<'a, K: CoordinatorKind> {
     node: &'a Node,
-    world: Arc<K::World>,
+    cluster: Arc<K::World>,
     now: Now,
     out: &'a mut Outbox,
 }
 
-impl<K: Kind> Hosted<K> {
+impl<K: CoordinatorKind> HostedMachine<K> {
     /// The machine of a partition that this broker leads since `epoch`. Nothing is read before
-    /// [`Hosted::attend`].
+    /// [`HostedMachine::poll`].
     pub(super) fn new(
         partition: Arc<Partition>,
         epoch: LeaderEpoch,
-        facts: Arc<Facts>,
+        events: Arc<NodeEvents>,
         mailbox: Mailbox<K>,
     ) -> Self {
         let inner = Inner {
-            state: State::Waits { until_ms: 0 },
-            news: Vec::new(),
-            attended_ms: None,
-            pause_ms: LOAD_AGAIN_MS,
+            state: State::AwaitingLoad { until_ms: 0 },
+            notifications: Vec::new(),
+            next_poll_ms: None,
+            backoff_ms: LOAD_RETRY_MS,
         };
-        Self { partition, epoch, facts, mailbox, inner: Mutex::new(inner) }
+        Self { partition, epoch, events, mailbox, inner: Mutex::new(inner) }
     }
 
     /// Whether this machine belongs to `partition` in leader epoch `epoch`.
-    pub fn is_of(&self, partition: &Arc<Partition>, epoch: LeaderEpoch) -> bool {
+    pub fn belongs_to(&self, partition: &Arc<Partition>, epoch: LeaderEpoch) -> bool {
         Arc::ptr_eq(&self.partition, partition) && self.epoch == epoch
     }
 
@@ -142,20 +144,20 @@ impl<K: Kind> Hosted<K> {
         &self.partition
     }
 
-    /// Passes a request to the machine. The response is returned now, or delivered later as [`Kind::wake`].
-    pub fn ask(
+    /// Passes a request to the machine. The response is returned now, or delivered later as [`CoordinatorKind::wake`].
+    pub fn handle_request(
         &self,
         call: &mut Call<'_>,
         ticket: Ticket,
         request: K::Request,
-        transaction: Option<InTransaction>,
+        transaction: Option<TransactionContext>,
     ) -> Option<K::Response> {
-        let asked = (ticket, request, transaction);
-        self.ask_for(call.node, Some(call.context), asked, call.now, call.out)
+        let requested = (ticket, request, transaction);
+        self.handle_request_from(call.node, Some(call.context), requested, call.now, call.out)
     }
 
-    /// Like `ask`, for the node's own requests. [`Kind::ANSWERS_DUE`] decides where a deferred response goes.
-    pub fn ask_as_node(
+    /// Like `handle_request`, for the node's own requests. [`CoordinatorKind::RESPONSE_TIMER`] decides where a deferred response goes.
+    pub fn handle_internal_request(
         &self,
         node: &Node,
         ticket: Ticket,
@@ -163,14 +165,14 @@ impl<K: Kind> Hosted<K> {
         now: Now,
         out: &mut Outbox,
     ) -> Option<K::Response> {
-        self.ask_for(node, None, (ticket, request, None), now, out)
+        self.handle_request_from(node, None, (ticket, request, None), now, out)
     }
 
-    fn ask_for(
+    fn handle_request_from(
         &self,
         node: &Node,
         sender: Option<&RequestContext>,
-        (ticket, request, transaction): (Ticket, K::Request, Option<InTransaction>),
+        (ticket, request, transaction): (Ticket, K::Request, Option<TransactionContext>),
         now: Now,
         out: &mut Outbox,
     ) -> Option<K::Response> {
@@ -178,8 +180,8 @@ impl<K: Kind> Hosted<K> {
         // If the machine panics, the state stays `Failed` and the machine is reloaded.
         let mut shard = match std::mem::replace(&mut inner.state, State::Failed) {
             State::Active(shard) => shard,
-            State::Left => {
-                inner.state = State::Left;
+            State::Unloaded => {
+                inner.state = State::Unloaded;
                 return Some(K::refuse(&request, ErrorCode::NotCoordinator));
             }
             State::Unreadable => {
@@ -188,25 +190,25 @@ impl<K: Kind> Hosted<K> {
             }
             other => {
                 if matches!(other, State::Failed) {
-                    self.attend_now(out);
+                    self.schedule_poll_now(out);
                 }
                 inner.state = other;
                 return Some(K::refuse(&request, ErrorCode::CoordinatorLoadInProgress));
             }
         };
-        let step = &mut Step { node, world: K::world(node, sender), now, out };
+        let step = &mut Step { node, cluster: K::cluster_view(node, sender), now, out };
         let output = match transaction {
-            Some(InTransaction { producer, .. }) => {
-                shard.handle_in_transaction(now, &step.world, ticket, request, producer.id)
+            Some(TransactionContext { producer, .. }) => {
+                shard.handle_in_transaction(now, &step.cluster, ticket, request, producer.id)
             }
-            None => shard.handle(now, &step.world, ticket, request),
+            None => shard.handle(now, &step.cluster, ticket, request),
         };
-        let mut replies = self.carry_out(&mut shard, output, transaction, step);
+        let mut replies = self.apply_output(&mut shard, output, transaction, step);
         inner.state = State::Active(shard);
         let own = replies.iter().position(|(to, _)| *to == ticket);
         let own = own.map(|at| replies.remove(at).1);
         self.send(replies, out);
-        inner.ask_for_attention(self.index(), out);
+        inner.schedule_poll(self.index(), out);
         own
     }
 
@@ -214,7 +216,11 @@ impl<K: Kind> Hosted<K> {
     ///
     /// # Errors
     /// The code for a client of this coordinator.
-    pub fn begin_verification(&self, producer: Producer, now: Now) -> Result<Proof, ErrorCode> {
+    pub fn begin_verification(
+        &self,
+        producer: Producer,
+        now: Now,
+    ) -> Result<VerificationGuard, ErrorCode> {
         self.partition.begin_verification(producer, now).map_err(|error| match error {
             PartitionError::Opening => ErrorCode::CoordinatorLoadInProgress,
             _ => ErrorCode::NotCoordinator,
@@ -230,93 +236,97 @@ impl<K: Kind> Hosted<K> {
         end: TransactionEnd,
         now: Now,
         out: &mut Outbox,
-    ) -> Result<Promise, ErrorCode> {
+    ) -> Result<PendingAppend, ErrorCode> {
         // A machine that is being loaded could miss the marker.
         let State::Active(shard) = &mut self.inner.lock().state else {
             return Err(ErrorCode::NotLeaderOrFollower);
         };
-        let promise =
-            self.partition.append_marker(self.epoch, end, now, out).map_err(
-                |error| match error {
-                    PartitionError::FencedEpoch { .. } | PartitionError::UnknownEpoch { .. } => {
-                        ErrorCode::NotLeaderOrFollower
-                    }
-                    other => code_of(&other),
-                },
-            )?;
-        shard.transaction_ended(end.producer, end.marker.commit, promise.end());
-        Ok(promise)
+        let pending_append = self.partition.append_marker(self.epoch, end, now, out).map_err(
+            |error| match error {
+                PartitionError::FencedEpoch { .. } | PartitionError::UnknownEpoch { .. } => {
+                    ErrorCode::NotLeaderOrFollower
+                }
+                other => code_of(&other),
+            },
+        )?;
+        shard.transaction_ended(end.producer, end.marker.commit, pending_append.end());
+        Ok(pending_append)
     }
 
     /// Does the work that is due: loads the log, delivers notifications, fires timers, and sends the responses whose
     /// records are committed.
-    pub fn attend(self: &Arc<Self>, node: &Node, now: Now, out: &mut Outbox) {
+    pub fn poll(self: &Arc<Self>, node: &Node, now: Now, out: &mut Outbox) {
         let mut inner = self.inner.lock();
-        let step = &mut Step { node, world: K::world(node, None), now, out };
-        if inner.attended_ms.is_some_and(|at_ms| at_ms <= now.monotonic_ms) {
-            inner.attended_ms = None;
+        let step = &mut Step { node, cluster: K::cluster_view(node, None), now, out };
+        if inner.next_poll_ms.is_some_and(|at_ms| at_ms <= now.monotonic_ms) {
+            inner.next_poll_ms = None;
         }
         match std::mem::replace(&mut inner.state, State::Failed) {
-            State::Waits { until_ms } if until_ms <= now.monotonic_ms => {
+            State::AwaitingLoad { until_ms } if until_ms <= now.monotonic_ms => {
                 inner.state = State::Loading;
                 let hosted = Arc::clone(self);
                 let task = Box::new(move |out: &mut Outbox| hosted.load(now, out));
                 step.out.run_task(Pool::Open, task);
             }
             State::Failed => {
-                inner.state =
-                    State::Waits { until_ms: now.monotonic_ms.saturating_add(inner.pause_ms) };
+                inner.state = State::AwaitingLoad {
+                    until_ms: now.monotonic_ms.saturating_add(inner.backoff_ms),
+                };
             }
             State::Loaded(loader) => {
-                inner.pause_ms = LOAD_AGAIN_MS;
-                self.begin(&mut inner, *loader, step);
+                inner.backoff_ms = LOAD_RETRY_MS;
+                self.activate(&mut inner, *loader, step);
             }
-            State::Active(shard) => self.work(&mut inner, shard, step),
-            other @ (State::Waits { .. } | State::Loading | State::Left | State::Unreadable) => {
+            State::Active(shard) => self.poll_active(&mut inner, shard, step),
+            other @ (State::AwaitingLoad { .. }
+            | State::Loading
+            | State::Unloaded
+            | State::Unreadable) => {
                 inner.state = other;
             }
         }
-        inner.ask_for_attention(self.index(), out);
+        inner.schedule_poll(self.index(), out);
     }
 
-    fn attend_now(&self, out: &mut Outbox) {
-        out.schedule(K::due(self.index()), None);
+    fn schedule_poll_now(&self, out: &mut Outbox) {
+        out.schedule(K::timer(self.index()), None);
     }
 
     /// Activates the machine after its log was read.
-    fn begin(&self, inner: &mut Inner<K>, loader: Loader<K>, step: &mut Step<'_, K>) {
+    fn activate(&self, inner: &mut Inner<K>, loader: Loader<K>, step: &mut Step<'_, K>) {
         let high_watermark = match self.partition.committed_end(self.epoch) {
             Ok(high_watermark) => high_watermark,
             // The replica has moved to another log directory meanwhile.
             Err(PartitionError::Opening) => {
-                inner.state =
-                    State::Waits { until_ms: step.now.monotonic_ms.saturating_add(LOAD_AGAIN_MS) };
+                inner.state = State::AwaitingLoad {
+                    until_ms: step.now.monotonic_ms.saturating_add(LOAD_RETRY_MS),
+                };
                 return;
             }
             // The broker has lost the partition meanwhile.
             Err(_) => {
-                inner.state = State::Left;
+                inner.state = State::Unloaded;
                 return;
             }
         };
-        let shard = Box::new(loader.finish(step.now, &step.world, high_watermark));
-        self.work(inner, shard, step);
+        let shard = Box::new(loader.finish(step.now, &step.cluster, high_watermark));
+        self.poll_active(inner, shard, step);
     }
 
     /// Does a loaded machine's background work.
-    fn work(&self, inner: &mut Inner<K>, mut shard: Box<Shard<K>>, step: &mut Step<'_, K>) {
-        let Ok(mut replies) = self.settle(&mut shard, step) else {
+    fn poll_active(&self, inner: &mut Inner<K>, mut shard: Box<Shard<K>>, step: &mut Step<'_, K>) {
+        let Ok(mut replies) = self.complete_committed(&mut shard, step) else {
             // None of the pending records will be committed now.
-            inner.state = State::Left;
+            inner.state = State::Unloaded;
             return self.send(shard.unload(), step.out);
         };
-        for news in std::mem::take(&mut inner.news) {
-            let output = shard.learn(step.now, &step.world, news);
-            replies.extend(self.carry_out(&mut shard, output, None, step));
+        for news in std::mem::take(&mut inner.notifications) {
+            let output = shard.notify(step.now, &step.cluster, news);
+            replies.extend(self.apply_output(&mut shard, output, None, step));
         }
         if shard.next_deadline_ms().is_some_and(|due_ms| due_ms <= step.now.monotonic_ms) {
-            let output = shard.tick(step.now, &step.world);
-            replies.extend(self.carry_out(&mut shard, output, None, step));
+            let output = shard.tick(step.now, &step.cluster);
+            replies.extend(self.apply_output(&mut shard, output, None, step));
         }
         inner.state = State::Active(shard);
         self.send(replies, step.out);
@@ -333,14 +343,14 @@ impl<K: Kind> Hosted<K> {
     }
 
     /// Queues notifications for the machine.
-    pub fn tell(&self, news: &[K::News], out: &mut Outbox) {
+    pub fn notify(&self, news: &[K::News], out: &mut Outbox) {
         let mut inner = self.inner.lock();
         // Skip notifications that are already queued.
-        let fresh = news.iter().filter(|one| !inner.news.contains(one)).cloned();
+        let fresh = news.iter().filter(|one| !inner.notifications.contains(one)).cloned();
         let fresh: Vec<_> = fresh.collect();
-        inner.news.extend(fresh);
+        inner.notifications.extend(fresh);
         if matches!(inner.state, State::Active(_)) {
-            self.attend_now(out);
+            self.schedule_poll_now(out);
         }
     }
 
@@ -353,19 +363,19 @@ impl<K: Kind> Hosted<K> {
 
     /// Unloads the machine, because this broker no longer leads the partition. Waiting requests get an error that
     /// redirects their clients to the new coordinator.
-    pub fn leave(&self, out: &mut Outbox) {
-        let before = std::mem::replace(&mut self.inner.lock().state, State::Left);
+    pub fn unload(&self, out: &mut Outbox) {
+        let before = std::mem::replace(&mut self.inner.lock().state, State::Unloaded);
         if let State::Active(shard) = before {
             self.send(shard.unload(), out);
         }
     }
 
     /// Appends the records of a step. Returns the responses that need not wait for the commit.
-    fn carry_out(
+    fn apply_output(
         &self,
         shard: &mut Shard<K>,
         output: Output<K::Response, K::Event>,
-        transaction: Option<InTransaction>,
+        transaction: Option<TransactionContext>,
         step: &mut Step<'_, K>,
     ) -> Replies<K::Response> {
         let Output { records, mut replies, events } = output;
@@ -375,25 +385,25 @@ impl<K: Kind> Hosted<K> {
         if !records.is_empty() {
             replies.extend(match self.append(&records, transaction, step) {
                 Ok(end) => shard.appended(end),
-                Err(error) => shard.append_failed(step.now, &step.world, error.code()),
+                Err(error) => shard.append_failed(step.now, &step.cluster, error.code()),
             });
         }
-        // If the partition went out of service meanwhile, `attend` runs anyway and handles the error.
-        replies.extend(self.settle(shard, step).unwrap_or_default());
+        // If the partition went out of service meanwhile, `poll` runs anyway and handles the error.
+        replies.extend(self.complete_committed(shard, step).unwrap_or_default());
         replies
     }
 
-    /// Delivers the effects and returns the responses whose records are committed. If others remain, `attend` runs
+    /// Delivers the effects and returns the responses whose records are committed. If others remain, `poll` runs
     /// again at the next commit.
-    fn settle(
+    fn complete_committed(
         &self,
         shard: &mut Shard<K>,
         step: &mut Step<'_, K>,
     ) -> Result<Replies<K::Response>, PartitionError> {
-        let mut replies = committed(shard, self.partition.committed_end(self.epoch))?;
+        let mut replies = committed_responses(shard, self.partition.committed_end(self.epoch))?;
         if shard.awaits_commit() {
-            let end = self.partition.watch_commits(self.epoch, K::due(self.index()));
-            replies.extend(committed(shard, end)?);
+            let end = self.partition.watch_commits(self.epoch, K::timer(self.index()));
+            replies.extend(committed_responses(shard, end)?);
         }
         for effect in shard.take_effects() {
             K::deliver(step.node, self, effect, step.out);
@@ -404,7 +414,7 @@ impl<K: Kind> Hosted<K> {
     fn append(
         &self,
         records: &[LogRecord],
-        transaction: Option<InTransaction>,
+        transaction: Option<TransactionContext>,
         step: &mut Step<'_, K>,
     ) -> Result<EndOffset, WriteError> {
         let stamp = |Producer { id, epoch }| ProducerStamp { id, epoch, base_sequence: 0 };
@@ -426,11 +436,11 @@ impl<K: Kind> Hosted<K> {
         let batch = batch.finish().map_err(WriteError::Batch)?;
         let (partition, min_in_sync) = (&self.partition, Some(self.partition.min_in_sync()));
         let appended = match transaction {
-            Some(InTransaction { proof, .. }) => {
+            Some(TransactionContext { guard, .. }) => {
                 let batch = TransactionalBatch {
                     batch,
                     origin: Origin::Coordinator,
-                    proof,
+                    guard,
                     begins_at_zero: false,
                 };
                 partition.append_transactional(self.epoch, batch, min_in_sync, step.now, step.out)
@@ -443,9 +453,9 @@ impl<K: Kind> Hosted<K> {
     }
 
     fn send(&self, replies: Replies<K::Response>, out: &mut Outbox) {
-        if let Some(due) = K::ANSWERS_DUE.filter(|_| !replies.is_empty()) {
+        if let Some(timer) = K::RESPONSE_TIMER.filter(|_| !replies.is_empty()) {
             self.mailbox.lock().extend(replies);
-            return out.schedule(due, None);
+            return out.schedule(timer, None);
         }
         for (ticket, response) in replies {
             out.resume(ticket, K::wake(self.index(), response));
@@ -455,13 +465,13 @@ impl<K: Kind> Hosted<K> {
     /// Reads the log. Runs as a task.
     fn load(&self, now: Now, out: &mut Outbox) {
         // The guard ends the loading state even after a panic, so that clients do not wait forever.
-        let mut ends = EndsLoading { hosted: self, state: Some(State::Left), out };
-        let loaded = loading::load(&self.partition, self.epoch, now, ends.out);
-        ends.state = Some(match loaded {
+        let mut load_guard = LoadGuard { hosted: self, state: Some(State::Unloaded), out };
+        let loaded = loading::load(&self.partition, self.epoch, now, load_guard.out);
+        load_guard.state = Some(match loaded {
             Ok(loader) => {
                 let skipped = loader.skipped();
                 if let Some((offset, problem)) = &skipped.first {
-                    self.facts.note(Fact::GroupRecordsSkipped {
+                    self.events.record(NodeEvent::GroupRecordsSkipped {
                         replica: self.partition.replica(),
                         count: skipped.count,
                         first: *offset,
@@ -470,29 +480,30 @@ impl<K: Kind> Hosted<K> {
                 }
                 State::Loaded(Box::new(loader))
             }
-            Err(LoadError::Later) => State::Failed,
-            Err(LoadError::NotLeader) => State::Left,
+            Err(LoadError::Retriable) => State::Failed,
+            Err(LoadError::NotLeader) => State::Unloaded,
             Err(LoadError::Disk(problem)) => {
                 let mut inner = self.inner.lock();
-                inner.pause_ms = inner.pause_ms.saturating_mul(2).min(LOAD_AGAIN_MAX_MS);
-                self.note_not_loaded(problem);
+                inner.backoff_ms = inner.backoff_ms.saturating_mul(2).min(LOAD_RETRY_MAX_MS);
+                self.record_load_failure(problem);
                 State::Failed
             }
             Err(LoadError::Unreadable(problem)) => {
-                self.note_not_loaded(problem);
+                self.record_load_failure(problem);
                 State::Unreadable
             }
         });
     }
 
-    fn note_not_loaded(&self, problem: String) {
-        self.facts.note(Fact::GroupsNotLoaded { replica: self.partition.replica(), problem });
+    fn record_load_failure(&self, problem: String) {
+        self.events
+            .record(NodeEvent::GroupsNotLoaded { replica: self.partition.replica(), problem });
     }
 }
 
 /// The responses whose records are committed up to `end`. There is no open log for a moment while a move between log
 /// directories finishes, and after it until the first record.
-fn committed<K: Kind>(
+fn committed_responses<K: CoordinatorKind>(
     shard: &mut Shard<K>,
     end: Result<EndOffset, PartitionError>,
 ) -> Result<Replies<K::Response>, PartitionError> {
@@ -503,39 +514,41 @@ fn committed<K: Kind>(
 }
 
 /// A guard that stores the result of loading when it is dropped.
-struct EndsLoading<'a, K: Kind> {
-    hosted: &'a Hosted<K>,
+struct LoadGuard<'a, K: CoordinatorKind> {
+    hosted: &'a HostedMachine<K>,
     state: Option<State<K>>,
     out: &'a mut Outbox,
 }
 
-impl<K: Kind> Drop for EndsLoading<'_, K> {
+impl<K: CoordinatorKind> Drop for LoadGuard<'_, K> {
     fn drop(&mut self) {
         let mut inner = self.hosted.inner.lock();
         if matches!(inner.state, State::Loading)
             && let Some(state) = self.state.take()
         {
             inner.state = state;
-            self.hosted.attend_now(self.out);
+            self.hosted.schedule_poll_now(self.out);
         }
     }
 }
 
-impl<K: Kind> Inner<K> {
-    /// Schedules `attend` for the next deadline, unless it is already scheduled by then.
-    fn ask_for_attention(&mut self, partition: i32, out: &mut Outbox) {
+impl<K: CoordinatorKind> Inner<K> {
+    /// Schedules `poll` for the next deadline, unless it is already scheduled by then.
+    fn schedule_poll(&mut self, partition: i32, out: &mut Outbox) {
         let due_ms = match &self.state {
             State::Active(shard) => shard.next_deadline_ms(),
-            State::Waits { until_ms } => Some(*until_ms),
-            State::Loading | State::Loaded(_) | State::Failed | State::Left | State::Unreadable => {
-                None
-            }
+            State::AwaitingLoad { until_ms } => Some(*until_ms),
+            State::Loading
+            | State::Loaded(_)
+            | State::Failed
+            | State::Unloaded
+            | State::Unreadable => None,
         };
         if let Some(due_ms) = due_ms
-            && self.attended_ms.is_none_or(|at_ms| at_ms > due_ms)
+            && self.next_poll_ms.is_none_or(|at_ms| at_ms > due_ms)
         {
-            self.attended_ms = Some(due_ms);
-            out.schedule(K::due(partition), Some(due_ms));
+            self.next_poll_ms = Some(due_ms);
+            out.schedule(K::timer(partition), Some(due_ms));
         }
     }
 }

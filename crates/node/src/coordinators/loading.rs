@@ -1,7 +1,7 @@
 //! Reads a partition of an internal topic from its start to its end, a piece at a time, so that the
 //! partition's lock is never held for long.
 
-use super::Kind;
+use super::CoordinatorKind;
 use crate::outbox::Outbox;
 use crate::partition::{Partition, PartitionError};
 use headwater_coordinator::Loader;
@@ -19,7 +19,7 @@ const CHUNK_BYTES: usize = 1 << 20;
 pub(super) enum LoadError {
     /// A possibly transient failure: another task is opening the log, the next records were deleted, or the disk is
     /// full.
-    Later,
+    Retriable,
     /// This broker no longer leads the partition.
     NotLeader,
     /// A file could not be read. This may be transient.
@@ -39,17 +39,17 @@ enum ReadFailure {
 }
 
 /// Reads all of the log. May take long.
-pub(super) fn load<K: Kind>(
+pub(super) fn load<K: CoordinatorKind>(
     partition: &Arc<Partition>,
     epoch: LeaderEpoch,
     now: Now,
     out: &mut Outbox,
 ) -> Result<Loader<K>, LoadError> {
-    partition.open_here(now, out);
+    partition.open_blocking(now, out);
     let mut loader = Loader::new(K::default());
     let mut at = None;
     loop {
-        match read_on(partition, epoch, at, now, &mut loader) {
+        match load_next_chunk(partition, epoch, at, now, &mut loader) {
             Ok(Some(next)) => at = Some(next),
             Ok(None) => break,
             Err(failure) => return Err(load_error(&failure)),
@@ -65,7 +65,7 @@ pub(super) fn load<K: Kind>(
 }
 
 /// Applies the next chunk of the log. Returns the next offset, if there is more.
-fn read_on<K: Kind>(
+fn load_next_chunk<K: CoordinatorKind>(
     partition: &Partition,
     epoch: LeaderEpoch,
     at: Option<Offset>,
@@ -74,9 +74,9 @@ fn read_on<K: Kind>(
 ) -> Result<Option<Offset>, ReadFailure> {
     // Read uncommitted records too, because no other leader can truncate them without a new epoch.
     let read = partition.with_log(epoch, now, |view| {
-        let from = at.unwrap_or(view.ends.log_start);
+        let from = at.unwrap_or(view.offsets.log_start);
         let limit =
-            ReadLimit { max_bytes: CHUNK_BYTES, at_least_one: true, upper: view.ends.log_end };
+            ReadLimit { max_bytes: CHUNK_BYTES, at_least_one: true, upper: view.offsets.log_end };
         view.log.read(from, limit)
     })?;
     let read = read.map_err(PartitionError::from)?;
@@ -102,9 +102,9 @@ fn load_error(failure: &ReadFailure) -> LoadError {
             | PartitionError::UnknownEpoch { .. }
             // Retention or a client deleted the next records, so start over.
             | PartitionError::Read(ReadError::OutOfRange { .. }),
-        ) => LoadError::Later,
+        ) => LoadError::Retriable,
         ReadFailure::Partition(PartitionError::Open(OpenError::Disk(error))) if error.is_full() => {
-            LoadError::Later
+            LoadError::Retriable
         }
         ReadFailure::Partition(
 PartitionError::Deleted | PartitionError::FencedEpoch { .. }
@@ -126,6 +126,6 @@ mod tests {
     fn loading_is_retried_if_records_are_deleted_meanwhile() {
         let gone = ReadError::OutOfRange { offset: Offset(3), start: Offset(5), end: EndOffset(9) };
         let error = load_error(&ReadFailure::Partition(PartitionError::Read(gone)));
-        assert!(matches!(error, LoadError::Later), "{error:?}");
+        assert!(matches!(error, LoadError::Retriable), "{error:?}");
     }
 }

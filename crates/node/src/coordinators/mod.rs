@@ -1,22 +1,22 @@
 //! Hosts state machines that live in internal topics: groups, transactions and the state of share groups.
 //!
 //! A key's hash selects a partition, and the leader of that partition coordinates the key. A [`Coordinator`] holds a
-//! [`Hosted`] machine for each partition that this broker leads, and follows the metadata. Work without a request (a
-//! timer, the end of loading, a commit) enters through [`Coordinator::attend`].
+//! [`HostedMachine`] machine for each partition that this broker leads, and follows the metadata. Work without a request (a
+//! timer, the end of loading, a commit) enters through [`Coordinator::poll`].
 
 mod hosted;
 mod loading;
 mod placement;
 
-pub(crate) use hosted::{Hosted, InTransaction};
+pub(crate) use hosted::{HostedMachine, TransactionContext};
 pub use placement::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, coordinator_of, transaction_partition_of};
 pub(crate) use placement::{internal_topic, leader_of, partition_in, partition_of};
 
 use crate::context::RequestContext;
-use crate::facts::Facts;
+use crate::events::NodeEvents;
 use crate::node::{Node, View};
 use crate::outbox::{Outbox, Wake};
-use crate::shell::Due;
+use crate::shell::Timer;
 use arc_swap::ArcSwap;
 use headwater_coordinator::{Machine, Replies};
 use headwater_metadata::image::{Delta, TopicImage};
@@ -27,7 +27,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// A state machine that a node can host, and its hooks into the node.
-pub(crate) trait Kind:
+pub(crate) trait CoordinatorKind:
     Machine<Record: Send, Response: Send, Event: Send, News: Clone + PartialEq + Send>
     + Default
     + Send
@@ -36,9 +36,9 @@ pub(crate) trait Kind:
     /// The topic that holds its records.
     const TOPIC: &'static str;
 
-    /// If set, deferred responses are queued for [`Coordinator::take_answers`] and this work is scheduled. Otherwise
+    /// If set, deferred responses are queued for [`Coordinator::take_responses`] and this work is scheduled. Otherwise
     /// they go to parked requests.
-    const ANSWERS_DUE: Option<Due> = None;
+    const RESPONSE_TIMER: Option<Timer> = None;
 
     /// Whether a record that cannot be decoded is skipped. Otherwise its partition is not loaded.
     const SKIPS_UNREADABLE: bool = true;
@@ -46,14 +46,14 @@ pub(crate) trait Kind:
     /// The error for a partition that is not loaded because its log cannot be read.
     const UNREADABLE_ERROR: ErrorCode = ErrorCode::NotCoordinator;
 
-    /// The work item that runs `attend` for a partition's machine.
-    fn due(partition: i32) -> Due;
+    /// The work item that runs `poll` for a partition's machine.
+    fn timer(partition: i32) -> Timer;
 
     /// Wraps a response for delivery to a parked request.
     fn wake(partition: i32, response: Self::Response) -> Wake;
 
     /// The cluster as the machine sees it now, on behalf of a request's sender if there is one.
-    fn world(node: &Node, sender: Option<&RequestContext>) -> Arc<Self::World>;
+    fn cluster_view(node: &Node, sender: Option<&RequestContext>) -> Arc<Self::World>;
 
     /// The codec of its batches.
     fn codec(_: &Node) -> Codec {
@@ -61,27 +61,27 @@ pub(crate) trait Kind:
     }
 
     /// Reports an event, or carries out an effect. The machine's lock is held.
-    fn deliver(node: &Node, from: &Hosted<Self>, event: Self::Event, out: &mut Outbox);
+    fn deliver(node: &Node, from: &HostedMachine<Self>, event: Self::Event, out: &mut Outbox);
 }
 
-/// See [`Kind::ANSWERS_DUE`]. Its lock is taken last.
+/// See [`CoordinatorKind::RESPONSE_TIMER`]. Its lock is taken last.
 type Mailbox<K> = Arc<Mutex<Replies<<K as Machine>::Response>>>;
 
 /// The machines of one kind on this broker.
-pub(crate) struct Coordinator<K: Kind> {
+pub(crate) struct Coordinator<K: CoordinatorKind> {
     /// By partition index.
-    hosted: ArcSwap<BTreeMap<i32, Arc<Hosted<K>>>>,
-    facts: Arc<Facts>,
+    hosted: ArcSwap<BTreeMap<i32, Arc<HostedMachine<K>>>>,
+    events: Arc<NodeEvents>,
     mailbox: Mailbox<K>,
 }
 
-impl<K: Kind> Coordinator<K> {
-    pub fn new(facts: Arc<Facts>) -> Self {
-        Self { hosted: ArcSwap::default(), facts, mailbox: Arc::default() }
+impl<K: CoordinatorKind> Coordinator<K> {
+    pub fn new(events: Arc<NodeEvents>) -> Self {
+        Self { hosted: ArcSwap::default(), events, mailbox: Arc::default() }
     }
 
-    /// See [`Kind::ANSWERS_DUE`].
-    pub fn take_answers(&self) -> Replies<K::Response> {
+    /// See [`CoordinatorKind::RESPONSE_TIMER`].
+    pub fn take_responses(&self) -> Replies<K::Response> {
         std::mem::take(&mut *self.mailbox.lock())
     }
 
@@ -89,46 +89,46 @@ impl<K: Kind> Coordinator<K> {
     ///
     /// # Errors
     /// This broker does not lead the partition.
-    pub fn hosted(&self, partition: i32) -> Result<Arc<Hosted<K>>, ErrorCode> {
+    pub fn hosted(&self, partition: i32) -> Result<Arc<HostedMachine<K>>, ErrorCode> {
         self.hosted.load().get(&partition).map(Arc::clone).ok_or(ErrorCode::NotCoordinator)
     }
 
     /// The machines of all partitions that this broker leads.
-    pub fn all(&self) -> Vec<Arc<Hosted<K>>> {
+    pub fn all(&self) -> Vec<Arc<HostedMachine<K>>> {
         self.hosted.load().values().map(Arc::clone).collect()
     }
 
     /// Does the work that is due for one partition.
-    pub fn attend(&self, node: &Node, partition: i32, now: Now, out: &mut Outbox) {
+    pub fn poll(&self, node: &Node, partition: i32, now: Now, out: &mut Outbox) {
         // Another broker may lead it by now.
         if let Some(hosted) = self.hosted.load().get(&partition) {
-            hosted.attend(node, now, out);
+            hosted.poll(node, now, out);
         }
     }
 
     /// The partitions whose machines have expired timers.
-    pub fn due(&self, now: Now) -> Vec<i32> {
+    pub fn due_partitions(&self, now: Now) -> Vec<i32> {
         let hosted = self.hosted.load();
         hosted.iter().filter(|(_, hosted)| hosted.is_due(now)).map(|(index, _)| *index).collect()
     }
 
     /// Applies a metadata change: hosts the partitions that this broker now leads, and unloads the others. The caller
     /// applies one image at a time.
-    pub fn follow(&self, me: BrokerId, view: &View, delta: &Delta, out: &mut Outbox) {
-        if Self::is_concerned(delta) {
-            self.take_up_led(me, view, out);
+    pub fn apply_metadata(&self, me: BrokerId, view: &View, delta: &Delta, out: &mut Outbox) {
+        if Self::is_affected_by(delta) {
+            self.host_led_partitions(me, view, out);
         }
     }
 
     /// Whether its topic has changed.
-    pub fn is_concerned(delta: &Delta) -> bool {
+    pub fn is_affected_by(delta: &Delta) -> bool {
         let is_ours = |topic: &Arc<TopicImage>| &*topic.name == K::TOPIC;
         let changed = delta.topics_changed.iter().map(|change| &change.new);
         let mut touched = delta.topics_created.iter().chain(&delta.topics_deleted).chain(changed);
         touched.any(is_ours)
     }
 
-    fn take_up_led(&self, me: BrokerId, view: &View, out: &mut Outbox) {
+    fn host_led_partitions(&self, me: BrokerId, view: &View, out: &mut Outbox) {
         let before = self.hosted.load_full();
         let mut after = BTreeMap::new();
         let topic = view.image.topic_named(K::TOPIC);
@@ -136,16 +136,21 @@ impl<K: Kind> Coordinator<K> {
             let held = topic.and_then(|topic| view.partition(topic.id, index.0));
             let Some(partition) = held.filter(|_| image.leader == Some(me)) else { continue };
             let known = before.get(&index.0);
-            let same = known.filter(|known| known.is_of(partition, image.leader_epoch));
+            let same = known.filter(|known| known.belongs_to(partition, image.leader_epoch));
             let hosted = same.map_or_else(
                 || {
-                    let (facts, mailbox) = (Arc::clone(&self.facts), Arc::clone(&self.mailbox));
-                    Arc::new(Hosted::new(Arc::clone(partition), image.leader_epoch, facts, mailbox))
+                    let (events, mailbox) = (Arc::clone(&self.events), Arc::clone(&self.mailbox));
+                    Arc::new(HostedMachine::new(
+                        Arc::clone(partition),
+                        image.leader_epoch,
+                        events,
+                        mailbox,
+                    ))
                 },
                 Arc::clone,
             );
             if same.is_none() {
-                out.schedule(K::due(index.0), None);
+                out.schedule(K::timer(index.0), None);
             }
             after.insert(index.0, hosted);
         }
@@ -153,7 +158,7 @@ impl<K: Kind> Coordinator<K> {
         // written.
         for (index, hosted) in &*before {
             if after.get(index).is_none_or(|new| !Arc::ptr_eq(new, hosted)) {
-                hosted.leave(out);
+                hosted.unload(out);
             }
         }
         self.hosted.store(Arc::new(after));

@@ -89,7 +89,7 @@ pub(crate) fn internal_topic(name: &str, server: &ServerConfig, image: &Image) -
         }
         _ => return None,
     };
-    let nodes = image.broker_count().max(server.promised_brokers());
+    let nodes = image.broker_count().max(server.expected_brokers());
     // The share coordinator deletes its old records itself.
     let cleanup = if name == SHARE_STATE_TOPIC { "delete" } else { "compact" };
     let configs = [("cleanup.policy", cleanup.to_owned())].into_iter().chain(configs);

@@ -3,32 +3,32 @@
 //! [`crate::coordinators`] hosts the groups of each `__consumer_offsets` partition that this broker leads. [`ask`]
 //! routes a request there, and parks it until the response is ready.
 
-mod ask;
+mod cluster_view;
+mod routing;
 mod states;
 mod status;
-mod world;
 
-pub(crate) use ask::{
-    answer_to, ask, ask_about, ask_about_then, ask_each, ask_in_transaction, ask_share_group,
-    ask_then, ask_until,
+pub(crate) use cluster_view::settings;
+pub(crate) use routing::{
+    response_of, send_in_transaction, send_to_group, send_to_group_then, send_to_groups,
+    send_to_groups_then, send_to_shards, send_to_shards_until, send_to_share_group,
 };
 pub use status::{GroupStatus, GroupStatuses, OffsetStatus};
-pub(crate) use world::settings;
 
 use crate::context::RequestContext;
-use crate::coordinators::{Coordinator, Hosted, Kind, OFFSETS_TOPIC};
-use crate::facts::{Fact, Facts};
+use crate::coordinators::{Coordinator, CoordinatorKind, HostedMachine, OFFSETS_TOPIC};
+use crate::events::{NodeEvent, NodeEvents};
 use crate::node::{Node, View};
 use crate::outbox::{Outbox, Wake};
-use crate::shell::Due;
-use headwater_group::internal::{CoordinatorEvent, GroupCoordinator, News, Response};
+use crate::shell::Timer;
+use cluster_view::AuthorizedView;
+use headwater_group::internal::{CoordinatorEvent, GroupCoordinator, Notification, Response};
 use headwater_metadata::image::{Delta, Image, TopicImage};
 use headwater_protocol::records::Codec;
 use headwater_protocol::wire::Str;
 use headwater_types::{BrokerId, SplitMix64, Uuid};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use world::SeenBy;
 
 /// The group coordinator of this broker.
 pub(crate) struct GroupSubsystem {
@@ -37,7 +37,7 @@ pub(crate) struct GroupSubsystem {
 }
 
 impl GroupSubsystem {
-    pub fn new(seed: u64, events: &Arc<Facts>) -> Self {
+    pub fn new(seed: u64, events: &Arc<NodeEvents>) -> Self {
         Self { coordinator: Coordinator::new(Arc::clone(events)), member_ids: MemberIds::new(seed) }
     }
 
@@ -50,38 +50,40 @@ impl GroupSubsystem {
         delta: &Delta,
         out: &mut Outbox,
     ) {
-        self.coordinator.follow(me, view, delta, out);
-        self.notify_all(&news(delta), out);
+        self.coordinator.apply_metadata(me, view, delta, out);
+        self.notify_all(&notifications_for(delta), out);
         // With other ACLs, a member's regex subscription may match other topics.
         if old.acls() != view.image.acls() {
-            self.notify_all(&[News::TopicsChanged], out);
+            self.notify_all(&[Notification::TopicsChanged], out);
         }
     }
 
-    fn notify_all(&self, notifications: &[News], out: &mut Outbox) {
+    fn notify_all(&self, notifications: &[Notification], out: &mut Outbox) {
         if !notifications.is_empty() {
-            self.coordinator.all().iter().for_each(|hosted| hosted.tell(notifications, out));
+            self.coordinator.all().iter().for_each(|hosted| hosted.notify(notifications, out));
         }
     }
 }
 
-impl Kind for GroupCoordinator {
+impl CoordinatorKind for GroupCoordinator {
     const TOPIC: &'static str = OFFSETS_TOPIC;
 
-    fn due(partition: i32) -> Due {
-        Due::Groups(partition)
+    fn timer(partition: i32) -> Timer {
+        Timer::Groups(partition)
     }
 
     fn wake(partition: i32, response: Response) -> Wake {
         Wake::Group(Box::new((partition, response)))
     }
 
-    fn world(node: &Node, sender: Option<&RequestContext>) -> Arc<Self::World> {
+    fn cluster_view(node: &Node, sender: Option<&RequestContext>) -> Arc<Self::World> {
         let view = node.view();
         match sender.cloned() {
-            Some(context) => {
-                Arc::new(SeenBy { view, rights: Arc::clone(&node.security.authorization), context })
-            }
+            Some(context) => Arc::new(AuthorizedView {
+                view,
+                authorization: Arc::clone(&node.security.authorization),
+                context,
+            }),
             None => view,
         }
     }
@@ -93,9 +95,9 @@ impl Kind for GroupCoordinator {
             .unwrap_or_default()
     }
 
-    fn deliver(node: &Node, from: &Hosted<Self>, event: CoordinatorEvent, out: &mut Outbox) {
+    fn deliver(node: &Node, from: &HostedMachine<Self>, event: CoordinatorEvent, out: &mut Outbox) {
         match event {
-            CoordinatorEvent::Group(event) => node.facts().note(Fact::Group { event }),
+            CoordinatorEvent::Group(event) => node.events().record(NodeEvent::Group { event }),
             CoordinatorEvent::ChangeStates(change) => states::change(node, from, change, out),
         }
     }
@@ -123,21 +125,21 @@ impl MemberIds {
 }
 
 /// The part of a change that concerns groups.
-fn news(delta: &Delta) -> Vec<News> {
+fn notifications_for(delta: &Delta) -> Vec<Notification> {
     let deleted = delta.topics_deleted.iter().map(|topic| (topic.id, Str::from(&*topic.name)));
     let deleted: Vec<_> = deleted.collect();
     let grown = |old: &TopicImage, new: &TopicImage| old.partition_count() != new.partition_count();
     let changed = !delta.topics_created.is_empty()
         || !deleted.is_empty()
         || delta.topics_changed.iter().any(|change| grown(&change.old, &change.new));
-    let mut news = Vec::new();
+    let mut notifications = Vec::new();
     if !deleted.is_empty() {
-        news.push(News::TopicsDeleted(deleted));
+        notifications.push(Notification::TopicsDeleted(deleted));
     }
     if changed {
-        news.push(News::TopicsChanged);
+        notifications.push(Notification::TopicsChanged);
     }
-    news
+    notifications
 }
 
 #[cfg(test)]

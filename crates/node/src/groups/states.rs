@@ -1,10 +1,10 @@
 //! Carries the changes of share groups to the share coordinators, and their results back.
 
-use crate::coordinators::Hosted;
+use crate::coordinators::HostedMachine;
 use crate::node::Node;
 use crate::outbox::Outbox;
-use crate::share_state::StateDone;
-use headwater_group::internal::{Failures, GroupCoordinator, News, StateChange, Step};
+use crate::share_state::StateCallback;
+use headwater_group::internal::{Failures, GroupCoordinator, Notification, StateChange, Step};
 use headwater_protocol::extension::share::Fence;
 use headwater_protocol::wire::Str;
 use headwater_share::internal::{ShareKey, StateOp};
@@ -16,7 +16,7 @@ use std::sync::Arc;
 const NOT_CHANGED: &str = "the state of a share partition cannot be initialised, reset or deleted";
 
 /// A change whose steps are in flight.
-struct Running {
+struct PendingChange {
     /// The partition of the offsets topic, and its leader epoch. The machine of a later epoch restarts the numbering of
     /// changes.
     from: (i32, LeaderEpoch),
@@ -28,7 +28,7 @@ struct Running {
 /// Submits all steps. The machine gets one notification when the last has ended.
 pub(super) fn change(
     node: &Node,
-    from: &Hosted<GroupCoordinator>,
+    from: &HostedMachine<GroupCoordinator>,
     change: StateChange,
     out: &mut Outbox,
 ) {
@@ -37,7 +37,7 @@ pub(super) fn change(
     let topic = from.partition().id().topic;
     let fence = Some(Fence { topic, leader_epoch: from.epoch().0, end: end.0 });
     let count: usize = change.steps.values().map(BTreeMap::len).sum();
-    let running = Arc::new(Running {
+    let running = Arc::new(PendingChange {
         from: (from.index(), from.epoch()),
         number: change.number,
         results: Mutex::new((count, Failures::new())),
@@ -59,23 +59,29 @@ pub(super) fn change(
             };
             let key = ShareKey { group: Arc::clone(&group), partition };
             let (running, own) = (Arc::clone(&running), key.clone());
-            let done: StateDone = Box::new(move |node, result, _, out| {
-                running.step_ended(node, &own, result.err(), out)
+            let done: StateCallback = Box::new(move |node, result, _, out| {
+                running.complete_step(node, &own, result.err(), out)
             });
             node.shares.persister.submit(key, op, out, done);
         }
     }
 }
 
-impl Running {
-    fn step_ended(&self, node: &Node, key: &ShareKey, error: Option<ErrorCode>, out: &mut Outbox) {
+impl PendingChange {
+    fn complete_step(
+        &self,
+        node: &Node,
+        key: &ShareKey,
+        error: Option<ErrorCode>,
+        out: &mut Outbox,
+    ) {
         let failures = {
             let mut results = self.results.lock();
             let (open, failures) = &mut *results;
             if let Some(error) = error {
                 let failed = failures.entry(Str::from(&*key.group)).or_default();
                 if failed.insert(key.partition.topic, error).is_none() {
-                    node.note_share_problem(key, NOT_CHANGED, error.name().to_owned());
+                    node.record_share_problem(key, NOT_CHANGED, error.name().to_owned());
                 }
             }
             *open = open.saturating_sub(1);
@@ -88,7 +94,7 @@ impl Running {
         if let Ok(hosted) = node.groups.coordinator.hosted(partition)
             && hosted.epoch() == epoch
         {
-            hosted.tell(&[News::StatesChanged(self.number, failures)], out);
+            hosted.notify(&[Notification::StatesChanged(self.number, failures)], out);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Metrics of the groups that this broker coordinates, so that no separate lag exporter is needed.
 
-use crate::coordinators::{Coordinator, Hosted};
+use crate::coordinators::{Coordinator, HostedMachine};
 use crate::node::View;
 use crate::outbox::Outbox;
 use crate::partition::Partition;
@@ -87,7 +87,7 @@ impl Coordinator<GroupCoordinator> {
                 let Some(partition) = partition else { continue };
                 if partition.needs_opening() && opened < OPENED_MAX {
                     opened += 1;
-                    partition.open_soon(now, out);
+                    partition.open_in_background(now, out);
                 }
                 let (lag, is_outside) = lag(partition, offset.committed);
                 offset.lag = lag;
@@ -102,21 +102,21 @@ impl Coordinator<GroupCoordinator> {
 /// The lag of a committed offset, and whether that offset lies outside the log.
 fn lag(partition: &Partition, committed: i64) -> (Option<i64>, bool) {
     let status = partition.status();
-    let Some(ends) = status.ends else { return (None, false) };
+    let Some(offsets) = status.ends else { return (None, false) };
     // A group may be ahead of a follower, so only the leader knows that an offset does not exist.
-    if status.is_leader && committed > ends.log_end.0 {
+    if status.is_leader && committed > offsets.log_end.0 {
         return (None, true);
     }
-    let (next, end) = (committed.max(ends.log_start.0), ends.high_watermark.0);
+    let (next, end) = (committed.max(offsets.log_start.0), offsets.high_watermark.0);
     let lag = end.saturating_sub(next).max(0);
     let has_read_all = (1..=CHECKED_OFFSETS_MAX).contains(&lag)
         && partition.has_no_records(Offset(next)..Offset(end));
-    (Some(if has_read_all { 0 } else { lag }), committed < ends.log_start.0)
+    (Some(if has_read_all { 0 } else { lag }), committed < offsets.log_start.0)
 }
 
-fn add(all: &mut GroupStatuses, left: &mut usize, hosted: &Hosted<GroupCoordinator>) {
+fn add(all: &mut GroupStatuses, left: &mut usize, hosted: &HostedMachine<GroupCoordinator>) {
     hosted.with_machine(|groups| {
-        for (group, state, members) in groups.share_figures() {
+        for (group, state, members) in groups.share_stats() {
             let kind = "share";
             *all.counts.entry((kind, state)).or_default() += 1;
             if all.groups.len() < GROUPS_MAX {
@@ -129,9 +129,9 @@ fn add(all: &mut GroupStatuses, left: &mut usize, hosted: &Hosted<GroupCoordinat
                 });
             }
         }
-        for figures in groups.figures() {
-            *all.counts.entry((figures.kind(), figures.state())).or_default() += 1;
-            let count = figures.offsets().count();
+        for metrics in groups.stats() {
+            *all.counts.entry((metrics.kind(), metrics.state())).or_default() += 1;
+            let count = metrics.offsets().count();
             all.offsets_count += count;
             if all.groups.len() == GROUPS_MAX {
                 continue;
@@ -142,13 +142,13 @@ fn add(all: &mut GroupStatuses, left: &mut usize, hosted: &Hosted<GroupCoordinat
                 committed,
                 lag: None,
             };
-            let offsets = (count <= *left).then(|| figures.offsets().map(offset).collect());
+            let offsets = (count <= *left).then(|| metrics.offsets().map(offset).collect());
             *left -= if offsets.is_some() { count } else { 0 };
             all.groups.push(GroupStatus {
-                group: figures.group.clone(),
-                kind: figures.kind(),
-                state: figures.state(),
-                members: figures.members(),
+                group: metrics.group.clone(),
+                kind: metrics.kind(),
+                state: metrics.state(),
+                members: metrics.members(),
                 offsets,
             });
         }

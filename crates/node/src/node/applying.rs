@@ -3,9 +3,9 @@
 use super::{Node, View, identity_of};
 use crate::groups;
 use crate::outbox::Outbox;
-use crate::partition::{Partition, Place};
-use crate::placement::Held;
+use crate::partition::{Partition, PartitionInit};
 use crate::settings::{layers, topic_config};
+use crate::storage::placement::PartitionCounts;
 use headwater_metadata::config::BrokerConfig;
 use headwater_metadata::image::{ConfigResourceKind, Delta, Image, TopicImage};
 use headwater_metadata::limits::RECOVERY_EPOCH_JUMP;
@@ -17,13 +17,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// How long new metadata waits for the lock of a partition.
-const LOCK_PATIENCE: Duration = Duration::from_millis(250);
+const LOCK_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The context for applying an image while new partitions are opened.
-struct TakingUp<'a> {
+struct ApplyContext<'a> {
     image: &'a Image,
     settings: &'a BrokerConfig,
-    held: Held,
+    counts: PartitionCounts,
     /// Whether the previous image had this broker's current registration.
     was_registered: bool,
     /// Whether this is the first image with this broker's current registration.
@@ -48,32 +48,34 @@ impl Node {
                 let key = TopicPartition { topic: topic.id, partition: index };
                 if let Some(partition) = partitions.get(&key).map(Arc::clone) {
                     partitions.remove_mut(&key);
-                    partition.retire(out);
+                    partition.delete(out);
                 }
             }
         }
-        self.remove_left_over(&old, &image, out);
-        let mut taking = TakingUp {
+        self.remove_orphaned_logs(&old, &image, out);
+        let mut context = ApplyContext {
             image: &image,
             settings: &settings,
-            held: self.storage.log_dirs.held(partitions.values()),
+            counts: self.storage.log_dirs.partition_counts(partitions.values()),
             was_registered: self.is_registered(&old.image),
             has_just_registered: self.is_registered(&image) && !self.is_registered(&old.image),
         };
         for topic in &delta.topics_created {
-            self.take_up(topic, &mut partitions, &mut taking, out);
+            self.create_replicas(topic, &mut partitions, &mut context, out);
         }
         for change in &delta.topics_changed {
-            self.take_up(&change.new, &mut partitions, &mut taking, out);
+            self.create_replicas(&change.new, &mut partitions, &mut context, out);
         }
-        if taking.has_just_registered {
-            image.topics().for_each(|topic| self.take_up(topic, &mut partitions, &mut taking, out));
+        if context.has_just_registered {
+            image
+                .topics()
+                .for_each(|topic| self.create_replicas(topic, &mut partitions, &mut context, out));
         }
         let changed: Vec<_> = match broker_configs_changed(delta) {
             true => image.topics().collect(),
             false => delta.topics_changed.iter().map(|change| &change.new).collect(),
         };
-        let mut patience = LOCK_PATIENCE;
+        let mut lock_timeout = LOCK_TIMEOUT;
         for topic in changed {
             let config = topic_config(&self.server, &image, self.me, topic);
             for (index, partition_image) in topic.partitions() {
@@ -83,7 +85,7 @@ impl Node {
                     partition
                         .producer_id_expiration_ms
                         .store(settings.producer_id_expiration_ms, Ordering::Relaxed);
-                    partition.update(partition_image, Arc::clone(&config), &mut patience, out);
+                    partition.update(partition_image, Arc::clone(&config), &mut lock_timeout, out);
                 }
             }
         }
@@ -94,30 +96,30 @@ impl Node {
         // Stale metadata may still name this broker as a leader, and the coordinators would then write as that leader.
         if self.is_registered(&view.image) {
             self.groups.apply_metadata(self.me, &old.image, &view, delta, out);
-            self.transactions.coordinator.follow(self.me, &view, delta, out);
+            self.transactions.coordinator.apply_metadata(self.me, &view, delta, out);
             self.shares.apply_metadata(self.me, &view, delta, out);
         }
-        self.replication.fetchers.follow(self.me, &view, delta, out);
-        self.follow_mirrors(&old.image, &view.image);
-        self.follow_tiers(&old.image, &view);
+        self.replication.fetchers.apply_metadata(self.me, &view, delta, out);
+        self.apply_mirror_metadata(&old.image, &view.image);
+        self.apply_tier_metadata(&old.image, &view);
         self.end_round(out);
     }
 
     /// Creates the topic's local replicas that do not exist yet.
-    fn take_up(
+    fn create_replicas(
         &self,
         topic: &Arc<TopicImage>,
         partitions: &mut RedBlackTreeMapSync<TopicPartition, Arc<Partition>>,
-        taking: &mut TakingUp<'_>,
+        context: &mut ApplyContext<'_>,
         out: &mut Outbox,
     ) {
-        let image = taking.image;
+        let image = context.image;
         // Most changes of a topic bring no new replica.
         let config = LazyCell::new(|| topic_config(&self.server, image, self.me, topic));
         for (index, partition_image) in topic.partitions() {
             let key = TopicPartition { topic: topic.id, partition: index };
             // An empty log must not replace a missing one. Older metadata may have named another log directory for it.
-            if (!taking.was_registered || !partitions.contains_key(&key))
+            if (!context.was_registered || !partitions.contains_key(&key))
                 && self.misses_only_copy(topic, index)
             {
                 partitions.remove_mut(&key);
@@ -132,9 +134,9 @@ impl Node {
             }
             // A replica that was assigned away while the broker was down is loaded so that it can be discarded.
             // Recovered metadata proves nothing, because it may be older than the replica.
-            let is_left_over = taking.has_just_registered
+            let is_left_over = context.has_just_registered
                 && partition_image.leader_epoch.0 < RECOVERY_EPOCH_JUMP
-                && self.was_found(key);
+                && self.was_found_at_startup(key);
             if !(partition_image.replicas.contains(&self.me) || is_left_over)
                 || partitions.contains_key(&key)
             {
@@ -142,44 +144,45 @@ impl Node {
             }
             let assigned = partition_image.directory_of(self.me).unwrap_or(DirectoryId::ZERO);
             let identity = identity_of(topic, index);
-            let home = self.storage.log_dirs.home(&identity, assigned);
-            let chosen = home
-                .or_else(|| self.storage.log_dirs.choose(assigned, &taking.held, taking.settings));
-            let Some(folder) = chosen else { continue };
-            taking.held.add(&self.storage.log_dirs, folder);
-            let place = Place {
+            let home = self.storage.log_dirs.locate(&identity, assigned);
+            let chosen = home.or_else(|| {
+                self.storage.log_dirs.choose(assigned, &context.counts, context.settings)
+            });
+            let Some(log_dir) = chosen else { continue };
+            context.counts.add(&self.storage.log_dirs, log_dir);
+            let init = PartitionInit {
                 id: key,
                 name: Arc::clone(&topic.name),
                 me: self.me,
-                folder: Arc::clone(folder),
+                log_dir: Arc::clone(log_dir),
                 has_files: home.is_some(),
-                facts: Arc::clone(&self.events),
+                events: Arc::clone(&self.events),
                 fetchers: Arc::downgrade(&self.replication.fetchers),
-                replica_fetch_wait_ms: taking.settings.replica_fetch_wait_max_ms.unsigned_abs(),
+                replica_fetch_wait_ms: context.settings.replica_fetch_wait_max_ms.unsigned_abs(),
                 unread_cache: Arc::clone(&self.storage.unread_cache),
                 tier_slot: Arc::clone(&self.storage.tier),
             };
             let partition = Partition::new(
-                place,
+                init,
                 partition_image.clone(),
                 Arc::clone(&config),
-                taking.settings.producer_id_expiration_ms,
+                context.settings.producer_id_expiration_ms,
             );
-            for other in self.storage.log_dirs.with_leftovers(&identity, folder) {
-                partition.set_aside(Arc::clone(other), self.storage.moves.unique(), out);
+            for other in self.storage.log_dirs.with_leftovers(&identity, log_dir) {
+                partition.set_aside(Arc::clone(other), self.storage.moves.next_unique_id(), out);
             }
             partitions.insert_mut(key, Arc::new(partition));
         }
     }
 
     /// Takes replicas out of the view that were assigned away and have no files any more.
-    pub(crate) fn forget_partitions(&self, partitions: &[&Arc<Partition>]) {
+    pub(crate) fn remove_partitions(&self, partitions: &[&Arc<Partition>]) {
         // If an image is being applied, the next tick does it.
         let Some(_guard) = self.applying.try_lock().filter(|_| !partitions.is_empty()) else {
             return;
         };
         let mut view = View::clone(&self.view());
-        for partition in partitions.iter().filter(|partition| partition.forget()) {
+        for partition in partitions.iter().filter(|partition| partition.mark_removed()) {
             view.partitions.remove_mut(&partition.id());
         }
         self.view.store(Arc::new(view));

@@ -1,17 +1,17 @@
 //! The clean stop: syncs and closes every log.
 
 use super::{Node, View, partitions_in};
-use crate::folder::Folder;
 use crate::partition::{CloseStep, Partition};
-use headwater_log::{CleanStop, DiskError, FolderError, LogIdentity, PartitionCheckpoint};
+use crate::storage::log_dir::BrokerLogDir;
+use headwater_log::{CleanShutdown, DiskError, LogDirError, LogIdentity, PartitionCheckpoint};
 use std::sync::Arc;
 
 /// The maximum number of partitions that a clean stop closes with one sync. Each holds a few open files until then.
-const CLOSED_AT_ONCE: usize = 2_000;
+const CLOSE_BATCH_MAX: usize = 2_000;
 /// The number of partitions that share one sync even if file handles are scarce.
-const CLOSED_AT_LEAST: usize = 8;
+const CLOSE_BATCH_MIN: usize = 8;
 
-const _: () = assert!(0 < CLOSED_AT_LEAST && CLOSED_AT_LEAST < CLOSED_AT_ONCE);
+const _: () = assert!(0 < CLOSE_BATCH_MIN && CLOSE_BATCH_MIN < CLOSE_BATCH_MAX);
 
 impl Node {
     /// Syncs and closes every log, and writes the clean shutdown markers. A log directory gets none if it has failed or
@@ -19,8 +19,8 @@ impl Node {
     ///
     /// # Errors
     /// The first log directory that could not be closed cleanly. The others are still closed.
-    pub fn close(&self) -> Result<(), FolderError> {
-        self.close_folders(|_| Some(CleanStop { broker_epoch: self.broker_epoch() }))
+    pub fn close(&self) -> Result<(), LogDirError> {
+        self.close_log_dirs(|_| Some(CleanShutdown { broker_epoch: self.broker_epoch() }))
     }
 
     /// [`Node::close`] for a broker whose start was rejected. A log directory gets its clean shutdown marker back only
@@ -28,63 +28,63 @@ impl Node {
     ///
     /// # Errors
     /// The same as for `close`.
-    pub fn close_refused(&self) -> Result<(), FolderError> {
-        self.close_folders(|folder| folder.log_folder().clean_stop())
+    pub fn close_refused(&self) -> Result<(), LogDirError> {
+        self.close_log_dirs(|log_dir| log_dir.storage().clean_shutdown())
     }
 
-    fn close_folders(
+    fn close_log_dirs(
         &self,
-        proof_for: impl Fn(&Folder) -> Option<CleanStop>,
-    ) -> Result<(), FolderError> {
+        proof_for: impl Fn(&BrokerLogDir) -> Option<CleanShutdown>,
+    ) -> Result<(), LogDirError> {
         let view = self.view();
         let mut outcome = Ok(());
-        for folder in self.folders() {
-            outcome = outcome.and(close_folder(&view, folder, proof_for(folder)));
+        for log_dir in self.log_dirs() {
+            outcome = outcome.and(close_log_dir(&view, log_dir, proof_for(log_dir)));
         }
         outcome
     }
 }
 
-/// Closes the logs in a log directory, and writes the clean shutdown marker if `proof` is set.
-fn close_folder(
+/// Closes the logs in a log directory, and writes the clean shutdown marker if `clean_shutdown` is set.
+fn close_log_dir(
     view: &View,
-    folder: &Arc<Folder>,
-    proof: Option<CleanStop>,
-) -> Result<(), FolderError> {
-    let turn = folder.log_folder().take_checkpoint_turn();
+    log_dir: &Arc<BrokerLogDir>,
+    clean_shutdown: Option<CleanShutdown>,
+) -> Result<(), LogDirError> {
+    let checkpoint_guard = log_dir.storage().lock_checkpoints();
     let mut logs = Vec::new();
     let mut outcome = Ok(());
-    if !folder.has_failed() {
-        let partitions: Vec<_> = partitions_in(view, folder).collect();
+    if !log_dir.has_failed() {
+        let partitions: Vec<_> = partitions_in(view, log_dir).collect();
         for step in [CloseStep::Indexes, CloseStep::Rest] {
             let mut left = partitions.as_slice();
             while !left.is_empty() {
-                let (closed, count) = close_together(folder, left, step, &mut logs);
+                let (closed, count) = close_together(log_dir, left, step, &mut logs);
                 outcome = outcome.and(closed);
                 left = left.get(count..).unwrap_or_default();
             }
         }
     }
     // This also catches a sync that failed just now.
-    if let Some(failure) = folder.failure() {
+    if let Some(failure) = log_dir.failure() {
         return Err(failure.clone().into());
     }
     if let Err(error) = outcome {
-        turn.write(&logs)?;
+        checkpoint_guard.write(&logs)?;
         return Err(error.into());
     }
-    match proof {
-        Some(CleanStop { broker_epoch }) => turn.close_clean(&logs, broker_epoch),
+    match clean_shutdown {
+        Some(CleanShutdown { broker_epoch }) => checkpoint_guard.close_clean(&logs, broker_epoch),
         // A log directory that has no log yet must still look new: see `start::check_folders`.
         None if logs.is_empty() => Ok(()),
-        None => turn.write(&logs),
+        None => checkpoint_guard.write(&logs),
     }
 }
 
 /// Cleanly closes the first partitions with one sync, and adds their checkpoints to `logs`. One failure does not stop
 /// the others. Returns how many were handled: as many as the file handles allow, and at least one.
 fn close_together(
-    folder: &Folder,
+    log_dir: &BrokerLogDir,
     partitions: &[&Arc<Partition>],
     step: CloseStep,
     logs: &mut Vec<(LogIdentity, PartitionCheckpoint)>,
@@ -92,8 +92,8 @@ fn close_together(
     let mut outcome = Ok(());
     let mut begun = Vec::new();
     let mut count = 0;
-    for partition in partitions.iter().take(CLOSED_AT_ONCE) {
-        if begun.len() >= CLOSED_AT_LEAST && folder.disk().handles_are_scarce() {
+    for partition in partitions.iter().take(CLOSE_BATCH_MAX) {
+        if begun.len() >= CLOSE_BATCH_MIN && log_dir.disk().handles_are_scarce() {
             break;
         }
         match partition.begin_close(step) {
@@ -102,7 +102,7 @@ fn close_together(
             // group.
             Err(error) if error.is_full() && !begun.is_empty() => break,
             // The next step tries again, and frees handles as it goes.
-            Err(error) if step == CloseStep::Indexes && error.lacks_only_room() => {}
+            Err(error) if step == CloseStep::Indexes && error.is_retriable_full() => {}
             Err(error) => outcome = outcome.and(Err(error)),
         }
         count += 1;
@@ -111,7 +111,7 @@ fn close_together(
         return (outcome, count);
     }
     let plans = begun.iter().filter_map(|(_, closing)| closing.plan.as_ref());
-    let synced = folder.disk().run(&folder.log_folder().closing_task(plans));
+    let synced = log_dir.disk().run(&log_dir.storage().closing_task(plans));
     for (partition, closing) in begun {
         match partition.end_close(closing, synced.clone()) {
             Ok(closed) => logs.extend(closed),

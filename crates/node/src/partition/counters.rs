@@ -1,7 +1,7 @@
 //! The counters of a partition, and its status for metrics and tools.
 
 use super::phase::Phase;
-use super::{Ends, Partition, PartitionError};
+use super::{LogOffsets, Partition, PartitionError};
 use headwater_log::{AppendError, Appended};
 use headwater_replication::Role;
 use headwater_types::EndOffset;
@@ -29,7 +29,11 @@ pub struct PartitionCounters {
 
 impl PartitionCounters {
     /// Counts a produce of `bytes` bytes.
-    pub(super) fn produced(&mut self, bytes: usize, outcome: &Result<Appended, PartitionError>) {
+    pub(super) fn count_produce(
+        &mut self,
+        bytes: usize,
+        outcome: &Result<Appended, PartitionError>,
+    ) {
         self.produce_requests += 1;
         match outcome {
             Ok(appended) => {
@@ -58,7 +62,7 @@ pub struct PartitionStatus {
     /// Whether its log is damaged. Records before the damage are still served.
     pub is_damaged: bool,
     /// The ends of its log, once it was opened.
-    pub ends: Option<Ends>,
+    pub ends: Option<LogOffsets>,
     /// Bytes of its segments, once it was opened.
     pub size_bytes: Option<u64>,
     /// Its segments, once it was opened.
@@ -120,7 +124,7 @@ impl Partition {
         match &state.phase {
             Phase::Serving(serving) => PartitionStatus {
                 is_damaged: serving.log.damage().is_some(),
-                ends: Some(serving.ends()),
+                ends: Some(serving.offsets()),
                 size_bytes: Some(serving.log.size_bytes()),
                 segments: Some(serving.log.segments_count()),
                 ..common

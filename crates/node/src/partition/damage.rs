@@ -2,7 +2,7 @@
 
 use super::phase::Phase;
 use super::{Partition, PartitionError, State};
-use crate::facts::Fact;
+use crate::events::NodeEvent;
 use headwater_log::{AppendError, Appended, Log, ScrubCursor, ScrubStep};
 
 impl Partition {
@@ -12,7 +12,7 @@ impl Partition {
         let state = self.state.lock();
         let Phase::Serving(serving) = &state.phase else { return None };
         let step = serving.log.scrub(cursor, budget_bytes).ok()?;
-        self.note_damage(&serving.log);
+        self.report_damage(&serving.log);
         Some(step)
     }
 
@@ -39,9 +39,9 @@ impl Partition {
     }
 
     /// Reports newly found damage in the log, each damaged part once.
-    pub(super) fn note_damage(&self, log: &Log) {
+    pub(super) fn report_damage(&self, log: &Log) {
         for damage in log.take_new_damage() {
-            self.facts.note(Fact::LogDamaged { replica: self.replica(), damage });
+            self.events.record(NodeEvent::LogDamaged { replica: self.replica(), damage });
             self.notify_fetcher();
         }
     }

@@ -5,7 +5,7 @@
 use super::phase::Phase;
 use super::{Partition, PartitionError, State};
 use crate::outbox::Outbox;
-use crate::replica_session::Urgency;
+use crate::replication::replica_session::Urgency;
 use headwater_log::ChangeError;
 use headwater_metadata::image::Image;
 use headwater_types::{BrokerId, Now, Offset, Ticket};
@@ -23,7 +23,7 @@ impl Partition {
     ) -> Result<Offset, PartitionError> {
         let state = &mut *self.state.lock();
         self.open_if_new(state, now)?;
-        let may_be_replaced = self.may_be_replaced_in(state, now);
+        let may_be_replaced = self.may_be_stale_leader_locked(state, now);
         let serving = state.phase.serving()?;
         serving.check_restored()?;
         let limit = serving.high_watermark();
@@ -40,7 +40,7 @@ impl Partition {
             if offset > limit.next() {
                 return Err(ChangeError::OutOfRange { offset, limit }.into());
             }
-            tier.want_start(offset, self.id);
+            tier.request_start(offset, self.id);
             return Ok(offset);
         }
         leader.records_deleted(serving.log.delete_records(offset, limit)?);
@@ -55,7 +55,7 @@ impl Partition {
     }
 
     /// A checkpoint with this log start is durable.
-    pub(crate) fn start_written(&self, start: Offset) {
+    pub(crate) fn mark_start_durable(&self, start: Offset) {
         if let Phase::Serving(serving) = &mut self.state.lock().phase {
             serving.durable_start = start.min(serving.log.log_start());
             self.notify_fetcher();

@@ -10,26 +10,26 @@
 //! A broker discards nothing before the metadata has its current registration. Stale metadata may assign away a replica
 //! that has since come back, and is now the only one in sync.
 
-use super::leading::terms;
-use super::opening::EndsOpening;
+use super::leading::isr_metadata_of;
+use super::opening::OpenGuard;
 use super::phase::Phase;
 use super::{Partition, State};
-use crate::facts::{DiscardReason, Fact};
+use crate::events::{DiscardReason, NodeEvent};
 use crate::outbox::Outbox;
-use headwater_log::FolderError;
+use headwater_log::LogDirError;
 use headwater_metadata::image::PartitionImage;
 use headwater_types::{BrokerId, DirectoryId, EndOffset, Now};
 use std::sync::Arc;
 
 /// Work for the node that is due for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Chore {
+pub(crate) enum MaintenanceAction {
     /// Report to the controller that the replica is in this log directory.
-    TellDirectory(DirectoryId),
+    ReportDirectory(DirectoryId),
     /// Call [`Partition::discard`].
     Discard,
-    /// Call [`Partition::forget`].
-    Forget,
+    /// Call [`Partition::mark_removed`].
+    Remove,
 }
 
 /// The reason that the metadata gives to discard a replica.
@@ -41,22 +41,24 @@ pub(super) fn reason_in(image: &PartitionImage, me: BrokerId) -> Option<DiscardR
 }
 
 impl Partition {
-    pub(super) fn chore(&self, state: &State) -> Option<Chore> {
+    pub(super) fn due_maintenance(&self, state: &State) -> Option<MaintenanceAction> {
         // If an update is deferred, the metadata in `state` is stale.
         if self.deferred.try_lock().is_none_or(|deferred| deferred.is_some()) {
             return None;
         }
-        let folder = self.folder.load();
-        let tell = Chore::TellDirectory(folder.id());
+        let log_dir = self.log_dir.load();
+        let tell = MaintenanceAction::ReportDirectory(log_dir.id());
         // Without a leader this log may be the best one that is left.
         let is_spare = state.image.leader.is_some() && !state.image.isr.contains(&self.me);
         match state.discard {
-            Some(_) if folder.has_failed() => None,
-            Some(DiscardReason::Reassigned) if state.is_blank() => Some(Chore::Forget),
+            Some(_) if log_dir.has_failed() => None,
+            Some(DiscardReason::Reassigned) if state.is_blank() => Some(MaintenanceAction::Remove),
             Some(DiscardReason::Damaged) if state.is_blank() || !is_spare => Some(tell),
-            Some(_) => is_spare.then_some(Chore::Discard),
-            None if state.asks_for_repair(self.me) => Some(Chore::TellDirectory(DirectoryId::LOST)),
-            None => (state.image.directory_of(self.me)? != folder.id()).then_some(tell),
+            Some(_) => is_spare.then_some(MaintenanceAction::Discard),
+            None if state.needs_repair(self.me) => {
+                Some(MaintenanceAction::ReportDirectory(DirectoryId::LOST))
+            }
+            None => (state.image.directory_of(self.me)? != log_dir.id()).then_some(tell),
         }
     }
 
@@ -64,51 +66,51 @@ impl Partition {
     pub(crate) fn discard(self: &Arc<Self>, now: Now, out: &mut Outbox) {
         let no_renames = self.move_end.lock();
         let mut state = self.state.lock();
-        let is_due = self.chore(&state) == Some(Chore::Discard);
+        let is_due = self.due_maintenance(&state) == Some(MaintenanceAction::Discard);
         let Some(reason) = state.discard.filter(|_| is_due) else { return };
-        self.call_off_tasks(&mut state);
+        self.cancel_tasks(&mut state);
         if state.are_files_in_use() {
             return;
         }
-        let before = self.enter(&mut state.phase, Phase::Opening);
+        let before = self.transition_to(&mut state.phase, Phase::Opening);
         drop((state, before));
-        let ended = EndsOpening(self);
-        let (folder, replica) = (self.folder(), self.replica());
+        let ended = OpenGuard(self);
+        let (log_dir, replica) = (self.log_dir(), self.replica());
         let discarded = match reason {
-            DiscardReason::Damaged => folder.log_folder().discard_damaged_log(&self.identity()),
-            _ => folder.log_folder().discard_log(&self.identity()),
+            DiscardReason::Damaged => log_dir.storage().discard_damaged_log(&self.identity()),
+            _ => log_dir.storage().discard_log(&self.identity()),
         };
         let mut state = self.state.lock();
-        self.enter(&mut state.phase, Phase::Closed { has_files: discarded.is_err() });
+        self.transition_to(&mut state.phase, Phase::Closed { has_files: discarded.is_err() });
         state.is_unusable = false;
-        state.compacting.log_replaced();
+        state.compaction.log_replaced();
         state.waiters.wake_all(out);
         match &discarded {
             Ok(()) => {
                 state.discard = reason_in(&state.image, self.me);
-                self.facts.note(Fact::LogDiscarded { replica, reason });
+                self.events.record(NodeEvent::LogDiscarded { replica, reason });
             }
-            Err(FolderError::Disk(error)) if error.lacks_only_room() => {
-                self.facts.note_full(error, folder.path(), now);
+            Err(LogDirError::Disk(error)) if error.is_retriable_full() => {
+                self.events.record_full(error, log_dir.path(), now);
             }
-            Err(FolderError::Disk(error)) => folder.writing_failed(error),
+            Err(LogDirError::Disk(error)) => log_dir.mark_failed(error),
             Err(error) => {
-                self.facts.note(Fact::LogUnusable { replica, problem: error.to_string() })
+                self.events.record(NodeEvent::LogUnusable { replica, problem: error.to_string() })
             }
         }
         drop((state, ended, no_renames));
         if reason != DiscardReason::Reassigned {
             // Open on this thread, because this opening writes the checkpoints.
-            self.open_here(now, out);
+            self.open_blocking(now, out);
         }
     }
 
     /// Marks a replica as deleted if it was assigned away and has no files. Returns false if that is no longer so.
-    pub(crate) fn forget(&self) -> bool {
+    pub(crate) fn mark_removed(&self) -> bool {
         let state = &mut *self.state.lock();
-        let is_due = self.chore(state) == Some(Chore::Forget);
+        let is_due = self.due_maintenance(state) == Some(MaintenanceAction::Remove);
         if is_due {
-            self.enter(&mut state.phase, Phase::Deleted { files_in_use: false });
+            self.transition_to(&mut state.phase, Phase::Deleted { files_in_use: false });
         }
         is_due
     }
@@ -122,7 +124,7 @@ impl Partition {
 impl State {
     /// Updates the discard reason before new metadata takes effect. A reason that came from a fetch response expires
     /// with that leader epoch.
-    pub(super) fn review_discard(&mut self, new: &PartitionImage, me: BrokerId) {
+    pub(super) fn update_discard_reason(&mut self, new: &PartitionImage, me: BrokerId) {
         let stays =
             new.leader_epoch == self.image.leader_epoch && reason_in(&self.image, me).is_none();
         let joins = !self.image.isr.contains(&me) && new.leader != Some(me);
@@ -131,9 +133,10 @@ impl State {
     }
 
     /// Whether the log is damaged or lacks committed records, and should be copied again from another replica now.
-    pub(super) fn asks_for_repair(&self, me: BrokerId) -> bool {
+    pub(super) fn needs_repair(&self, me: BrokerId) -> bool {
         let PartitionImage { isr, elr, replicas, leader, leader_epoch, .. } = &self.image;
-        let lacks_records = *leader == Some(me) && self.distrusted == Some(*leader_epoch);
+        let lacks_records =
+            *leader == Some(me) && self.incomplete_leader_epoch == Some(*leader_epoch);
         let is_damaged = match &self.phase {
             Phase::Serving(serving) => lacks_records || serving.log.damage().is_some(),
             _ => self.is_unusable,
@@ -144,14 +147,14 @@ impl State {
             isr.contains(&me)
                 && *leader != Some(me)
                 && isr.len() < replicas.len()
-                && isr.len() <= terms(&self.image, &self.config).min
+                && isr.len() <= isr_metadata_of(&self.image, &self.config).min
         };
         is_damaged && isr.iter().chain(elr).any(|other| *other != me) && !is_needed()
     }
 
     /// Whether the log is damaged, and another in-sync replica will take over soon. Clients should wait for that one.
     pub(super) fn hands_over_for_repair(&self, me: BrokerId) -> bool {
-        self.asks_for_repair(me) && self.image.isr.len() > 1
+        self.needs_repair(me) && self.image.isr.len() > 1
     }
 
     /// Whether there is nothing to discard.
@@ -167,7 +170,9 @@ impl State {
 
     fn are_files_in_use(&self) -> bool {
         match &self.phase {
-            Phase::Serving(serving) => serving.sync.is_under_way() || serving.log.has_work_beside(),
+            Phase::Serving(serving) => {
+                serving.sync.is_in_flight() || serving.log.has_background_work()
+            }
             Phase::Opening | Phase::Deleted { .. } => true,
             Phase::Closed { .. } | Phase::Offline(_) => false,
         }

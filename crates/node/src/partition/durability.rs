@@ -1,4 +1,4 @@
-//! Decides whether the unsynced records of a replica may be committed: see [`crate::unsynced`].
+//! Decides whether the unsynced records of a replica may be committed: see [`crate::storage::unsynced`].
 
 use super::phase::Phase;
 use super::{Partition, State};
@@ -12,19 +12,19 @@ use std::sync::Arc;
 
 /// A replica's state with respect to the list of unsynced topics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Listing {
+pub(super) enum UnsyncedListing {
     /// The replica needs no entry.
     #[default]
     Unneeded,
     /// The replica syncs its records while it waits for the entry.
-    Wanted,
+    Requested,
     /// Unsynced records may be committed.
     Listed,
     /// The entry must stay until the log is synced up to here.
     Ending(EndOffset),
 }
 
-impl Listing {
+impl UnsyncedListing {
     /// The replica's effective durability.
     pub fn durability(self, image: &PartitionImage, config: &TopicConfig) -> Durability {
         match self == Self::Listed || image.replicas.len() == 1 {
@@ -39,20 +39,21 @@ impl State {
         self.listing.durability(&self.image, &self.config)
     }
 
-    fn next_listing(&self, is_listed: bool) -> Listing {
+    fn next_listing(&self, is_listed: bool) -> UnsyncedListing {
         let has_others = self.image.replicas.len() > 1;
         if has_others && settings::durability(&self.config) == Durability::Replicated {
-            return if is_listed { Listing::Listed } else { Listing::Wanted };
+            return if is_listed { UnsyncedListing::Listed } else { UnsyncedListing::Requested };
         }
         match (self.listing, &self.phase) {
-            (Listing::Unneeded | Listing::Wanted, _) | (_, Phase::Closed { .. }) => {
-                Listing::Unneeded
+            (UnsyncedListing::Unneeded | UnsyncedListing::Requested, _)
+            | (_, Phase::Closed { .. }) => UnsyncedListing::Unneeded,
+            (UnsyncedListing::Listed, Phase::Serving(serving)) => {
+                UnsyncedListing::Ending(serving.log.log_end())
             }
-            (Listing::Listed, Phase::Serving(serving)) => Listing::Ending(serving.log.log_end()),
-            (Listing::Ending(end), Phase::Serving(serving))
+            (UnsyncedListing::Ending(end), Phase::Serving(serving))
                 if serving.log.durable_end() >= end.min(serving.log.log_end()) =>
             {
-                Listing::Unneeded
+                UnsyncedListing::Unneeded
             }
             (listing, _) => listing,
         }
@@ -66,7 +67,7 @@ impl Partition {
     }
 
     /// Records whether the topic is on the list of unsynced topics, and returns whether it must be.
-    pub(super) fn review_listing(
+    pub(super) fn update_listing(
         self: &Arc<Self>,
         state: &mut State,
         is_listed: bool,
@@ -76,15 +77,15 @@ impl Partition {
         state.listing = state.next_listing(is_listed);
         let after = state.durability();
         if let Phase::Serving(serving) = &mut state.phase {
-            if let Listing::Ending(_) = state.listing {
-                self.list_if_dirty(serving);
+            if let UnsyncedListing::Ending(_) = state.listing {
+                self.queue_sync_if_dirty(serving);
             }
             if let Some(leader) = serving.role.leader_mut().filter(|_| before != after)
                 && let Some(high_watermark) = leader.durability_changed(after)
             {
-                state.waiters.moved(high_watermark, out);
+                state.waiters.high_watermark_moved(high_watermark, out);
             }
         }
-        state.listing != Listing::Unneeded
+        state.listing != UnsyncedListing::Unneeded
     }
 }

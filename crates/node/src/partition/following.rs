@@ -1,15 +1,15 @@
-//! A partition's part in the fetching of records from its leader: see [`crate::fetchers`].
+//! A partition's part in the fetching of records from its leader: see [`crate::replication::fetchers`].
 
-use super::phase::{LongTask, Phase, Serving};
+use super::phase::{LongTask, OpenLog, Phase};
 use super::tiering::roll_behind_leader;
 use super::{Partition, PartitionError, State, epoch_end};
-use crate::facts::{DiscardReason, Fact};
+use crate::events::{DiscardReason, NodeEvent};
 use crate::outbox::Outbox;
-use crate::replication_throttle::is_listed;
+use crate::replication::replication_throttle::is_listed;
 use headwater_log::{AppendError, ChangeError, Log};
 use headwater_protocol::records::ValidBatch;
 use headwater_replication::{
-    Durability, FetchAnswer, FollowerFetch, LogPosition, RemovedMarkers, Role, Step,
+    Durability, FollowerFetch, LeaderResponse, LogPosition, RemovedMarkers, Role, Step,
 };
 use headwater_types::{BrokerId, EndOffset, LeaderEpoch, Now};
 use std::sync::Arc;
@@ -27,12 +27,12 @@ pub(crate) struct NextFetch {
     /// Whether the replica is catching up, and its topic lists it as throttled.
     pub is_throttled: bool,
     /// Whether the leader lacks records that this replica knows to be committed.
-    pub refuses_cut: bool,
+    pub refuses_truncation: bool,
 }
 
 /// A leader's response for one partition.
-pub(crate) struct Fetched {
-    pub answer: FetchAnswer,
+pub(crate) struct FetchedData {
+    pub response: LeaderResponse,
     pub batches: Vec<ValidBatch>,
     pub removed: RemovedMarkers,
     /// Whether the leader counts only synced records, though this replica's durability is lower.
@@ -41,7 +41,7 @@ pub(crate) struct Fetched {
 
 /// Why a follower did not apply its leader's response.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum NotFollowed {
+pub(crate) enum FollowError {
     #[error(
         "the leader lacks the committed records from offset {0} on, and this replica has them, so it asks the \
          leader to hand over"
@@ -58,10 +58,10 @@ pub(crate) enum NotFollowed {
 }
 
 /// The maximum number of logs whose truncations share syncs. Each holds a few open files and its lock meanwhile.
-const CUT_AT_ONCE: usize = 200;
+const TRUNCATION_BATCH_MAX: usize = 200;
 
 /// A pending truncation of a log that has diverged from its leader's.
-pub(crate) struct Cut {
+pub(crate) struct PendingTruncation {
     pub partition: Arc<Partition>,
     /// The fetch that detected the divergence.
     fetch: FollowerFetch,
@@ -73,22 +73,27 @@ pub(crate) struct Cut {
 ///
 /// # Errors
 /// The first error of any log. The others are still truncated.
-pub(crate) fn cut_all(cuts: &mut [Cut], now: Now) -> Result<(), PartitionError> {
-    cuts.sort_by_key(|cut| cut.partition.id);
+pub(crate) fn truncate_all(
+    truncations: &mut [PendingTruncation],
+    now: Now,
+) -> Result<(), PartitionError> {
+    truncations.sort_by_key(|truncation| truncation.partition.id);
     let place = |fetch: FollowerFetch| (fetch.epoch, fetch.log.log_end, fetch.log.latest_epoch);
     let mut outcome = Ok(());
-    for together in cuts.chunks(CUT_AT_ONCE) {
-        let mut locked: Vec<_> =
-            together.iter().map(|cut| (cut, cut.partition.state.lock())).collect();
+    for together in truncations.chunks(TRUNCATION_BATCH_MAX) {
+        let mut locked: Vec<_> = together
+            .iter()
+            .map(|truncation| (truncation, truncation.partition.state.lock()))
+            .collect();
         // The replica may have another role by now.
-        locked.retain(|(cut, state)| {
+        locked.retain(|(truncation, state)| {
             state
-                .next_fetch(&cut.partition)
-                .is_some_and(|next| place(next.fetch) == place(cut.fetch))
+                .next_fetch(&truncation.partition)
+                .is_some_and(|next| place(next.fetch) == place(truncation.fetch))
         });
-        let logs = locked.iter_mut().filter_map(|(cut, state)| {
-            state.call_off_compaction();
-            Some((&mut state.phase.serving().ok()?.log, cut.end))
+        let logs = locked.iter_mut().filter_map(|(truncation, state)| {
+            state.cancel_compaction();
+            Some((&mut state.phase.serving().ok()?.log, truncation.end))
         });
         outcome = outcome.and(Log::truncate_all(logs, now.wall_ms));
     }
@@ -99,19 +104,19 @@ impl Partition {
     /// Notifies the fetcher that the last position it sent may be outdated.
     pub(super) fn notify_fetcher(&self) {
         if let Some(fetchers) = self.fetchers.upgrade() {
-            fetchers.note_changed(self.id);
+            fetchers.mark_changed(self.id);
         }
     }
 
     /// Makes the log start durable, and then reports it to the leader.
     pub(super) fn report_start(self: &Arc<Self>, out: &mut Outbox) {
         if let Some(fetchers) = self.fetchers.upgrade() {
-            fetchers.write_start(self, out);
+            fetchers.checkpoint_log_start(self, out);
         }
     }
 
     /// The entry for the next fetch. `None` if this broker follows no leader, or the log is not open yet. In that case
-    /// this starts opening the log, which schedules [`Due::Replication`](crate::Due::Replication) at its end.
+    /// this starts opening the log, which schedules [`Timer::Replication`](crate::Timer::Replication) at its end.
     ///
     /// # Errors
     /// Another thread holds the partition's lock, perhaps on a slow disk. Other partitions must not wait for it.
@@ -122,9 +127,9 @@ impl Partition {
     ) -> Result<Option<NextFetch>, Busy> {
         let mut state = self.state.try_lock().ok_or(Busy)?;
         // A replica in a failed log directory would count as in sync until the next record.
-        if state.followed(self.me).is_none()
+        if state.followed_leader(self.me).is_none()
             || state.discard.is_some()
-            || self.folder.load().has_failed()
+            || self.log_dir.load().has_failed()
         {
             return Ok(None);
         }
@@ -141,28 +146,36 @@ impl Partition {
     ///
     /// # Errors
     /// Another thread holds the partition's lock.
-    pub(crate) fn report(&self) -> Result<Option<NextFetch>, Busy> {
+    pub(crate) fn position_report(&self) -> Result<Option<NextFetch>, Busy> {
         let next = self.state.try_lock().ok_or(Busy)?.next_fetch(self);
-        Ok(next.filter(|_| !self.folder.load().has_failed()))
+        Ok(next.filter(|_| !self.log_dir.load().has_failed()))
     }
 
-    /// Applies the leader's response to `fetch`, except for a truncation, which it returns for [`cut_all`].
+    /// Applies the leader's response to `fetch`, except for a truncation, which it returns for [`truncate_all`].
     ///
     /// # Errors
     /// The log could not be changed. The follower may retry later.
-    pub(crate) fn take_fetched(
+    pub(crate) fn apply_fetched(
         self: &Arc<Self>,
         fetch: &FollowerFetch,
-        Fetched { answer, batches, removed, wants_sync }: Fetched,
+        FetchedData { response, batches, removed, wants_sync }: FetchedData,
         now: Now,
         out: &mut Outbox,
-    ) -> Result<Option<Cut>, NotFollowed> {
-        self.idleness.note_use();
+    ) -> Result<Option<PendingTruncation>, FollowError> {
+        self.idleness.record_use();
         let mut state = self.state.lock();
         state.replicated.bytes_in +=
             batches.iter().map(|batch| batch.size_bytes() as u64).sum::<u64>();
         let durability = state.durability();
-        let State { phase, config, waiters, image, distrusted, discard: None, .. } = &mut *state
+        let State {
+            phase,
+            config,
+            waiters,
+            image,
+            incomplete_leader_epoch: distrusted,
+            discard: None,
+            ..
+        } = &mut *state
         else {
             return Ok(None);
         };
@@ -177,7 +190,7 @@ impl Partition {
         let is_complete = *distrusted == Some(fetch.epoch)
             || image.isr.contains(&self.me)
             || image.elr.contains(&self.me);
-        match follower.answered(fetch, answer, position, end_of) {
+        match follower.handle_response(fetch, response, position, end_of) {
             Step::Ignore => {}
             Step::Append { epoch_max, log_start } => {
                 let may_miss =
@@ -197,12 +210,14 @@ impl Partition {
                             .append_fetched(batches, epoch_max, now.wall_ms)
                             .map(|appended| appended.bytes)
                             .map_err(AppendError::from);
-                        serving.full_disk.note(matches!(appended, Err(AppendError::Full(_))), now);
+                        serving
+                            .full_disk
+                            .record(matches!(appended, Err(AppendError::Full(_))), now);
                         appended
                     }
                 };
                 if let Some(high_watermark) = follower.appended(log.log_end()) {
-                    waiters.moved(high_watermark, out);
+                    waiters.high_watermark_moved(high_watermark, out);
                 }
                 log.note_committed(follower.high_watermark());
                 // The leader has deleted records, because of its age limit or on a client's request.
@@ -217,11 +232,11 @@ impl Partition {
                     self.report_start(out);
                 }
                 if position.syncs || wants_sync {
-                    self.folder.load().count_appends(batches_count);
-                    self.list_if_dirty(serving);
+                    self.log_dir.load().count_appends(batches_count);
+                    self.queue_sync_if_dirty(serving);
                 }
-                let bytes = self.note_outcome(appended, now)?;
-                self.note_cached(&state, bytes, now, out);
+                let bytes = self.record_append_outcome(appended, now)?;
+                self.record_cached(&state, bytes, now, out);
             }
             // Only an unclean election loses committed records, and it leaves no other replica in sync.
             Step::Truncate { end } if is_complete && end < before.high_watermark() => {
@@ -232,7 +247,7 @@ impl Partition {
                     return Err(PartitionError::from(ChangeError::Damaged(damage)).into());
                 }
                 *distrusted = Some(fetch.epoch);
-                return Err(NotFollowed::LeaderLacksRecords(end));
+                return Err(FollowError::LeaderLacksRecords(end));
             }
             Step::Truncate { end }
                 if !is_complete
@@ -240,19 +255,23 @@ impl Partition {
                         || log.may_be_compacted_behind(end)
                         || config.cleanup_policy.compact && end < before.high_watermark()) =>
             {
-                self.keep_committed(log, end, &before, config, now);
+                self.back_up_committed(log, end, &before, config, now);
                 *follower = before;
                 state.discard = Some(DiscardReason::CannotBeCut);
             }
             // The checkpoints and the journal cannot represent a log start that moves backwards.
             Step::StartAt { start } if start < log.log_start() => {
-                self.keep_committed(log, start.as_end(), &before, config, now);
+                self.back_up_committed(log, start.as_end(), &before, config, now);
                 *follower = before;
                 state.discard = Some(DiscardReason::CannotBeCut);
             }
             Step::Truncate { end } => {
-                self.keep_committed(log, end, &before, config, now);
-                return Ok(Some(Cut { partition: Arc::clone(self), fetch: *fetch, end }));
+                self.back_up_committed(log, end, &before, config, now);
+                return Ok(Some(PendingTruncation {
+                    partition: Arc::clone(self),
+                    fetch: *fetch,
+                    end,
+                }));
             }
             Step::StartAt { start } => {
                 let tier = serving.tier.as_ref();
@@ -264,33 +283,33 @@ impl Partition {
                     *follower = before;
                     follower.start_failed(log.log_end());
                 }
-                state.call_off_compaction();
+                state.cancel_compaction();
                 started?;
             }
         }
         Ok(None)
     }
 
-    fn note_outcome(
+    fn record_append_outcome(
         &self,
         appended: Result<usize, AppendError>,
         now: Now,
     ) -> Result<usize, PartitionError> {
-        let folder = self.folder.load();
+        let log_dir = self.log_dir.load();
         match &appended {
-            Ok(_) => self.facts.note_room(folder.path(), now),
-            Err(AppendError::Full(error)) => self.facts.note_full(error, folder.path(), now),
-            Err(AppendError::Offline(error)) => folder.writing_failed(error),
+            Ok(_) => self.events.record_has_space(log_dir.path(), now),
+            Err(AppendError::Full(error)) => self.events.record_full(error, log_dir.path(), now),
+            Err(AppendError::Offline(error)) => log_dir.mark_failed(error),
             Err(_) => {}
         }
         Ok(appended?)
     }
 
     /// Cancels any move or compaction, because the log is about to be discarded.
-    pub(super) fn call_off_tasks(self: &Arc<Self>, state: &mut State) {
-        state.call_off_compaction();
+    pub(super) fn cancel_tasks(self: &Arc<Self>, state: &mut State) {
+        state.cancel_compaction();
         if let Some(LongTask::Move(moving)) = &state.task {
-            self.facts.note(Fact::MoveFailed {
+            self.events.record(NodeEvent::MoveFailed {
                 replica: self.replica(),
                 to: moving.to().path().to_owned(),
                 problem: String::from(
@@ -304,7 +323,7 @@ impl Partition {
 
 impl State {
     /// The leader that `me` follows according to the metadata, if any.
-    pub(super) fn followed(&self, me: BrokerId) -> Option<BrokerId> {
+    pub(super) fn followed_leader(&self, me: BrokerId) -> Option<BrokerId> {
         let is_replica = self.image.replicas.contains(&me);
         self.image.leader.filter(|leader| is_replica && *leader != me)
     }
@@ -316,12 +335,12 @@ impl State {
         let is_throttled = !self.image.isr.contains(me)
             && !follower.has_caught_up()
             && is_listed(&self.config.follower_replication_throttled_replicas, id.partition, *me);
-        let refuses_cut = self.distrusted == Some(fetch.epoch);
+        let refuses_truncation = self.incomplete_leader_epoch == Some(fetch.epoch);
         Some(NextFetch {
             fetch,
             high_watermark: follower.high_watermark(),
             is_throttled,
-            refuses_cut,
+            refuses_truncation,
         })
     }
 }
@@ -335,7 +354,7 @@ fn is_compacted(batches: &[ValidBatch], mut end: EndOffset) -> bool {
 }
 
 fn position_of(
-    Serving { log, durable_start, full_disk, .. }: &Serving,
+    OpenLog { log, durable_start, full_disk, .. }: &OpenLog,
     durability: Durability,
 ) -> LogPosition {
     LogPosition {
@@ -343,7 +362,7 @@ fn position_of(
         log_end: log.log_end(),
         durable_end: log.durable_end(),
         syncs: durability == Durability::Fsync,
-        is_full: full_disk.lasts(),
+        is_full: full_disk.is_persistent(),
         is_damaged: log.damage().is_some(),
         latest_epoch: log.latest_epoch().unwrap_or(LeaderEpoch::NONE),
     }

@@ -3,7 +3,7 @@
 use headwater_types::Now;
 
 /// How long appends must have failed, in ms.
-const LASTING_MS: u64 = 2_000;
+const PERSISTENT_AFTER_MS: u64 = 2_000;
 
 /// The times of the first and the last rejected append since one has succeeded, on the monotonic clock.
 #[derive(Clone, Copy, Debug, Default)]
@@ -11,19 +11,21 @@ pub(super) struct FullDisk(Option<(u64, u64)>);
 
 impl FullDisk {
     /// Records the outcome of an append.
-    pub fn note(&mut self, was_full: bool, Now { monotonic_ms: now_ms, .. }: Now) {
+    pub fn record(&mut self, was_full: bool, Now { monotonic_ms: now_ms, .. }: Now) {
         self.0 = was_full.then(|| (self.0.map_or(now_ms, |(first_ms, _)| first_ms), now_ms));
     }
 
-    pub fn lasts(self) -> bool {
-        self.0.is_some_and(|(first_ms, last_ms)| last_ms.saturating_sub(first_ms) >= LASTING_MS)
+    pub fn is_persistent(self) -> bool {
+        self.0.is_some_and(|(first_ms, last_ms)| {
+            last_ms.saturating_sub(first_ms) >= PERSISTENT_AFTER_MS
+        })
     }
 
     /// Whether the disk has stayed full, and an append has failed just now.
-    pub fn is_acute(self, now: Now) -> bool {
-        self.lasts()
-            && self
-                .0
-                .is_some_and(|(_, last_ms)| now.monotonic_ms.saturating_sub(last_ms) < LASTING_MS)
+    pub fn is_still_full(self, now: Now) -> bool {
+        self.is_persistent()
+            && self.0.is_some_and(|(_, last_ms)| {
+                now.monotonic_ms.saturating_sub(last_ms) < PERSISTENT_AFTER_MS
+            })
     }
 }

@@ -20,7 +20,7 @@ impl Idleness {
         Self(AtomicU8::new(BUSY_TICKS))
     }
 
-    pub fn note_use(&self) {
+    pub fn record_use(&self) {
         self.0.store(BUSY_TICKS, Ordering::Relaxed);
     }
 

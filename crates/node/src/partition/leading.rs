@@ -1,20 +1,20 @@
 //! A partition's part as the leader of its followers: it answers their fetches, and reviews which of them are in
 //! sync.
 
-use super::phase::{Phase, Serving};
+use super::phase::{OpenLog, Phase};
 use super::waiters::Waiters;
 use super::{Partition, PartitionError, PartitionRead, ReplicaRead, State, check_epoch, epoch_end};
-use crate::fetch_session::NO_SESSION;
+use crate::clients::fetch_session::NO_SESSION;
 use crate::outbox::Outbox;
-use crate::replica_session::{ReplicaSession, Urgency};
-use crate::replication_throttle::is_listed;
+use crate::replication::replica_session::{ReplicaSession, Urgency};
+use crate::replication::replication_throttle::is_listed;
 use headwater_log::{Log, ReadError, ReadLimit};
 use headwater_metadata::command::PartitionAlteration;
 use headwater_metadata::config::{Mirroring, TopicConfig};
 use headwater_metadata::image::{Image, PartitionImage};
 use headwater_replication::{
-    Durability, EpochEnd, FetchRefused, Fetched, FollowerRun, InSyncAnswer, InSyncLimits,
-    InSyncTerms, InSyncWish, Leader, RemovedMarkers, Role,
+    Durability, EpochEnd, FetchRefused, Fetched, FollowerRun, IsrLimits, IsrMetadata, IsrProposal,
+    IsrResponse, Leader, RemovedMarkers, Role,
 };
 use headwater_types::{BrokerId, LeaderEpoch, Now, Offset};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ const FETCH_DELAY_MAX_MS: u64 = 500;
 
 /// The space that is left in the response to a follower.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Room {
+pub(crate) struct ResponseCapacity {
     pub bytes: usize,
     /// Whether the response has no records yet. Then it takes one batch of any size (KIP-74).
     pub is_empty: bool,
@@ -33,7 +33,7 @@ pub(crate) struct Room {
 }
 
 /// A partition's part of the response to a follower.
-pub(crate) enum ReplicaNews {
+pub(crate) enum ReplicaUpdate {
     /// The data for the response. The partition has left the session.
     Read { read: PartitionRead, removed: RemovedMarkers, wants_sync: bool, is_throttled: bool },
     /// A task reads the records first, and then queues the partition again.
@@ -41,7 +41,7 @@ pub(crate) enum ReplicaNews {
     /// The throttle allows no records now.
     Throttled,
     /// The next batch does not fit into this response.
-    NoRoom,
+    ResponseFull,
 }
 
 impl Partition {
@@ -60,11 +60,12 @@ impl Partition {
         now: Now,
         out: &mut Outbox,
     ) -> Result<Option<PartitionRead>, PartitionError> {
-        self.idleness.note_use();
+        self.idleness.record_use();
         let mut state = self.state.lock();
         self.begin_opening(&mut state, now, out);
         self.open_if_new(&mut state, now)?;
-        let State { phase, waiters, image, config, distrusted, .. } = &mut *state;
+        let State { phase, waiters, image, config, incomplete_leader_epoch: distrusted, .. } =
+            &mut *state;
         let serving = phase.serving()?;
         serving.check_restored()?;
         let leader = serving.role.leader_mut().ok_or(PartitionError::NotLeader)?;
@@ -85,9 +86,9 @@ impl Partition {
                 end: serving.log.log_end(),
             })
         });
-        match leader.fetched(run, &fetch, known, now.monotonic_ms) {
+        match leader.handle_fetch(run, &fetch, known, now.monotonic_ms) {
             Ok(Fetched::InStep { moved: Some(high_watermark) }) => {
-                waiters.moved(high_watermark, out);
+                waiters.high_watermark_moved(high_watermark, out);
             }
             Ok(Fetched::InStep { moved: None }) => {}
             Ok(Fetched::Diverged(end)) => {
@@ -95,10 +96,10 @@ impl Partition {
                 // Only a replica that has all committed records can take over.
                 let is_complete = !fetch.log.is_damaged
                     && image.isr.iter().chain(&image.elr).any(|id| *id == run.replica);
-                if read.refuses_cut && is_complete {
+                if read.refuses_truncation && is_complete {
                     *distrusted = Some(current);
                 }
-                let empty = serving.local_ends().without_records(offset);
+                let empty = serving.local_offsets().without_records(offset);
                 return Ok(Some(PartitionRead { divergence: Some(end), ..empty }));
             }
             Err(refused) => return Err(refusal(refused, fetch.epoch, current)),
@@ -131,47 +132,48 @@ impl Partition {
     pub(crate) fn read_for_replica(
         self: &Arc<Self>,
         session: &ReplicaSession,
-        room: Room,
+        capacity: ResponseCapacity,
         out: &mut Outbox,
-    ) -> Result<ReplicaNews, PartitionError> {
+    ) -> Result<ReplicaUpdate, PartitionError> {
         let state = &mut *self.state.lock();
-        let wanted = state.waiters.followers.of(session).ok_or(PartitionError::NotLeader)?.read;
+        let wanted = state.waiters.followers.get(session).ok_or(PartitionError::NotLeader)?.read;
         if self.begin_warming(state, wanted.fetch.log.log_end.next(), wanted.bytes_max, out) {
-            state.waiters.followers.dequeued(session);
-            return Ok(ReplicaNews::Cold);
+            state.waiters.followers.mark_dequeued(session);
+            return Ok(ReplicaUpdate::Cold);
         }
         let State { phase, waiters, config, image, .. } = state;
-        let news =
-            phase.serving().and_then(|serving| self.news_for(serving, config, &wanted, room));
-        if let Err(PartitionError::Read(ReadError::Disk(error))) = &news {
-            self.disk_failed(image, error);
+        let update = phase
+            .serving()
+            .and_then(|serving| self.update_for_replica(serving, config, &wanted, capacity));
+        if let Err(PartitionError::Read(ReadError::Disk(error))) = &update {
+            self.handle_disk_error(image, error);
         }
-        if matches!(news, Ok(ReplicaNews::Read { .. }) | Err(_)) {
+        if matches!(update, Ok(ReplicaUpdate::Read { .. }) | Err(_)) {
             // Record the fetch time now: an idle partition's last ISR review was seconds ago, and the next one will not
             // find this session.
             if let Some(leader) = phase.serving().ok().and_then(|one| one.role.leader_mut())
                 && leader.epoch() == wanted.fetch.epoch
             {
-                leader.heard(session.run, session.heard_ms());
+                leader.record_idle_fetch(session.run, session.last_fetch_ms());
             }
             waiters.followers.remove(session);
         }
-        news
+        update
     }
 
-    fn news_for(
+    fn update_for_replica(
         &self,
-        serving: &Serving,
+        serving: &OpenLog,
         config: &TopicConfig,
         wanted: &ReplicaRead,
-        room: Room,
-    ) -> Result<ReplicaNews, PartitionError> {
+        capacity: ResponseCapacity,
+    ) -> Result<ReplicaUpdate, PartitionError> {
         let leader = check_epoch(serving.role.leader(), wanted.fetch.epoch)?;
-        let (ends, from) = (serving.local_ends(), wanted.fetch.log.log_end);
-        let mut read = ends.without_records(from.next());
+        let (offsets, from) = (serving.local_offsets(), wanted.fetch.log.log_end);
+        let mut read = offsets.without_records(from.next());
         // Producers may wait for a follower that has all committed records.
-        let allowance = room.throttled_bytes.filter(|_| {
-            from < ends.high_watermark
+        let allowance = capacity.throttled_bytes.filter(|_| {
+            from < offsets.high_watermark
                 && is_listed(
                     &config.leader_replication_throttled_replicas,
                     self.id.partition,
@@ -179,20 +181,22 @@ impl Partition {
                 )
         });
         // A fetch of zero bytes only reports the follower's position.
-        if from < ends.log_end && wanted.bytes_max > 0 {
+        if from < offsets.log_end && wanted.bytes_max > 0 {
             if allowance == Some(0) {
-                return Ok(ReplicaNews::Throttled);
+                return Ok(ReplicaUpdate::Throttled);
             }
-            let max_bytes = wanted.bytes_max.min(room.bytes).min(allowance.unwrap_or(usize::MAX));
-            let limit = ReadLimit { max_bytes, at_least_one: room.is_empty, upper: ends.log_end };
+            let max_bytes =
+                wanted.bytes_max.min(capacity.bytes).min(allowance.unwrap_or(usize::MAX));
+            let limit =
+                ReadLimit { max_bytes, at_least_one: capacity.is_empty, upper: offsets.log_end };
             let records = serving.log.read(from.next(), limit);
-            self.note_damage(&serving.log);
+            self.report_damage(&serving.log);
             read.records = records?;
-            if read.records.bytes == 0 && !room.is_empty {
-                return Ok(ReplicaNews::NoRoom);
+            if read.records.bytes == 0 && !capacity.is_empty {
+                return Ok(ReplicaUpdate::ResponseFull);
             }
         }
-        Ok(ReplicaNews::Read {
+        Ok(ReplicaUpdate::Read {
             read,
             removed: serving.removed_markers,
             wants_sync: leader.wants_sync_of(&wanted.fetch.log),
@@ -202,10 +206,10 @@ impl Partition {
 
     /// Reviews the ISR, if this broker leads and there are other replicas. Returns the change to propose to the
     /// controller, if any.
-    pub(crate) fn review_in_sync(
+    pub(crate) fn propose_isr_change(
         &self,
         now: Now,
-        limits: &InSyncLimits,
+        limits: &IsrLimits,
         cluster: &Image,
         out: &mut Outbox,
     ) -> Option<PartitionAlteration> {
@@ -213,20 +217,20 @@ impl Partition {
         let Phase::Serving(serving) = phase else { return None };
         let leader = serving.role.leader_mut().filter(|_| image.replicas.len() > 1)?;
         let before = leader.high_watermark();
-        note_quiet_fetches(leader, waiters);
+        record_idle_fetches(leader, waiters);
         let may_join = |id: BrokerId, epoch: i64| {
             let broker = cluster.broker(id).filter(|_| image.replicas.contains(&id));
             broker.is_some_and(|one| image.is_online_on(one) && (epoch == -1 || epoch == one.epoch))
         };
-        let mut wish = leader.review_in_sync(now.monotonic_ms, limits, may_join);
-        if wish.is_none() && serving.full_disk.is_acute(now) {
-            wish = leader.hand_over();
+        let mut proposal = leader.propose_isr_change(now.monotonic_ms, limits, may_join);
+        if proposal.is_none() && serving.full_disk.is_still_full(now) {
+            proposal = leader.hand_over();
         }
         if leader.high_watermark() > before {
-            waiters.moved(leader.high_watermark(), out);
+            waiters.high_watermark_moved(leader.high_watermark(), out);
         }
-        let InSyncWish { leader_epoch, partition_epoch, members } = wish?;
-        self.idleness.note_use();
+        let IsrProposal { leader_epoch, partition_epoch, members } = proposal?;
+        self.idleness.record_use();
         Some(PartitionAlteration {
             partition: self.id,
             leader_epoch,
@@ -240,42 +244,42 @@ impl Partition {
     ///
     /// In that case an offset beyond this log may be committed. The broker must not reject it as out of range, because
     /// a consumer would reset its position and so repeat or skip records.
-    pub(crate) fn may_be_replaced(&self, now: Now) -> bool {
-        self.may_be_replaced_in(&mut self.state.lock(), now)
+    pub(crate) fn may_be_stale_leader(&self, now: Now) -> bool {
+        self.may_be_stale_leader_locked(&mut self.state.lock(), now)
     }
 
-    pub(super) fn may_be_replaced_in(&self, state: &mut State, now: Now) -> bool {
+    pub(super) fn may_be_stale_leader_locked(&self, state: &mut State, now: Now) -> bool {
         let Phase::Serving(serving) = &mut state.phase else { return true };
         let Some(leader) = serving.role.leader_mut() else { return true };
-        note_quiet_fetches(leader, &state.waiters);
+        record_idle_fetches(leader, &state.waiters);
         let silence_ms = u64::from(self.replica_fetch_wait_ms) + FETCH_DELAY_MAX_MS;
         leader.may_be_replaced(&state.image.elr, now.monotonic_ms.saturating_sub(silence_ms))
     }
 
     /// Handles the controller's response to a proposed ISR change, or the loss of that response.
-    pub(crate) fn in_sync_answered(
+    pub(crate) fn handle_isr_response(
         &self,
-        asked: &PartitionAlteration,
-        answer: &InSyncAnswer,
+        requested: &PartitionAlteration,
+        response: &IsrResponse,
         out: &mut Outbox,
     ) {
         let State { phase, waiters, .. } = &mut *self.state.lock();
         let Phase::Serving(serving) = phase else { return };
         let Some(leader) = serving.role.leader_mut() else { return };
-        let (leader_epoch, partition_epoch) = (asked.leader_epoch, asked.partition_epoch);
-        let moved = leader.in_sync_answered(leader_epoch, partition_epoch, answer);
+        let (leader_epoch, partition_epoch) = (requested.leader_epoch, requested.partition_epoch);
+        let moved = leader.handle_isr_response(leader_epoch, partition_epoch, response);
         if let Some(high_watermark) = moved {
-            waiters.moved(high_watermark, out);
+            waiters.high_watermark_moved(high_watermark, out);
         }
     }
 }
 
 /// Credits followers for incremental fetches that omitted this partition because their position is unchanged.
-pub(super) fn note_quiet_fetches(leader: &mut Leader, waiters: &Waiters) {
+pub(super) fn record_idle_fetches(leader: &mut Leader, waiters: &Waiters) {
     let epoch = leader.epoch();
     let watches = waiters.followers.iter().filter(|watch| watch.read.fetch.epoch == epoch);
     for session in watches.filter_map(|watch| watch.session.upgrade()) {
-        leader.heard(session.run, session.heard_ms());
+        leader.record_idle_fetch(session.run, session.last_fetch_ms());
     }
 }
 
@@ -283,19 +287,19 @@ pub(super) fn out_of_range(log: &Log, offset: Offset) -> ReadError {
     ReadError::OutOfRange { offset, start: log.log_start(), end: log.log_end() }
 }
 
-fn refusal(refused: FetchRefused, asked: LeaderEpoch, current: LeaderEpoch) -> PartitionError {
+fn refusal(refused: FetchRefused, requested: LeaderEpoch, current: LeaderEpoch) -> PartitionError {
     match refused {
-        FetchRefused::Fenced => PartitionError::FencedEpoch { asked, current },
-        FetchRefused::UnknownEpoch => PartitionError::UnknownEpoch { asked, current },
+        FetchRefused::Fenced => PartitionError::FencedEpoch { asked: requested, current },
+        FetchRefused::UnknownEpoch => PartitionError::UnknownEpoch { asked: requested, current },
         // The follower retries after this error.
         FetchRefused::NotBegun | FetchRefused::Restarted => PartitionError::NotLeader,
     }
 }
 
 /// The parameters of a partition's ISR, from the metadata and the configuration.
-pub(super) fn terms(image: &PartitionImage, config: &TopicConfig) -> InSyncTerms {
+pub(super) fn isr_metadata_of(image: &PartitionImage, config: &TopicConfig) -> IsrMetadata {
     let configured = usize::try_from(config.min_insync_replicas).unwrap_or(1);
-    InSyncTerms {
+    IsrMetadata {
         partition_epoch: image.partition_epoch,
         min: image.min_in_sync(configured),
         has_eligible: !image.elr.is_empty(),
@@ -304,7 +308,7 @@ pub(super) fn terms(image: &PartitionImage, config: &TopicConfig) -> InSyncTerms
 
 /// Applies newer metadata to a leader. Returns false if this broker does not lead in the same epoch, and so needs a new
 /// role.
-pub(super) fn leads_on(
+pub(super) fn update_leader(
     role: &mut Role,
     me: BrokerId,
     image: &PartitionImage,
@@ -316,6 +320,6 @@ pub(super) fn leads_on(
         return false;
     }
     leader.durability_changed(durability);
-    leader.follow_metadata(&image.isr, terms(image, config));
+    leader.follow_metadata(&image.isr, isr_metadata_of(image, config));
     true
 }

@@ -1,15 +1,15 @@
 //! A partition's lifecycle: changes of leadership and configuration, retention, deletion, failure and the clean stop.
 
-use super::leading::{leads_on, terms};
-use super::mirroring::Mirrored;
+use super::leading::{isr_metadata_of, update_leader};
+use super::mirroring::MirrorLeaderState;
 use super::phase::{LongTask, Phase};
-use super::{Chore, Partition, PartitionError, State};
-use crate::facts::Fact;
-use crate::folder::Folder;
+use super::{MaintenanceAction, Partition, PartitionError, State};
+use crate::events::NodeEvent;
 use crate::outbox::{JobOutcome, Outbox};
-use crate::replica_session::Urgency;
+use crate::replication::replica_session::Urgency;
+use crate::storage::log_dir::BrokerLogDir;
 use headwater_log::{
-    ChangeError, DiskError, FolderError, LeadError, Log, LogIdentity, PartitionCheckpoint, SyncPlan,
+    ChangeError, DiskError, LeadError, Log, LogDirError, LogIdentity, PartitionCheckpoint, SyncPlan,
 };
 use headwater_metadata::config::{Mirroring, TopicConfig};
 use headwater_metadata::image::PartitionImage;
@@ -21,10 +21,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// How long a metadata update waits for a partition's lock after it has timed out on another one.
-const PATIENCE_MIN: Duration = Duration::from_millis(1);
+const LOCK_TIMEOUT_MIN: Duration = Duration::from_millis(1);
 
 /// A partition between the two steps of a clean stop.
-pub(crate) struct Closing {
+pub(crate) struct PendingClose {
     /// The sync that makes this step's writes durable.
     pub plan: Option<SyncPlan>,
     step: CloseStep,
@@ -40,46 +40,46 @@ pub(crate) enum CloseStep {
 }
 
 /// The result of [`Partition::tick`].
-pub(crate) struct Ticked {
+pub(crate) struct TickOutcome {
     /// The work that is due.
-    pub chore: Option<Chore>,
-    /// Whether the topic must be on the list of [`crate::unsynced`].
+    pub maintenance: Option<MaintenanceAction>,
+    /// Whether the topic must be on the list of [`crate::storage::unsynced`].
     pub is_unsynced: bool,
 }
 
 /// The node's knowledge at a tick.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Tick {
-    /// Whether the topic is on the list of [`crate::unsynced`].
+pub(crate) struct TickContext {
+    /// Whether the topic is on the list of [`crate::storage::unsynced`].
     pub is_listed: bool,
     /// Whether the metadata has this broker's current registration. Before that it may be older than the log.
     pub is_registered: bool,
 }
 
 impl Partition {
-    /// Whether the partition is in `folder`. It may have moved since that log directory listed it.
-    pub(super) fn is_held_in(&self, folder: &Folder) -> bool {
-        std::ptr::eq(Arc::as_ptr(&self.folder.load()), folder)
+    /// Whether the partition is in `log_dir`. It may have moved since that log directory listed it.
+    pub(super) fn is_in_log_dir(&self, log_dir: &BrokerLogDir) -> bool {
+        std::ptr::eq(Arc::as_ptr(&self.log_dir.load()), log_dir)
     }
 
-    /// Applies new leadership or configuration. If the lock is held for longer than `patience`, a later tick applies
-    /// the change, so that other partitions need not wait. `patience` then drops to the minimum.
+    /// Applies new leadership or configuration. If the lock is held for longer than `lock_timeout`, a later tick applies
+    /// the change, so that other partitions need not wait. `lock_timeout` then drops to the minimum.
     pub(crate) fn update(
         self: &Arc<Self>,
         image: &PartitionImage,
         config: Arc<TopicConfig>,
-        patience: &mut Duration,
+        lock_timeout: &mut Duration,
         out: &mut Outbox,
     ) {
-        self.idleness.note_use();
+        self.idleness.record_use();
         let mut deferred = self.deferred.lock();
-        match self.state.try_lock_for(*patience) {
+        match self.state.try_lock_for(*lock_timeout) {
             Some(mut state) => {
                 *deferred = None;
                 self.apply(&mut state, image, config, out);
             }
             None => {
-                *patience = PATIENCE_MIN;
+                *lock_timeout = LOCK_TIMEOUT_MIN;
                 *deferred = Some(Box::new((image.clone(), config)));
             }
         }
@@ -93,9 +93,9 @@ impl Partition {
         out: &mut Outbox,
     ) {
         if !new_config.cleanup_policy.compact {
-            state.call_off_compaction();
+            state.cancel_compaction();
         }
-        state.review_discard(new_image, self.me);
+        state.update_discard_reason(new_image, self.me);
         let durability = state.listing.durability(new_image, &new_config);
         if durability != state.durability() {
             state.waiters.followers.notify(Urgency::Now, out);
@@ -105,9 +105,9 @@ impl Partition {
             serving.log.set_config(self.log_config(&new_config));
             serving.log.set_has_other_replicas(new_image.replicas.len() > 1);
             let before = serving.high_watermark();
-            if leads_on(&mut serving.role, self.me, new_image, &new_config, durability) {
+            if update_leader(&mut serving.role, self.me, new_image, &new_config, durability) {
                 if image.isr != new_image.isr {
-                    waiters.in_sync_changed(out);
+                    waiters.isr_changed(out);
                 }
             } else {
                 serving.role =
@@ -115,18 +115,18 @@ impl Partition {
                 waiters.wake_all(out);
             }
             if serving.role.leader().is_none() {
-                serving.mirrored = Mirrored::default();
+                serving.mirrored = MirrorLeaderState::default();
             }
-            if self.follow_tier(serving, &new_config) {
+            if self.update_tier(serving, &new_config) {
                 waiters.tier_changed(out);
             }
             let after = serving.high_watermark();
             if after > before {
-                waiters.moved(after, out);
+                waiters.high_watermark_moved(after, out);
             }
             // The topic may commit only synced records from now on, and no sync was requested for the latest ones.
             if durability == Durability::Fsync {
-                self.list_if_dirty(serving);
+                self.queue_sync_if_dirty(serving);
             }
         }
         self.is_tiered.store(new_config.tier.is_some(), Ordering::Relaxed);
@@ -134,10 +134,11 @@ impl Partition {
             && new_image.leader == Some(self.me)
             && (image.leader_epoch != new_image.leader_epoch || *config != new_config)
         {
-            self.tier_slot.attend(self.id);
+            self.tier_slot.wake_uploader(self.id);
         }
         *image = new_image.clone();
-        self.validates_schemas.store(crate::schemas::is_validated(&new_config), Ordering::Relaxed);
+        self.validates_schemas
+            .store(crate::clients::schemas::is_validated(&new_config), Ordering::Relaxed);
         *config = new_config;
     }
 
@@ -147,9 +148,14 @@ impl Partition {
     }
 
     /// Asks for a sync if `flush.messages` or `flush.ms` want one. It also looks for an impossible leader epoch.
-    pub(crate) fn tick(self: &Arc<Self>, tick: Tick, now: Now, out: &mut Outbox) -> Ticked {
-        let Tick { is_listed, is_registered } = tick;
-        let busy = Ticked { chore: None, is_unsynced: is_listed };
+    pub(crate) fn tick(
+        self: &Arc<Self>,
+        tick: TickContext,
+        now: Now,
+        out: &mut Outbox,
+    ) -> TickOutcome {
+        let TickContext { is_listed, is_registered } = tick;
+        let busy = TickOutcome { maintenance: None, is_unsynced: is_listed };
         let Some(mut deferred) = self.deferred.try_lock() else { return busy };
         let Some(mut state) = self.state.try_lock() else { return busy };
         if let Some((image, config)) = deferred.take().map(|boxed| *boxed) {
@@ -159,25 +165,25 @@ impl Partition {
         drop(deferred);
         // A replica that DeleteRecords requests wait for may have died.
         state.waiters.wake_deleters(out);
-        if self.folder.load().has_failed() {
+        if self.log_dir.load().has_failed() {
             self.notify_fetcher();
         }
         if let Phase::Serving(serving) = &mut state.phase
             && serving.log.sync_due(now.wall_ms)
         {
-            self.list(serving);
+            self.mark_dirty(serving);
         }
         if is_registered {
             self.check_latest_epoch(&mut state, out);
             // A full or failed disk is reported by the append, and the next tick tries again.
             let _ = self.finish_stop(&mut state, now, out);
         }
-        let is_unsynced = self.review_listing(&mut state, is_listed, out);
-        let chore = self.chore(&state);
-        if chore.is_some() {
-            self.idleness.note_use();
+        let is_unsynced = self.update_listing(&mut state, is_listed, out);
+        let action = self.due_maintenance(&state);
+        if action.is_some() {
+            self.idleness.record_use();
         }
-        Ticked { chore, is_unsynced }
+        TickOutcome { maintenance: action, is_unsynced }
     }
 
     /// A log with an epoch above the partition's can neither lead nor follow. The metadata must be current.
@@ -185,7 +191,7 @@ impl Partition {
         let Phase::Serving(serving) = &mut state.phase else { return };
         let needs_role = serving.log.forget_empty_epoch_above(state.image.leader_epoch);
         serving.log.check_latest_epoch(state.image.leader_epoch);
-        self.note_damage(&serving.log);
+        self.report_damage(&serving.log);
         if needs_role {
             let (image, config) = (state.image.clone(), Arc::clone(&state.config));
             self.apply(state, &image, config, out);
@@ -201,7 +207,7 @@ impl Partition {
         out: &mut Outbox,
     ) -> Result<(), PartitionError> {
         if self.needs_opening() {
-            self.open_here(now, out);
+            self.open_blocking(now, out);
         }
         if let Phase::Serving(serving) = &mut self.state.lock().phase {
             let high_watermark = serving.high_watermark();
@@ -209,7 +215,7 @@ impl Partition {
         }
         let (mut count, mut bytes) = (0, 0);
         let outcome = loop {
-            match self.remove_first(now) {
+            match self.remove_oldest_segment(now) {
                 Ok(Some(segment_bytes)) => {
                     count += 1;
                     bytes += segment_bytes;
@@ -219,8 +225,12 @@ impl Partition {
             }
         };
         if count > 0 {
-            self.facts.note(Fact::SegmentsRemoved { replica: self.replica(), count, bytes });
-            if self.state.lock().followed(self.me).is_some() {
+            self.events.record(NodeEvent::SegmentsRemoved {
+                replica: self.replica(),
+                count,
+                bytes,
+            });
+            if self.state.lock().followed_leader(self.me).is_some() {
                 self.report_start(out);
             }
         }
@@ -228,8 +238,8 @@ impl Partition {
     }
 
     /// Removes the first segment if it is due for removal, and returns its size. The syncs run without the lock.
-    fn remove_first(&self, now: Now) -> Result<Option<u64>, ChangeError> {
-        let folder = self.folder();
+    fn remove_oldest_segment(&self, now: Now) -> Result<Option<u64>, ChangeError> {
+        let log_dir = self.log_dir();
         let removal = {
             let state = &mut *self.state.lock();
             // A removal would invalidate a running compaction.
@@ -244,10 +254,10 @@ impl Partition {
         let Some(removal) = removal else { return Ok(None) };
         let synced = removal.sync();
         if let Err(error) = synced.as_ref()
-            && error.is_of_sync()
+            && error.is_sync_failure()
         {
             // The failed sync may also have lost the directory entries of files that other threads wrote.
-            folder.writing_failed(error);
+            log_dir.mark_failed(error);
         }
         match &mut self.state.lock().phase {
             Phase::Serving(serving) => serving.log.end_removal(&removal, synced, now.wall_ms),
@@ -260,9 +270,9 @@ impl Partition {
     }
 
     /// Takes the partition offline, because its log directory has failed and no more writes will become durable.
-    pub(crate) fn fail(&self, folder: &Folder, failure: &DiskError, out: &mut Outbox) {
+    pub(crate) fn fail(&self, log_dir: &BrokerLogDir, failure: &DiskError, out: &mut Outbox) {
         let mut state = self.state.lock();
-        if !self.is_held_in(folder) {
+        if !self.is_in_log_dir(log_dir) {
             return;
         }
         if matches!(state.phase, Phase::Serving(_)) {
@@ -272,16 +282,16 @@ impl Partition {
 
     /// Handles a disk error in opening or reading the log. If another replica can take over, the log directory goes
     /// offline, as in Apache Kafka. Otherwise this broker would keep leading a partition that it cannot serve.
-    pub(super) fn disk_failed(&self, image: &PartitionImage, error: &DiskError) {
+    pub(super) fn handle_disk_error(&self, image: &PartitionImage, error: &DiskError) {
         let has_successor = image.isr.iter().chain(&image.elr).any(|other| *other != self.me);
         if has_successor && !error.is_full() && !error.is_not_found() {
-            self.folder.load().writing_failed(error);
+            self.log_dir.load().mark_failed(error);
         }
     }
 
     /// Takes the partition offline until the broker restarts.
     pub(super) fn take_offline(&self, state: &mut State, reason: &str, out: &mut Outbox) {
-        self.enter(&mut state.phase, Phase::offline(reason));
+        self.transition_to(&mut state.phase, Phase::offline(reason));
         state.task = None;
         state.waiters.wake_all(out);
         self.notify_fetcher();
@@ -289,19 +299,19 @@ impl Partition {
 
     /// Handles the topic's deletion: wakes the waiting requests, and removes the files once no sync or opening uses
     /// them.
-    pub(crate) fn retire(self: &Arc<Self>, out: &mut Outbox) {
+    pub(crate) fn delete(self: &Arc<Self>, out: &mut Outbox) {
         let _no_move_ends = self.move_end.lock();
         let mut state = self.state.lock();
         let files_in_use = match &state.phase {
             Phase::Opening => true,
-            Phase::Serving(serving) => serving.sync.is_under_way(),
+            Phase::Serving(serving) => serving.sync.is_in_flight(),
             Phase::Closed { .. } | Phase::Offline(_) | Phase::Deleted { .. } => false,
         };
-        self.enter(&mut state.phase, Phase::Deleted { files_in_use });
+        self.transition_to(&mut state.phase, Phase::Deleted { files_in_use });
         state.task = None;
         state.waiters.wake_all(out);
         if state.config.mirroring != Mirroring::ReadOnly {
-            self.folder.load().log_folder().will_delete(self.id.topic, self.id.partition);
+            self.log_dir.load().storage().will_delete(self.id.topic, self.id.partition);
         }
         if !files_in_use {
             self.remove_files(&state.config, out);
@@ -309,7 +319,7 @@ impl Partition {
     }
 
     /// Whether its topic was deleted.
-    pub(crate) fn is_retired(&self) -> bool {
+    pub(crate) fn is_deleted(&self) -> bool {
         matches!(self.state.lock().phase, Phase::Deleted { .. })
     }
 
@@ -318,20 +328,20 @@ impl Partition {
     pub(super) fn remove_files(&self, config: &TopicConfig, out: &mut Outbox) {
         if config.mirroring == Mirroring::ReadOnly {
             self.remove_from(
-                self.folder(),
-                |folder, log| folder.log_folder().keep_as_stray(log),
+                self.log_dir(),
+                |log_dir, log| log_dir.storage().keep_as_stray(log),
                 out,
             );
         } else {
-            self.remove_from(self.folder(), Folder::delete_log, out);
+            self.remove_from(self.log_dir(), BrokerLogDir::delete_log, out);
         }
     }
 
     /// Queues a job that sets aside the copy that an unfinished move has left in another log directory.
-    pub(crate) fn set_aside(&self, folder: Arc<Folder>, unique: Uuid, out: &mut Outbox) {
+    pub(crate) fn set_aside(&self, log_dir: Arc<BrokerLogDir>, unique: Uuid, out: &mut Outbox) {
         self.remove_from(
-            folder,
-            move |folder, log| folder.log_folder().set_aside(log, unique),
+            log_dir,
+            move |log_dir, log| log_dir.storage().set_aside(log, unique),
             out,
         );
     }
@@ -339,15 +349,15 @@ impl Partition {
     /// No request waits for such a job, so the job itself reports a failure.
     fn remove_from(
         &self,
-        folder: Arc<Folder>,
-        remove: impl FnOnce(&Folder, &LogIdentity) -> Result<(), FolderError> + Send + 'static,
+        log_dir: Arc<BrokerLogDir>,
+        remove: impl FnOnce(&BrokerLogDir, &LogIdentity) -> Result<(), LogDirError> + Send + 'static,
         out: &mut Outbox,
     ) {
-        let (log, facts) = (self.identity(), Arc::clone(&self.facts));
-        let replica = self.replica_in(&folder);
+        let (log, events) = (self.identity(), Arc::clone(&self.events));
+        let replica = self.replica_in(&log_dir);
         let job = Box::new(move || -> JobOutcome {
-            if let Err(error) = remove(&folder, &log) {
-                facts.note(Fact::RemovalFailed { replica, problem: error.to_string() });
+            if let Err(error) = remove(&log_dir, &log) {
+                events.record(NodeEvent::RemovalFailed { replica, problem: error.to_string() });
             }
             Box::new(())
         });
@@ -356,7 +366,10 @@ impl Partition {
 
     /// The partition's entry in a log directory's checkpoint. `None` if the log is not open, so that the old entry
     /// stays, or if the partition is in another log directory.
-    pub(crate) fn checkpoint(&self, folder: &Folder) -> Option<(LogIdentity, PartitionCheckpoint)> {
+    pub(crate) fn checkpoint(
+        &self,
+        log_dir: &BrokerLogDir,
+    ) -> Option<(LogIdentity, PartitionCheckpoint)> {
         let Phase::Serving(serving) = &self.state.lock().phase else { return None };
         let checkpoint = PartitionCheckpoint {
             recovery_point: serving.log.recovery_point(),
@@ -364,23 +377,23 @@ impl Partition {
             high_watermark: serving.high_watermark(),
             cleaned_to: serving.log.cleaned_to(),
         };
-        self.is_held_in(folder).then(|| (self.identity(), checkpoint))
+        self.is_in_log_dir(log_dir).then(|| (self.identity(), checkpoint))
     }
 
     /// Writes the log's state for the next startup. [`end_close`](Self::end_close) follows once the plans of all
     /// partitions are durable. `None` if the log was not open. An offline log is not closed cleanly.
-    pub(crate) fn begin_close(&self, step: CloseStep) -> Result<Option<Closing>, DiskError> {
+    pub(crate) fn begin_close(&self, step: CloseStep) -> Result<Option<PendingClose>, DiskError> {
         let mut state = self.state.lock();
         let not_clean = |reason: &str| {
-            let path = self.folder.load().path().join(self.identity().folder_name());
+            let path = self.log_dir.load().path().join(self.identity().dir_name());
             DiskError::new("close", &path, io::Error::other(reason.to_owned()))
         };
         match &mut state.phase {
             Phase::Serving(serving) => Ok(match step {
                 CloseStep::Indexes => {
-                    serving.log.prepare_close()?.map(|plan| Closing { plan: Some(plan), step })
+                    serving.log.prepare_close()?.map(|plan| PendingClose { plan: Some(plan), step })
                 }
-                CloseStep::Rest => Some(Closing { plan: serving.log.begin_close()?, step }),
+                CloseStep::Rest => Some(PendingClose { plan: serving.log.begin_close()?, step }),
             }),
             Phase::Closed { .. } | Phase::Deleted { .. } => Ok(None),
             Phase::Opening => Err(not_clean("it is being opened")),
@@ -391,7 +404,7 @@ impl Partition {
     /// Ends a step after its sync. The last step closes the log, and returns its checkpoint entry.
     pub(crate) fn end_close(
         &self,
-        closing: Closing,
+        closing: PendingClose,
         synced: Result<(), DiskError>,
     ) -> Result<Option<(LogIdentity, PartitionCheckpoint)>, DiskError> {
         let mut state = self.state.lock();
@@ -401,7 +414,7 @@ impl Partition {
         if closing.step == CloseStep::Indexes {
             return Ok(None);
         }
-        self.enter(&mut state.phase, Phase::offline("the broker has stopped"));
+        self.transition_to(&mut state.phase, Phase::offline("the broker has stopped"));
         Ok(Some((
             self.identity(),
             PartitionCheckpoint {
@@ -466,7 +479,7 @@ pub(super) fn role_of(
         durable_end: log.durable_end(),
         high_watermark: known.max(log.log_start().as_end()),
     };
-    let mut role = Role::new(leader, start, terms(image, config));
+    let mut role = Role::new(leader, start, isr_metadata_of(image, config));
     if let Some(leader) = role.leader_mut() {
         leader.records_deleted(log.log_start());
     }

@@ -65,7 +65,7 @@ fn convert(message: &ReceivedBatch) -> Result<Option<ValidBatch>, BatchError> {
 }
 
 /// The batches to append to a log. Each error is a sentence for the operator.
-pub(super) struct Continuation {
+pub(super) struct ContiguousBatches {
     /// Each is one append.
     pub sets: Vec<Vec<ValidBatch>>,
     /// Whether compaction has removed records at the source.
@@ -76,7 +76,7 @@ pub(super) struct Continuation {
     is_log_empty: bool,
 }
 
-impl Continuation {
+impl ContiguousBatches {
     pub fn of(log: &Log) -> Self {
         Self {
             sets: Vec::new(),

@@ -3,12 +3,12 @@
 //! Followers copy a mirrored partition like any other. They get each batch that the leader has, so they do not treat a
 //! gap from the source as a removed tombstone or marker.
 
-use super::mirrored_batches::{Continuation, parse};
-use super::phase::{Phase, Serving};
+use super::mirrored_batches::{ContiguousBatches, parse};
+use super::phase::{OpenLog, Phase};
 use super::{Partition, PartitionError, State};
-use crate::facts::MirrorAbort;
+use crate::events::MirrorAbort;
 use crate::outbox::Outbox;
-use crate::replica_session::Urgency;
+use crate::replication::replica_session::Urgency;
 use bytes::Bytes;
 use headwater_log::{AppendError, Log, TransactionEnd};
 use headwater_metadata::config::{Mirroring, TopicConfig};
@@ -42,7 +42,7 @@ pub struct MirrorPosition {
 
 /// The source's response for one partition.
 #[derive(Clone, Debug)]
-pub struct MirrorFetched {
+pub struct MirrorFetchData {
     /// The records as received. They may be empty, or end in a partial batch.
     pub records: Bytes,
     /// The source's first offset, or -1.
@@ -68,14 +68,14 @@ pub enum MirrorError {
 
 /// A leader's in-memory state of the mirror.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Mirrored {
+pub(super) struct MirrorLeaderState {
     /// When the log was last empty or had all of the source's records, by the wall clock.
     complete_ms: Option<i64>,
     /// The leader epoch in which [`Partition::finish_stop`] has done its work.
     pub finished_in: Option<LeaderEpoch>,
 }
 
-impl Mirrored {
+impl MirrorLeaderState {
     /// Whether the source may have removed tombstones that this log has never got.
     fn may_miss_tombstones(self, config: &TopicConfig, now: Now) -> bool {
         let window_ms = config.delete_retention_ms.max(TOMBSTONE_WINDOW_MIN_MS);
@@ -104,11 +104,11 @@ impl Partition {
     pub fn append_mirrored(
         self: &Arc<Self>,
         at: &MirrorPosition,
-        fetched: MirrorFetched,
+        fetched: MirrorFetchData,
         now: Now,
         out: &mut Outbox,
     ) -> Result<MirrorPosition, MirrorError> {
-        let MirrorFetched { records, source_start, source_end, fills_gap } = fetched;
+        let MirrorFetchData { records, source_start, source_end, fills_gap } = fetched;
         let (mut batches, fault) = parse(records);
         batches.retain(|batch| batch.header().end_offset() > at.log_end);
         let newer = batches.iter().position(|batch| batch.header().leader_epoch > at.leader_epoch);
@@ -123,14 +123,14 @@ impl Partition {
             return Err(MirrorError::Stale);
         }
         if source_start > at.log_end.next() && !continues {
-            self.start_later(state, source_start, now, out)?;
+            self.skip_to_source_start(state, source_start, now, out)?;
         }
-        let Serving { log, mirrored, .. } = state.phase.serving().map_err(retry)?;
+        let OpenLog { log, mirrored, .. } = state.phase.serving().map_err(retry)?;
         if log.log_start().as_end() == log.log_end() {
             mirrored.complete_ms = Some(now.wall_ms);
         }
         mirrored.complete_ms = mirrored.complete_ms.or(log.last_modified_ms());
-        let mut next = Continuation::of(log);
+        let mut next = ContiguousBatches::of(log);
         for batch in batches {
             next.add(batch).map_err(MirrorError::Failed)?;
         }
@@ -177,7 +177,7 @@ impl Partition {
 
 impl Partition {
     /// Handles a source whose log start is beyond this log's end. Only a log that has never had a batch may skip ahead.
-    fn start_later(
+    fn skip_to_source_start(
         &self,
         state: &mut State,
         start: Offset,
@@ -197,16 +197,16 @@ impl Partition {
                 "The offsets {first} to {last} expired at the source before they were copied."
             )));
         }
-        self.idleness.note_use();
+        self.idleness.record_use();
         serving.log.truncate_fully_and_start_at(start, now.wall_ms).map_err(retry)?;
         if let Some(leader) = serving.role.leader_mut() {
             leader.appended(start.as_end());
             leader.synced(start.as_end());
             leader.records_deleted(start);
         }
-        state.waiters.moved(serving.high_watermark(), out);
+        state.waiters.high_watermark_moved(serving.high_watermark(), out);
         state.waiters.followers.notify(Urgency::Now, out);
-        state.call_off_compaction();
+        state.cancel_compaction();
         Ok(())
     }
 
@@ -233,7 +233,7 @@ impl Partition {
             let write = |log: &mut Log, epoch| log.append_marker(end, epoch, now.wall_ms);
             self.write_as_leader(state, leader_epoch, write, None, now, out)?;
             if let Some(first) = open.transaction_start {
-                self.facts.note_abort(MirrorAbort { replica: self.replica(), producer, first });
+                self.events.record_abort(MirrorAbort { replica: self.replica(), producer, first });
             }
         }
         let serving = state.phase.serving()?;
@@ -265,14 +265,17 @@ impl State {
         // An empty log may have an epoch without records, which the source need not know. It must know one with uploaded records.
         let manifest = serving.tier.as_ref().and_then(|tier| tier.manifest.as_ref());
         let uploaded = manifest.and_then(|one| one.epoch_of(Offset(serving.log.log_end().0 - 1)));
-        let ends =
-            if uploaded == Some(latest_epoch) { serving.ends() } else { serving.local_ends() };
+        let offsets = if uploaded == Some(latest_epoch) {
+            serving.offsets()
+        } else {
+            serving.local_offsets()
+        };
         Some(MirrorPosition {
             leader_epoch: serving.role.leader()?.epoch(),
-            log_start: ends.log_start,
-            log_end: ends.log_end,
-            high_watermark: ends.high_watermark,
-            last_stable: ends.last_stable,
+            log_start: offsets.log_start,
+            log_end: offsets.log_end,
+            high_watermark: offsets.high_watermark,
+            last_stable: offsets.last_stable,
             latest_epoch,
             is_compacted: self.config.cleanup_policy.compact,
         })
@@ -294,7 +297,7 @@ impl State {
         let limit = serving.high_watermark();
         let start = start.min(limit.next());
         if let Some(tier) = &mut serving.tier {
-            tier.want_start(start, id);
+            tier.request_start(start, id);
         } else if start > serving.log.log_start()
             && let Some(leader) = serving.role.leader_mut()
         {

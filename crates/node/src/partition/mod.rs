@@ -6,7 +6,6 @@
 
 mod cleaning;
 mod counters;
-mod cutting;
 mod damage;
 mod deleting;
 mod discarding;
@@ -19,34 +18,37 @@ mod lifecycle;
 mod mirrored_batches;
 mod mirroring;
 mod moving;
-mod nearest;
 mod opening;
 mod page_cache;
 mod phase;
+mod read_replica;
 mod reading;
 mod remote_reads;
 mod syncing;
 mod tiering;
 mod transactions;
+mod truncation_backup;
 mod uploading;
 mod waiters;
 mod warming;
 mod watches;
 
-use crate::facts::{DiscardReason, Facts};
-use crate::fetchers::Fetchers;
-use crate::folder::Folder;
+use crate::events::{DiscardReason, NodeEvents};
 use crate::outbox::Outbox;
-use crate::remote_tier::TierSlot;
-use crate::replica_session::Urgency;
-use crate::shell::Due;
+use crate::replication::fetchers::Fetchers;
+use crate::replication::replica_session::Urgency;
+use crate::shell::Timer;
+use crate::storage::log_dir::BrokerLogDir;
+use crate::storage::remote_tier::TierSlot;
 use arc_swap::ArcSwap;
-use cleaning::Compacting;
-pub(crate) use cleaning::Turn;
+pub(crate) use cleaning::CompactionId;
+use cleaning::CompactionState;
 pub use counters::{PartitionCounters, PartitionStatus, ReplicationCounters};
-pub(crate) use discarding::Chore;
-use durability::Listing;
-pub(crate) use following::{Busy, Cut, Fetched, NextFetch, NotFollowed, cut_all};
+pub(crate) use discarding::MaintenanceAction;
+use durability::UnsyncedListing;
+pub(crate) use following::{
+    Busy, FetchedData, FollowError, NextFetch, PendingTruncation, truncate_all,
+};
 use headwater_log::{
     AppendError, AppendOptions, Appended, ChangeError, DiskError, Log, OpenError, ReadError,
 };
@@ -59,11 +61,11 @@ use headwater_types::{
 };
 use idleness::Idleness;
 pub(crate) use idleness::TICKS_PER_IDLE_VISIT;
-pub(crate) use leading::{ReplicaNews, Room};
-pub(crate) use lifecycle::{CloseStep, Tick, Ticked};
-pub use mirroring::{MirrorError, MirrorFetched, MirrorPosition};
+pub(crate) use leading::{ReplicaUpdate, ResponseCapacity};
+pub(crate) use lifecycle::{CloseStep, TickContext, TickOutcome};
+pub use mirroring::{MirrorError, MirrorFetchData, MirrorPosition};
 pub use moving::FutureStatus;
-pub(crate) use moving::{Finish, Source};
+pub(crate) use moving::{FinishOutcome, SourceRead};
 pub(crate) use page_cache::UnreadCache;
 use parking_lot::Mutex;
 use phase::{LongTask, Phase};
@@ -73,14 +75,14 @@ pub(crate) use remote_reads::SearchError;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
 use thiserror::Error;
-pub(crate) use transactions::{Proof, TransactionalBatch};
-pub use uploading::{TierLead, TierStatus};
+pub(crate) use transactions::{TransactionalBatch, VerificationGuard};
+pub use uploading::{TierLeadership, TierStatus};
 use waiters::Waiters;
 use warming::{CacheMiss, Warming};
 pub(crate) use watches::ReplicaRead;
 
 /// The offline reason of a partition whose log directory can no longer be written.
-const FOLDER_FAILED: &str = "its log directory has failed";
+const LOG_DIR_FAILED: &str = "its log directory has failed";
 
 /// Why an operation on a partition failed.
 #[derive(Debug, Error)]
@@ -117,21 +119,22 @@ pub enum PartitionError {
 /// An offset alone is not enough. This broker may lose and regain the leadership before it responds, and the offset may
 /// then hold other records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Promise {
+#[doc(alias = "Promise")]
+pub struct PendingAppend {
     /// The last of the records.
     pub last: Offset,
     /// The leader epoch in which it was appended.
     pub epoch: LeaderEpoch,
 }
 
-impl Promise {
+impl PendingAppend {
     /// The end offset that the high watermark must reach.
     pub fn end(self) -> EndOffset {
         EndOffset::after(self.last)
     }
 }
 
-impl From<&Appended> for Promise {
+impl From<&Appended> for PendingAppend {
     fn from(appended: &Appended) -> Self {
         Self { last: appended.last, epoch: appended.epoch }
     }
@@ -139,7 +142,8 @@ impl From<&Appended> for Promise {
 
 /// A consistent snapshot of a partition's start and end offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ends {
+#[doc(alias = "Ends")]
+pub struct LogOffsets {
     /// The first offset.
     pub log_start: Offset,
     /// The offset after the last record.
@@ -160,7 +164,7 @@ pub struct OwnLag {
 }
 
 /// A partition's identity and location.
-pub(crate) struct Place {
+pub(crate) struct PartitionInit {
     /// Its identity.
     pub id: TopicPartition,
     /// Its topic's name.
@@ -168,11 +172,11 @@ pub(crate) struct Place {
     /// This broker.
     pub me: BrokerId,
     /// The log directory that holds it.
-    pub folder: Arc<Folder>,
+    pub log_dir: Arc<BrokerLogDir>,
     /// Whether it has files there already.
     pub has_files: bool,
     /// The queue of events for the operator.
-    pub facts: Arc<Facts>,
+    pub events: Arc<NodeEvents>,
     /// The fetchers to notify of a sync that the leader may wait for.
     pub fetchers: Weak<Fetchers>,
     /// `replica.fetch.wait.max.ms`: the interval between an idle follower's fetches.
@@ -189,8 +193,8 @@ pub struct Partition {
     name: Arc<str>,
     me: BrokerId,
     /// Changes under the lock.
-    folder: ArcSwap<Folder>,
-    facts: Arc<Facts>,
+    log_dir: ArcSwap<BrokerLogDir>,
+    events: Arc<NodeEvents>,
     /// Weak, because the fetchers hold the partitions that they fetch.
     fetchers: Weak<Fetchers>,
     unread_cache: Arc<UnreadCache>,
@@ -198,7 +202,7 @@ pub struct Partition {
     /// The broker's setting, which may change while it runs.
     pub(crate) producer_id_expiration_ms: AtomicI64,
     replica_fetch_wait_ms: u32,
-    /// [`Phase::needs_opening`], for requests to read without the lock. [`Partition::enter`] writes it.
+    /// [`Phase::needs_opening`], for requests to read without the lock. [`Partition::transition_to`] writes it.
     needs_opening: AtomicBool,
     /// Cached from the configuration, so that a produce can check it without the lock.
     validates_schemas: AtomicBool,
@@ -227,12 +231,12 @@ struct State {
     /// Whether the replica is in sync because it has caught up with another leader, and not by an election.
     has_caught_up: bool,
     /// The epoch of a leader that lacks committed records. A follower finds that out, and tells the leader.
-    distrusted: Option<LeaderEpoch>,
-    listing: Listing,
+    incomplete_leader_epoch: Option<LeaderEpoch>,
+    listing: UnsyncedListing,
     image: PartitionImage,
     config: Arc<TopicConfig>,
     waiters: Waiters,
-    compacting: Compacting,
+    compaction: CompactionState,
     warming: Warming,
     /// When a consumer last read this replica, on the monotonic clock.
     consumed_ms: Option<u64>,
@@ -244,29 +248,29 @@ struct State {
 impl Partition {
     /// A partition whose files, if it has any, are opened when it is first touched.
     pub(crate) fn new(
-        place: Place,
+        init: PartitionInit,
         image: PartitionImage,
         config: Arc<TopicConfig>,
         producer_id_expiration_ms: i64,
     ) -> Self {
-        let Place { id, name, me, folder, has_files, facts, fetchers, .. } = place;
-        let phase = match folder.has_failed() {
-            true => Phase::offline(FOLDER_FAILED),
+        let PartitionInit { id, name, me, log_dir, has_files, events, fetchers, .. } = init;
+        let phase = match log_dir.has_failed() {
+            true => Phase::offline(LOG_DIR_FAILED),
             false => Phase::Closed { has_files },
         };
         Self {
             id,
             name,
             me,
-            folder: ArcSwap::new(folder),
-            facts,
+            log_dir: ArcSwap::new(log_dir),
+            events,
             fetchers,
             producer_id_expiration_ms: AtomicI64::new(producer_id_expiration_ms),
-            replica_fetch_wait_ms: place.replica_fetch_wait_ms,
-            unread_cache: place.unread_cache,
-            tier_slot: place.tier_slot,
+            replica_fetch_wait_ms: init.replica_fetch_wait_ms,
+            unread_cache: init.unread_cache,
+            tier_slot: init.tier_slot,
             needs_opening: AtomicBool::new(phase.needs_opening()),
-            validates_schemas: AtomicBool::new(crate::schemas::is_validated(&config)),
+            validates_schemas: AtomicBool::new(crate::clients::schemas::is_validated(&config)),
             is_tiered: AtomicBool::new(config.tier.is_some()),
             idleness: Idleness::busy(),
             move_end: Mutex::default(),
@@ -277,12 +281,12 @@ impl Partition {
                 discard: discarding::reason_in(&image, me),
                 is_unusable: false,
                 has_caught_up: false,
-                distrusted: None,
-                listing: Listing::default(),
+                incomplete_leader_epoch: None,
+                listing: UnsyncedListing::default(),
                 image,
                 config,
                 waiters: Waiters::default(),
-                compacting: Compacting::default(),
+                compaction: CompactionState::default(),
                 warming: Warming::default(),
                 consumed_ms: None,
                 cache_miss: None,
@@ -293,9 +297,9 @@ impl Partition {
     }
 
     /// Changes the phase, and returns the one before. This is the only place that does.
-    fn enter(&self, phase: &mut Phase, next: Phase) -> Phase {
+    fn transition_to(&self, phase: &mut Phase, next: Phase) -> Phase {
         self.needs_opening.store(next.needs_opening(), Ordering::Release);
-        self.idleness.note_use();
+        self.idleness.record_use();
         std::mem::replace(phase, next)
     }
 
@@ -310,8 +314,9 @@ impl Partition {
     }
 
     /// The log directory that holds it.
-    pub fn folder(&self) -> Arc<Folder> {
-        self.folder.load_full()
+    #[doc(alias = "folder")]
+    pub fn log_dir(&self) -> Arc<BrokerLogDir> {
+        self.log_dir.load_full()
     }
 
     pub(crate) fn validates_schemas(&self) -> bool {
@@ -368,7 +373,7 @@ impl Partition {
         let appended = self.guard_sequences(&mut state, is_idempotent, |state| {
             self.write_unless_mirrored(state, epoch, write, min_in_sync, now, out)
         });
-        state.counters.produced(bytes, &appended);
+        state.counters.count_produce(bytes, &appended);
         appended
     }
 
@@ -419,42 +424,42 @@ impl Partition {
         if self.idleness.is_idle() {
             // Record that the followers were caught up until now, because an idle partition's last ISR review was
             // seconds ago.
-            leading::note_quiet_fetches(leader, waiters);
+            leading::record_idle_fetches(leader, waiters);
         }
-        self.idleness.note_use();
+        self.idleness.record_use();
         let in_sync = leader.in_sync_count();
         if let Some(wanted) = min_in_sync.filter(|wanted| in_sync < *wanted) {
             return Err(PartitionError::NotEnoughReplicas { in_sync, wanted });
         }
-        let folder = self.folder.load();
-        if folder.has_failed() {
-            return Err(PartitionError::Offline(Arc::from(FOLDER_FAILED)));
+        let log_dir = self.log_dir.load();
+        if log_dir.has_failed() {
+            return Err(PartitionError::Offline(Arc::from(LOG_DIR_FAILED)));
         }
         serving.log.note_committed(leader.high_watermark());
         let appended = write(&mut serving.log, leader.epoch());
-        serving.full_disk.note(matches!(appended, Err(AppendError::Full(_))), now);
+        serving.full_disk.record(matches!(appended, Err(AppendError::Full(_))), now);
         match &appended {
-            Ok(_) => self.facts.note_room(folder.path(), now),
+            Ok(_) => self.events.record_has_space(log_dir.path(), now),
             Err(AppendError::Full(error)) => {
-                self.facts.note_full(error, folder.path(), now);
+                self.events.record_full(error, log_dir.path(), now);
             }
             // The other replicas can continue without this log directory.
             Err(AppendError::Offline(error)) if image.replicas.len() > 1 => {
-                folder.writing_failed(error);
+                log_dir.mark_failed(error);
             }
             Err(_) => {}
         }
         let mut appended = appended?;
         waiters.followers.notify(Urgency::Now, out);
         if let Some(high_watermark) = leader.appended(serving.log.log_end()) {
-            waiters.moved(high_watermark, out);
+            waiters.high_watermark_moved(high_watermark, out);
         }
         if leader.durability() == Durability::Fsync {
-            folder.count_appends(1);
-            self.list(serving);
+            log_dir.count_appends(1);
+            self.mark_dirty(serving);
         }
         appended.log_start = serving.log_start();
-        self.note_cached(state, appended.bytes, now, out);
+        self.record_cached(state, appended.bytes, now, out);
         Ok(appended)
     }
 
@@ -462,7 +467,7 @@ impl Partition {
     /// asks [`Partition::is_committed`] afterwards.
     pub fn wait_for_commit(&self, end: EndOffset, ticket: Ticket) {
         let mut state = self.state.lock();
-        if state.is_open_question(end) {
+        if state.is_commit_pending(end) {
             state.waiters.add_producer(end, ticket);
         }
     }
@@ -470,7 +475,7 @@ impl Partition {
     /// Like `wait_for_commit`, for a request that was woken before `end` was committed. Waking took it off the list.
     pub(crate) fn keep_waiting_for_commit(&self, end: EndOffset, ticket: Ticket) {
         let mut state = self.state.lock();
-        if state.is_open_question(end) {
+        if state.is_commit_pending(end) {
             state.waiters.keep_producer(end, ticket);
         }
     }
@@ -501,7 +506,11 @@ impl Partition {
     ///
     /// # Errors
     /// They will never be committed: the partition went out of service, or another leader has replaced them.
-    pub fn is_kept(&self, promise: Promise) -> Result<bool, PartitionError> {
+    #[doc(alias = "is_kept")]
+    pub fn is_append_committed(
+        &self,
+        pending_append: PendingAppend,
+    ) -> Result<bool, PartitionError> {
         let mut state = self.state.lock();
         if matches!(state.phase, Phase::Opening) {
             return Ok(false);
@@ -509,11 +518,12 @@ impl Partition {
         let end = committed_end(&mut state.phase, LeaderEpoch::NONE)?;
         let log = &state.phase.serving()?.log;
         // An offset without an epoch was removed by retention, which removes only committed records.
-        let is_replaced = log.epoch_of(promise.last).is_some_and(|epoch| epoch != promise.epoch);
-        if is_replaced || !log.log_end().covers(promise.last) {
+        let is_replaced =
+            log.epoch_of(pending_append.last).is_some_and(|epoch| epoch != pending_append.epoch);
+        if is_replaced || !log.log_end().covers(pending_append.last) {
             return Err(PartitionError::NotLeader);
         }
-        Ok(end.covers(promise.last))
+        Ok(end.covers(pending_append.last))
     }
 
     /// Whether another replica that is in sync has not reported `end` yet.
@@ -523,9 +533,10 @@ impl Partition {
     }
 
     /// The replicas that the high watermark waits for. Empty unless this broker leads.
-    pub fn counted_replicas(&self) -> Vec<BrokerId> {
+    #[doc(alias = "counted_replicas")]
+    pub fn maximal_isr(&self) -> Vec<BrokerId> {
         let Phase::Serving(serving) = &self.state.lock().phase else { return Vec::new() };
-        serving.role.leader().into_iter().flat_map(Leader::counted).collect()
+        serving.role.leader().into_iter().flat_map(Leader::maximal_isr).collect()
     }
 
     /// The high watermark. `epoch` is as for [`Partition::append_in_epoch`].
@@ -536,7 +547,7 @@ impl Partition {
         committed_end(&mut self.state.lock().phase, epoch)
     }
 
-    /// Like `committed_end`, and schedules a coordinator's work `due` for when the high watermark moves, or can no
+    /// Like `committed_end`, and schedules a coordinator's work `timer` for when the high watermark moves, or can no
     /// longer move.
     ///
     /// # Errors
@@ -544,24 +555,25 @@ impl Partition {
     pub(crate) fn watch_commits(
         &self,
         epoch: LeaderEpoch,
-        due: Due,
+        timer: Timer,
     ) -> Result<EndOffset, PartitionError> {
         let mut state = self.state.lock();
         let end = committed_end(&mut state.phase, epoch);
         if matches!(end, Ok(_) | Err(PartitionError::Opening)) {
-            state.waiters.watch(due);
+            state.waiters.watch(timer);
         }
         end
     }
 
     /// Registers a reader that is woken by the next move of the high watermark. It stays registered
     /// until [`Partition::stop_waiting`], and registers again to be woken again.
-    pub fn wait_for_move(&self, ticket: Ticket) {
-        self.wait_for_next_move(ticket);
+    #[doc(alias = "wait_for_move")]
+    pub fn wait_for_high_watermark(&self, ticket: Ticket) {
+        self.wait_for_next_high_watermark(ticket);
     }
 
-    /// Like `wait_for_move`. Returns whether the partition may have changed since the reader last registered.
-    pub(crate) fn wait_for_next_move(&self, ticket: Ticket) -> bool {
+    /// Like `wait_for_high_watermark`. Returns whether the partition may have changed since the reader last registered.
+    pub(crate) fn wait_for_next_high_watermark(&self, ticket: Ticket) -> bool {
         self.state.lock().waiters.add_reader(ticket)
     }
 
@@ -573,7 +585,7 @@ impl Partition {
 
 impl State {
     /// Whether the commit of the records before `end` is still pending.
-    fn is_open_question(&self, end: EndOffset) -> bool {
+    fn is_commit_pending(&self, end: EndOffset) -> bool {
         match &self.phase {
             Phase::Serving(serving) => serving.high_watermark() < end,
             phase => matches!(phase, Phase::Opening),
@@ -585,14 +597,14 @@ fn committed_end(phase: &mut Phase, epoch: LeaderEpoch) -> Result<EndOffset, Par
     check_epoch(phase.serving()?.role.leader(), epoch).map(Leader::high_watermark)
 }
 
-fn check_epoch(leader: Option<&Leader>, asked: LeaderEpoch) -> Result<&Leader, PartitionError> {
+fn check_epoch(leader: Option<&Leader>, requested: LeaderEpoch) -> Result<&Leader, PartitionError> {
     let leader = leader.ok_or(PartitionError::NotLeader)?;
     let current = leader.epoch();
-    if asked == LeaderEpoch::NONE || asked == current {
+    if requested == LeaderEpoch::NONE || requested == current {
         Ok(leader)
-    } else if asked < current {
-        Err(PartitionError::FencedEpoch { asked, current })
+    } else if requested < current {
+        Err(PartitionError::FencedEpoch { asked: requested, current })
     } else {
-        Err(PartitionError::UnknownEpoch { asked, current })
+        Err(PartitionError::UnknownEpoch { asked: requested, current })
     }
 }

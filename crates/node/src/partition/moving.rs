@@ -1,24 +1,24 @@
-//! A partition's side of its move to another log directory: see [`crate::moves`].
+//! A partition's side of its move to another log directory: see [`crate::storage::moves`].
 
-use super::leading::leads_on;
+use super::leading::update_leader;
 use super::lifecycle::role_of;
-use super::opening::EndsOpening;
-use super::phase::{LongTask, Phase, Serving};
+use super::opening::OpenGuard;
+use super::phase::{LongTask, OpenLog, Phase};
 use super::syncing::SyncState;
 use super::{Partition, PartitionError, State};
-use crate::facts::{Fact, Replica};
-use crate::folder::Folder;
-use crate::moves::{Copy, Move, MoveError, Moves, Piece};
+use crate::events::{NodeEvent, Replica};
 use crate::outbox::Outbox;
-use crate::replica_session::Urgency;
-use headwater_log::{Log, LogFolder};
+use crate::replication::replica_session::Urgency;
+use crate::storage::log_dir::BrokerLogDir;
+use crate::storage::moves::{Chunk, FutureReplica, Move, MoveError, Moves};
+use headwater_log::{Log, LogDir};
 use headwater_types::Now;
 use std::sync::Arc;
 
 /// The status of a future replica: the copy in the target log directory of a move.
 pub struct FutureStatus {
     /// The target log directory.
-    pub folder: Arc<Folder>,
+    pub folder: Arc<BrokerLogDir>,
     /// Its bytes.
     pub size_bytes: u64,
     /// The number of offsets by which it lags behind the replica.
@@ -26,19 +26,19 @@ pub struct FutureStatus {
 }
 
 /// The result of reading from the replica for its copy.
-pub(crate) enum Source {
+pub(crate) enum SourceRead {
     /// The move was cancelled, or the partition is gone.
     Gone,
     /// Another task is opening the log.
     NotOpen,
     /// The next chunk to apply to the copy.
-    Piece(Piece),
+    Chunk(Chunk),
     /// The copy has caught up for now.
-    End,
+    CaughtUp,
 }
 
 /// The outcome of a move's final step.
-pub(crate) enum Finish {
+pub(crate) enum FinishOutcome {
     /// The partition serves from its new log directory.
     Done,
     /// The move was cancelled, or the partition is gone.
@@ -53,9 +53,9 @@ impl Partition {
     ///
     /// # Errors
     /// When the partition is out of service.
-    pub(crate) fn wish_for_folder(
+    pub(crate) fn request_move(
         self: &Arc<Self>,
-        to: &Arc<Folder>,
+        to: &Arc<BrokerLogDir>,
         moves: &Arc<Moves>,
     ) -> Result<Option<Arc<Move>>, PartitionError> {
         let mut state = self.state.lock();
@@ -64,7 +64,7 @@ impl Partition {
             Phase::Deleted { .. } => return Err(PartitionError::Deleted),
             Phase::Closed { .. } | Phase::Opening | Phase::Serving(_) => {}
         }
-        let is_there = Arc::ptr_eq(&self.folder(), to);
+        let is_there = Arc::ptr_eq(&self.log_dir(), to);
         let moving = state.moving();
         if is_there && moving.is_none() || moving.is_some_and(|one| Arc::ptr_eq(one.to(), to)) {
             return Ok(None);
@@ -78,20 +78,20 @@ impl Partition {
     pub(crate) fn next_to_copy(
         &self,
         moving: &Arc<Move>,
-        copy: &mut Copy,
-    ) -> Result<Source, MoveError> {
+        copy: &mut FutureReplica,
+    ) -> Result<SourceRead, MoveError> {
         let state = self.state.lock();
         if !state.is_moved_by(moving) {
-            return Ok(Source::Gone);
+            return Ok(SourceRead::Gone);
         }
         match &state.phase {
             Phase::Serving(serving) => {
-                let piece = copy.fetch(&serving.log, serving.tier.is_some())?;
-                Ok(piece.map_or(Source::End, Source::Piece))
+                let chunk = copy.fetch(&serving.log, serving.tier.is_some())?;
+                Ok(chunk.map_or(SourceRead::CaughtUp, SourceRead::Chunk))
             }
-            Phase::Closed { has_files: false } => Ok(Source::End),
-            Phase::Closed { has_files: true } | Phase::Opening => Ok(Source::NotOpen),
-            Phase::Offline(_) | Phase::Deleted { .. } => Ok(Source::Gone),
+            Phase::Closed { has_files: false } => Ok(SourceRead::CaughtUp),
+            Phase::Closed { has_files: true } | Phase::Opening => Ok(SourceRead::NotOpen),
+            Phase::Offline(_) | Phase::Deleted { .. } => Ok(SourceRead::Gone),
         }
     }
 
@@ -100,44 +100,46 @@ impl Partition {
     pub(crate) fn finish_move(
         self: &Arc<Self>,
         moving: &Arc<Move>,
-        copy: &mut Copy,
+        copy: &mut FutureReplica,
         now: Now,
         out: &mut Outbox,
-    ) -> Result<Finish, MoveError> {
+    ) -> Result<FinishOutcome, MoveError> {
         let _move_end = self.move_end.lock();
         let (before, from) = {
             let state = &mut *self.state.lock();
             if !state.is_moved_by(moving) {
-                return Ok(Finish::Gone);
+                return Ok(FinishOutcome::Gone);
             }
             match &mut state.phase {
-                Phase::Serving(serving) if serving.sync.is_under_way() => {
+                Phase::Serving(serving) if serving.sync.is_in_flight() => {
                     // The sync covers the old log. No other one begins meanwhile.
-                    serving.sync = SyncState::Held { is_under_way: true };
-                    return Ok(Finish::AfterSync);
+                    serving.sync = SyncState::Paused { is_in_flight: true };
+                    return Ok(FinishOutcome::AfterSync);
                 }
                 Phase::Serving(_) | Phase::Closed { has_files: false } => {}
-                _ => return Ok(Finish::Gone),
+                _ => return Ok(FinishOutcome::Gone),
             }
-            let before = self.enter(&mut state.phase, Phase::Opening);
-            (before, self.folder.swap(Arc::clone(moving.to())))
+            let before = self.transition_to(&mut state.phase, Phase::Opening);
+            (before, self.log_dir.swap(Arc::clone(moving.to())))
         };
-        let _ended = EndsOpening(self);
+        let _ended = OpenGuard(self);
         let (next, outcome) = match before {
             Phase::Serving(mut serving) => {
-                match self.change_folder(moving, &from, &serving, copy, now) {
+                match self.switch_log_dir(moving, &from, &serving, copy, now) {
                     Ok(new_log) => {
                         serving.durable_start = new_log.log_start();
                         serving.log = new_log;
                         serving.mirrored.finished_in = None;
-                        (Phase::Serving(serving), Ok(Finish::Done))
+                        (Phase::Serving(serving), Ok(FinishOutcome::Done))
                     }
-                    Err(Stuck::Here(error)) => (Phase::Serving(serving), Err(error)),
-                    Err(Stuck::Between(error)) => (Phase::offline(&error.to_string()), Err(error)),
+                    Err(SwitchError::NotMoved(error)) => (Phase::Serving(serving), Err(error)),
+                    Err(SwitchError::InBothLogDirs(error)) => {
+                        (Phase::offline(&error.to_string()), Err(error))
+                    }
                 }
             }
             // There is nothing to copy.
-            closed => (closed, Ok(Finish::Done)),
+            closed => (closed, Ok(FinishOutcome::Done)),
         };
         let state = &mut *self.state.lock();
         match &outcome {
@@ -145,8 +147,8 @@ impl Partition {
                 if state.is_moved_by(moving) {
                     state.task = None;
                 }
-                state.compacting.log_replaced();
-                self.facts.note(Fact::ReplicaMoved {
+                state.compaction.log_replaced();
+                self.events.record(NodeEvent::ReplicaMoved {
                     replica: self.replica_in(moving.to()),
                     from: from.path().to_owned(),
                 });
@@ -157,15 +159,15 @@ impl Partition {
                 if state.moving().is_some_and(|next| Arc::ptr_eq(next.to(), &from)) {
                     state.task = None;
                 }
-                self.folder.store(from);
+                self.log_dir.store(from);
             }
         }
-        self.put_back(state, next, out);
+        self.return_to_service(state, next, out);
         outcome
     }
 
     /// Returns the log to service after a move's final step. The metadata may have changed meanwhile.
-    fn put_back(self: &Arc<Self>, state: &mut State, mut next: Phase, out: &mut Outbox) {
+    fn return_to_service(self: &Arc<Self>, state: &mut State, mut next: Phase, out: &mut Outbox) {
         let durability = state.durability();
         let State { phase, image, config, waiters, .. } = state;
         match &mut next {
@@ -173,7 +175,7 @@ impl Partition {
                 let before = serving.high_watermark();
                 serving.log.set_config(self.log_config(config));
                 serving.log.set_has_other_replicas(image.replicas.len() > 1);
-                if !leads_on(&mut serving.role, self.me, image, config, durability) {
+                if !update_leader(&mut serving.role, self.me, image, config, durability) {
                     serving.role =
                         role_of(self.me, image, config, durability, &mut serving.log, before);
                 }
@@ -184,39 +186,39 @@ impl Partition {
                 }
                 // The log directory may have removed the partition from its dirty list meanwhile, or never listed it.
                 serving.sync = SyncState::default();
-                self.list_if_dirty(serving);
+                self.queue_sync_if_dirty(serving);
                 match serving.role.leader() {
                     Some(_) => {
-                        waiters.put_back(before, serving.high_watermark(), out);
+                        waiters.wake_after_move(before, serving.high_watermark(), out);
                         // The ISR may have changed, and a deadline may have passed.
-                        waiters.in_sync_changed(out);
+                        waiters.isr_changed(out);
                     }
                     None => waiters.wake_all(out),
                 }
             }
             Phase::Offline(_) => waiters.wake_all(out),
-            _ => waiters.opened(out),
+            _ => waiters.wake_openers(out),
         }
         // The role may be a new one, which has to learn of the other replicas again.
         waiters.followers.notify(Urgency::Now, out);
         waiters.wake_deleters(out);
         self.notify_fetcher();
-        self.enter(phase, next);
+        self.transition_to(phase, next);
     }
 
     /// Copies the rest, makes the copy the replica, and deletes the log in the old log directory. All of it is durable
     /// on return.
-    fn change_folder(
+    fn switch_log_dir(
         &self,
         moving: &Move,
-        from: &Folder,
-        serving: &Serving,
-        copy: &mut Copy,
+        from: &BrokerLogDir,
+        serving: &OpenLog,
+        copy: &mut FutureReplica,
         now: Now,
-    ) -> Result<Log, Stuck> {
-        copy_rest(moving, serving, copy, now).map_err(Stuck::Here)?;
+    ) -> Result<Log, SwitchError> {
+        copy_rest(moving, serving, copy, now).map_err(SwitchError::NotMoved)?;
         let identity = self.identity();
-        let (from, to) = (from.log_folder(), moving.to().log_folder());
+        let (from, to) = (from.storage(), moving.to().storage());
         let future = match copy.take() {
             Some(future) => future,
             // The partition stays open, because a leader must remember the followers that it has asked to add.
@@ -225,31 +227,31 @@ impl Partition {
                 && !to.expects_log(&identity)
                 && [from, to].iter().all(|one| matches!(one.has_log(&identity), Ok(false))) =>
             {
-                return open_empty(to, &serving.log, now).map_err(Stuck::Here);
+                return open_empty(to, &serving.log, now).map_err(SwitchError::NotMoved);
             }
             None => {
                 let config = Arc::clone(serving.log.config());
                 let start = serving.log.log_end().next();
-                to.create_future(&identity, moving.unique(), start, config, now.wall_ms)
-                    .map_err(|error| Stuck::Here(error.into()))?
+                to.create_future(&identity, moving.unique_id(), start, config, now.wall_ms)
+                    .map_err(|error| SwitchError::NotMoved(error.into()))?
             }
         };
         let new_log = to
             .promote_future(future, &serving.log, serving.high_watermark(), now.wall_ms)
-            .map_err(|error| Stuck::Here(error.into()))?;
-        if let Err(error) = from.hand_over(&identity, moving.unique()) {
+            .map_err(|error| SwitchError::NotMoved(error.into()))?;
+        if let Err(error) = from.hand_over(&identity, moving.unique_id()) {
             // If both are there the old one must stay in use, because the metadata names it. If the old one
             // is gone, though not durably, the new one may be all there is.
             let is_here = from.has_log(&identity).unwrap_or(false);
-            let goes_back = is_here && to.delete_log(&identity, moving.unique()).is_ok();
-            let stuck = if goes_back { Stuck::Here } else { Stuck::Between };
+            let goes_back = is_here && to.delete_log(&identity, moving.unique_id()).is_ok();
+            let stuck = if goes_back { SwitchError::NotMoved } else { SwitchError::InBothLogDirs };
             return Err(stuck(error.into()));
         }
         Ok(new_log)
     }
 
     /// A move has failed: the replica stays where it is.
-    pub(crate) fn give_up_move(self: &Arc<Self>, moving: &Arc<Move>) {
+    pub(crate) fn abort_move(self: &Arc<Self>, moving: &Arc<Move>) {
         let mut state = self.state.lock();
         if state.is_moved_by(moving) {
             self.end_move(&mut state, None);
@@ -260,7 +262,7 @@ impl Partition {
     pub(super) fn end_move(self: &Arc<Self>, state: &mut State, next: Option<Arc<Move>>) {
         state.task = next.map(LongTask::Move);
         if let Phase::Serving(serving) = &mut state.phase {
-            self.end_hold(serving);
+            self.resume_syncs(serving);
         }
     }
 
@@ -281,22 +283,22 @@ impl Partition {
     }
 
     /// Identifies the replica in the given log directory, for events.
-    pub(crate) fn replica_in(&self, folder: &Folder) -> Replica {
+    pub(crate) fn replica_in(&self, log_dir: &BrokerLogDir) -> Replica {
         Replica {
             topic: Arc::clone(&self.name),
             partition: self.id.partition,
-            folder: folder.path().to_owned(),
+            folder: log_dir.path().to_owned(),
         }
     }
 }
 
 /// Why a replica has not changed its log directory.
-enum Stuck {
+enum SwitchError {
     /// The replica is still in its old log directory.
-    Here(MoveError),
+    NotMoved(MoveError),
     /// The replica is in both log directories, or will be after a crash, and the old copy cannot be reliably told from
     /// the new one.
-    Between(MoveError),
+    InBothLogDirs(MoveError),
 }
 
 impl State {
@@ -313,7 +315,7 @@ impl State {
 }
 
 /// Opens a log without files in another folder.
-fn open_empty(to: &LogFolder, old: &Log, now: Now) -> Result<Log, MoveError> {
+fn open_empty(to: &LogDir, old: &Log, now: Now) -> Result<Log, MoveError> {
     let mut log = to.open_log(old.identity().clone(), Arc::clone(old.config()), now.wall_ms)?;
     if let Some(epoch) = old.latest_epoch() {
         log.begin_leadership(epoch)?;
@@ -321,9 +323,14 @@ fn open_empty(to: &LogFolder, old: &Log, now: Now) -> Result<Log, MoveError> {
     Ok(log)
 }
 
-fn copy_rest(moving: &Move, serving: &Serving, copy: &mut Copy, now: Now) -> Result<(), MoveError> {
-    while let Some(piece) = copy.fetch(&serving.log, serving.tier.is_some())? {
-        moving.follow(copy, piece, now)?;
+fn copy_rest(
+    moving: &Move,
+    serving: &OpenLog,
+    copy: &mut FutureReplica,
+    now: Now,
+) -> Result<(), MoveError> {
+    while let Some(chunk) = copy.fetch(&serving.log, serving.tier.is_some())? {
+        moving.apply_chunk(copy, chunk, now)?;
     }
     Ok(())
 }

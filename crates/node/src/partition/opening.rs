@@ -5,12 +5,12 @@
 //! without files is opened by the first request for it, because there is nothing to read.
 
 use super::lifecycle::role_of;
-use super::phase::{Phase, Serving};
-use super::{FOLDER_FAILED, Partition, PartitionError, State};
-use crate::facts::{Fact, Replica};
+use super::phase::{OpenLog, Phase};
+use super::{LOG_DIR_FAILED, Partition, PartitionError, State};
+use crate::events::{NodeEvent, Replica};
 use crate::outbox::{Outbox, Pool};
 use crate::settings::log_config;
-use crate::shell::Due;
+use crate::shell::Timer;
 use headwater_log::{DiskError, Log, LogConfig, LogIdentity, OpenError};
 use headwater_metadata::config::TopicConfig;
 use headwater_types::{Now, Ticket};
@@ -19,7 +19,7 @@ use std::sync::atomic::Ordering;
 
 impl Partition {
     /// Queues a task that opens the log if it has files, and does not wait for it.
-    pub(crate) fn open_soon(self: &Arc<Self>, now: Now, out: &mut Outbox) {
+    pub(crate) fn open_in_background(self: &Arc<Self>, now: Now, out: &mut Outbox) {
         self.begin_opening(&mut self.state.lock(), now, out);
     }
 
@@ -43,7 +43,7 @@ impl Partition {
     ) -> bool {
         let mut state = self.state.lock();
         // If another broker leads, redirect the client at once.
-        if !state.phase.needs_opening() || state.followed(self.me).is_some() {
+        if !state.phase.needs_opening() || state.followed_leader(self.me).is_some() {
             return false;
         }
         self.begin_opening(&mut state, now, out);
@@ -54,7 +54,7 @@ impl Partition {
     /// Asks for a task that opens the log, if it has files and no task is opening them.
     pub(super) fn begin_opening(self: &Arc<Self>, state: &mut State, now: Now, out: &mut Outbox) {
         if matches!(state.phase, Phase::Closed { has_files: true }) {
-            self.enter(&mut state.phase, Phase::Opening);
+            self.transition_to(&mut state.phase, Phase::Opening);
             let partition = Arc::clone(self);
             let task = Box::new(move |out: &mut Outbox| partition.open_files(now, out));
             out.run_task(Pool::Open, task);
@@ -62,24 +62,23 @@ impl Partition {
     }
 
     /// Opens the log on this thread, however long it takes. Does nothing unless the log is closed.
-    pub(crate) fn open_here(self: &Arc<Self>, now: Now, out: &mut Outbox) {
+    pub(crate) fn open_blocking(self: &Arc<Self>, now: Now, out: &mut Outbox) {
         {
             let mut state = self.state.lock();
             if !matches!(state.phase, Phase::Closed { .. }) {
                 return;
             }
-            self.enter(&mut state.phase, Phase::Opening);
+            self.transition_to(&mut state.phase, Phase::Opening);
         }
         self.open_files(now, out);
     }
 
     /// Opens the log of a partition in the phase [`Phase::Opening`].
     fn open_files(self: &Arc<Self>, now: Now, out: &mut Outbox) {
-        let _ended = EndsOpening(self);
+        let _ended = OpenGuard(self);
         let config = Arc::clone(&self.state.lock().config);
-        let folder = self.folder();
-        let opened =
-            folder.log_folder().open_log(self.identity(), self.log_config(&config), now.wall_ms);
+        let dir = self.log_dir();
+        let opened = dir.storage().open_log(self.identity(), self.log_config(&config), now.wall_ms);
         let mut state = self.state.lock();
         if let Phase::Deleted { files_in_use } = &mut state.phase {
             *files_in_use = false;
@@ -87,7 +86,7 @@ impl Partition {
             return;
         }
         let next = match opened {
-            _ if folder.has_failed() => Phase::offline(FOLDER_FAILED),
+            _ if dir.has_failed() => Phase::offline(LOG_DIR_FAILED),
             Ok(mut log) => {
                 if state.config != config {
                     log.set_config(self.log_config(&state.config));
@@ -96,7 +95,7 @@ impl Partition {
             }
             // Recovery writes a little. The next request tries it again.
             Err(OpenError::Disk(error)) if error.is_full() => {
-                self.facts.note_full(&error, folder.path(), now);
+                self.events.record_full(&error, dir.path(), now);
                 Phase::Closed { has_files: true }
             }
             Err(error) => {
@@ -104,11 +103,11 @@ impl Partition {
                 self.unusable(&state, &error)
             }
         };
-        self.enter(&mut state.phase, next);
-        state.waiters.opened(out);
+        self.transition_to(&mut state.phase, next);
+        state.waiters.wake_openers(out);
         // A log that could not be opened has to wait for the next tick.
-        if let (Phase::Serving(_), Some(leader)) = (&state.phase, state.followed(self.me)) {
-            out.schedule(Due::Replication(leader), None);
+        if let (Phase::Serving(_), Some(leader)) = (&state.phase, state.followed_leader(self.me)) {
+            out.schedule(Timer::Replication(leader), None);
         }
     }
 
@@ -117,11 +116,11 @@ impl Partition {
         if !matches!(state.phase, Phase::Closed { has_files: false }) {
             return Ok(());
         }
-        let (folder, config) = (self.folder.load(), self.log_config(&state.config));
-        match folder.log_folder().open_log(self.identity(), config, now.wall_ms) {
+        let (dir, config) = (self.log_dir.load(), self.log_config(&state.config));
+        match dir.storage().open_log(self.identity(), config, now.wall_ms) {
             Ok(log) => {
                 let next = self.serve(log, state);
-                self.enter(&mut state.phase, next);
+                self.transition_to(&mut state.phase, next);
                 Ok(())
             }
             Err(error) => {
@@ -129,11 +128,11 @@ impl Partition {
                     // Files of an earlier topic with this name must be moved away, which needs a little disk space. The
                     // next request retries.
                     OpenError::Disk(error) if error.is_full() => {
-                        self.facts.note_full(error, folder.path(), now);
+                        self.events.record_full(error, dir.path(), now);
                     }
                     _ => {
                         let next = self.unusable(state, &error);
-                        self.enter(&mut state.phase, next);
+                        self.transition_to(&mut state.phase, next);
                     }
                 }
                 Err(error.into())
@@ -143,29 +142,30 @@ impl Partition {
 
     fn serve(&self, mut log: Log, state: &State) -> Phase {
         log.set_has_other_replicas(state.image.replicas.len() > 1);
-        self.note_damage(&log);
+        self.report_damage(&log);
         if let Some(recovered) = log.recovered() {
-            self.facts.note(Fact::LogRecovered { replica: self.replica(), recovered });
+            self.events.record(NodeEvent::LogRecovered { replica: self.replica(), recovered });
         }
-        let known = self.folder.load().log_folder().high_watermark(log.identity());
+        let known = self.log_dir.load().storage().high_watermark(log.identity());
         let role =
             role_of(self.me, &state.image, &state.config, state.durability(), &mut log, known);
-        let mut serving = Box::new(Serving::new(log, role));
+        let mut serving = Box::new(OpenLog::new(log, role));
         self.resume_tier(&mut serving, &state.config);
         Phase::Serving(serving)
     }
 
     fn unusable(&self, state: &State, error: &OpenError) -> Phase {
         if let OpenError::Disk(error) = error {
-            self.disk_failed(&state.image, error);
+            self.handle_disk_error(&state.image, error);
         }
         let problem = error.to_string();
-        self.facts.note(Fact::LogUnusable { replica: self.replica(), problem: problem.clone() });
+        self.events
+            .record(NodeEvent::LogUnusable { replica: self.replica(), problem: problem.clone() });
         Phase::offline(&problem)
     }
 
     pub(crate) fn replica(&self) -> Replica {
-        self.replica_in(&self.folder.load())
+        self.replica_in(&self.log_dir.load())
     }
 
     pub(super) fn log_config(&self, config: &TopicConfig) -> Arc<LogConfig> {
@@ -182,9 +182,9 @@ impl Partition {
 
     /// Bytes of the segments in its directory, for a log that is not open.
     pub(super) fn bytes_in_files(&self) -> Result<u64, DiskError> {
-        let held_in = self.folder.load();
-        let folder = held_in.path().join(self.identity().folder_name());
-        match held_in.disk().list(&folder) {
+        let held_in = self.log_dir.load();
+        let dir = held_in.path().join(self.identity().dir_name());
+        match held_in.disk().list(&dir) {
             Ok(entries) => {
                 let logs = entries.iter().filter(|entry| entry.name.ends_with(".log"));
                 Ok(logs.map(|entry| entry.length).sum())
@@ -197,9 +197,9 @@ impl Partition {
 
 /// Takes a partition out of service if the task that opens its log panics, so that no request waits for
 /// that task for ever.
-pub(super) struct EndsOpening<'a>(pub &'a Partition);
+pub(super) struct OpenGuard<'a>(pub &'a Partition);
 
-impl Drop for EndsOpening<'_> {
+impl Drop for OpenGuard<'_> {
     fn drop(&mut self) {
         // Without a panic, leave the phase alone, because another task may have begun to open the log since.
         if !std::thread::panicking() {
@@ -207,7 +207,7 @@ impl Drop for EndsOpening<'_> {
         }
         let phase = &mut self.0.state.lock().phase;
         if matches!(phase, Phase::Opening) {
-            self.0.enter(phase, Phase::offline("opening its log has failed by a bug"));
+            self.0.transition_to(phase, Phase::offline("opening its log has failed by a bug"));
         }
     }
 }

@@ -104,7 +104,7 @@ impl Chunk {
 
 impl Partition {
     /// Tracks the chunks that an append of `bytes` bytes has filled.
-    pub(super) fn note_cached(
+    pub(super) fn record_cached(
         self: &Arc<Self>,
         state: &State,
         bytes: usize,

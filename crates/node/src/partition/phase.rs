@@ -9,11 +9,11 @@
 //! `Opening` and is closed again. Only a serving partition has a log, a role and a sync state.
 
 use super::full_disk::FullDisk;
-use super::mirroring::Mirrored;
+use super::mirroring::MirrorLeaderState;
 use super::syncing::SyncState;
-use super::tiering::Tiered;
-use super::{Ends, PartitionError, Turn};
-use crate::moves::Move;
+use super::tiering::TierState;
+use super::{CompactionId, LogOffsets, PartitionError};
+use crate::storage::moves::Move;
 use headwater_log::Log;
 use headwater_replication::{RemovedMarkers, Role};
 use headwater_types::{EndOffset, Offset};
@@ -27,7 +27,7 @@ pub(super) enum Phase {
     },
     /// A task has the files: it opens, moves or discards them.
     Opening,
-    Serving(Box<Serving>),
+    Serving(Box<OpenLog>),
     /// Out of service until the broker restarts, for this reason.
     Offline(Arc<str>),
     /// The topic was deleted.
@@ -51,7 +51,7 @@ impl Phase {
     ///
     /// # Errors
     /// The partition is in another phase, which the error names.
-    pub fn serving(&mut self) -> Result<&mut Serving, PartitionError> {
+    pub fn serving(&mut self) -> Result<&mut OpenLog, PartitionError> {
         match self {
             Self::Serving(serving) => Ok(serving),
             Self::Closed { .. } | Self::Opening => Err(PartitionError::Opening),
@@ -62,7 +62,7 @@ impl Phase {
 }
 
 /// An open log and its associated state.
-pub(super) struct Serving {
+pub(super) struct OpenLog {
     pub log: Log,
     pub role: Role,
     pub sync: SyncState,
@@ -70,12 +70,12 @@ pub(super) struct Serving {
     /// The log starts here or later after a power cut.
     pub durable_start: Offset,
     pub removed_markers: RemovedMarkers,
-    pub mirrored: Mirrored,
+    pub mirrored: MirrorLeaderState,
     /// `None` unless the topic is tiered.
-    pub tier: Option<Box<Tiered>>,
+    pub tier: Option<Box<TierState>>,
 }
 
-impl Serving {
+impl OpenLog {
     pub fn new(log: Log, role: Role) -> Self {
         let removed_markers = RemovedMarkers { end: log.log_end(), count: 0 };
         Self {
@@ -85,20 +85,20 @@ impl Serving {
             role,
             sync: SyncState::default(),
             full_disk: FullDisk::default(),
-            mirrored: Mirrored::default(),
+            mirrored: MirrorLeaderState::default(),
             tier: None,
         }
     }
 
     /// The start and end offsets that clients see.
-    pub fn ends(&self) -> Ends {
-        Ends { log_start: self.log_start(), ..self.local_ends() }
+    pub fn offsets(&self) -> LogOffsets {
+        LogOffsets { log_start: self.log_start(), ..self.local_offsets() }
     }
 
     /// The local log's start and end offsets, which replicas see.
-    pub fn local_ends(&self) -> Ends {
+    pub fn local_offsets(&self) -> LogOffsets {
         let high_watermark = self.high_watermark();
-        Ends {
+        LogOffsets {
             log_start: self.log.log_start(),
             log_end: self.log.log_end(),
             high_watermark,
@@ -115,5 +115,5 @@ impl Serving {
 /// its next step. Retention skips a log that is being compacted. Opening the files is a phase instead.
 pub(super) enum LongTask {
     Move(Arc<Move>),
-    Compaction(Turn),
+    Compaction(CompactionId),
 }

@@ -1,9 +1,9 @@
 //! Consumer reads, and direct access to the leader's log.
 
-use super::phase::{Phase, Serving};
-use super::tiering::Tiered;
+use super::phase::{OpenLog, Phase};
+use super::tiering::TierState;
 use super::waiters::Waiters;
-use super::{Ends, Partition, PartitionError, State, check_epoch, leading};
+use super::{LogOffsets, Partition, PartitionError, State, check_epoch, leading};
 use headwater_log::{AbortedTransaction, Log, Read, ReadError, ReadLimit};
 use headwater_metadata::config::Mirroring;
 use headwater_replication::EpochEnd;
@@ -64,10 +64,10 @@ impl Partition {
         let read = self.read_from(&mut state, request, now);
         // A read before the damage succeeds, but may still have detected it.
         if let Phase::Serving(serving) = &state.phase {
-            self.note_damage(&serving.log);
+            self.report_damage(&serving.log);
         }
         if let Err(PartitionError::Read(ReadError::Disk(error))) = &read {
-            self.disk_failed(&state.image, error);
+            self.handle_disk_error(&state.image, error);
         }
         match read {
             // The consumer retries, and another replica leads soon.
@@ -84,7 +84,7 @@ impl Partition {
                 Err(PartitionError::NotLeader)
             }
             Err(PartitionError::Read(ReadError::OutOfRange { offset, start, .. }))
-                if offset >= start && self.may_be_replaced_in(&mut state, now) =>
+                if offset >= start && self.may_be_stale_leader_locked(&mut state, now) =>
             {
                 Err(PartitionError::NotLeader)
             }
@@ -113,8 +113,13 @@ impl Partition {
     ///
     /// # Errors
     /// When this broker does not lead it in that epoch, or it cannot be opened.
-    pub fn ends(&self, current_epoch: LeaderEpoch, now: Now) -> Result<Ends, PartitionError> {
-        self.with_log(current_epoch, now, |log| log.ends)
+    #[doc(alias = "ends")]
+    pub fn offsets(
+        &self,
+        current_epoch: LeaderEpoch,
+        now: Now,
+    ) -> Result<LogOffsets, PartitionError> {
+        self.with_log(current_epoch, now, |log| log.offsets)
     }
 
     /// Calls `f` with a view of the leader's log.
@@ -136,17 +141,17 @@ impl Partition {
         let leader = check_epoch(serving.role.leader(), current_epoch)?;
         let epoch = leader.epoch();
         let is_end_unknown = leader.lags_behind_its_start();
-        let ends = serving.ends();
+        let offsets = serving.offsets();
         let (log, tier) = (&mut serving.log, serving.tier.as_deref());
-        Ok(f(LogView { log, ends, epoch, is_end_unknown, is_read_only, tier, waiters }))
+        Ok(f(LogView { log, offsets, epoch, is_end_unknown, is_read_only, tier, waiters }))
     }
 }
 
-impl Serving {
+impl OpenLog {
     /// Reads committed records for a consumer.
     pub(super) fn read(&self, request: &ReadRequest) -> Result<PartitionRead, PartitionError> {
         self.check_restored()?;
-        let ends = self.ends();
+        let offsets = self.offsets();
         if self.log.latest_epoch().is_some_and(|latest| latest < request.last_fetched_epoch) {
             // As in Kafka: the consumer's position does not belong to this log.
             return Err(leading::out_of_range(&self.log, request.offset).into());
@@ -154,16 +159,16 @@ impl Serving {
         let Ok(divergence) = self.divergence(request) else {
             // Only the leader gets the manifest.
             self.role.leader().ok_or(PartitionError::NotLeader)?;
-            return Ok(ends.without_records(request.offset));
+            return Ok(offsets.without_records(request.offset));
         };
-        let mut read = PartitionRead { divergence, ..ends.without_records(request.offset) };
+        let mut read = PartitionRead { divergence, ..offsets.without_records(request.offset) };
         if read.divergence.is_some() {
             self.log.check_epoch_end(request.last_fetched_epoch)?;
             return Ok(read);
         }
         let upper = match request.isolation {
-            Isolation::ReadUncommitted => ends.high_watermark,
-            Isolation::ReadCommitted => ends.last_stable,
+            Isolation::ReadUncommitted => offsets.high_watermark,
+            Isolation::ReadCommitted => offsets.last_stable,
         };
         let mut from = request.offset;
         if let Some(tier) = &self.tier {
@@ -186,7 +191,7 @@ impl Serving {
     }
 }
 
-impl Ends {
+impl LogOffsets {
     /// An empty read result at an offset.
     pub(super) fn without_records(self, offset: Offset) -> PartitionRead {
         PartitionRead {
@@ -210,13 +215,13 @@ pub struct LogView<'a> {
     /// The log.
     pub log: &'a mut Log,
     /// Its start and end offsets.
-    pub ends: Ends,
+    pub offsets: LogOffsets,
     /// The epoch in which this broker leads it.
     pub epoch: LeaderEpoch,
     /// Whether an earlier leader may have reported a higher end offset than this one can yet (KIP-207).
     pub is_end_unknown: bool,
     /// Whether a mirror copies it. Then its epochs are the source's, and `epoch` has not begun in it.
     pub(crate) is_read_only: bool,
-    pub(super) tier: Option<&'a Tiered>,
+    pub(super) tier: Option<&'a TierState>,
     pub(super) waiters: &'a mut Waiters,
 }

@@ -1,11 +1,11 @@
 //! Answers clients from both tiers. Nothing here waits for the store: a read comes back empty, and a search says that it is
 //! pending.
 
-use super::phase::{Phase, Serving};
-use super::tiering::Tiered;
+use super::phase::{OpenLog, Phase};
+use super::tiering::TierState;
 use super::{Isolation, LogView, Partition, PartitionError, PartitionRead, ReadRequest, epoch_end};
 use crate::outbox::Outbox;
-use crate::remote_tier::{RemoteLookup, RemoteRead};
+use crate::storage::remote_tier::{RemoteLookup, RemoteRead};
 use headwater_log::{AbortedTransaction, Log, Read, ReadError, ReadSlice, TimestampedOffset};
 use headwater_replication::EpochEnd;
 use headwater_tier::internal::{Error, Manifest};
@@ -69,12 +69,12 @@ impl Partition {
     }
 }
 
-impl Serving {
+impl OpenLog {
     /// Does the tier-specific part of a read. `read` has no records on entry. Returns the offset at which to read the
     /// local log, if that is needed.
     pub(super) fn read_tiered(
         &self,
-        tier: &Tiered,
+        tier: &TierState,
         request: &ReadRequest,
         upper: EndOffset,
         read: &mut PartitionRead,
@@ -99,7 +99,7 @@ impl Serving {
             match remote.read(manifest, offset, upper, bytes_max, at_least_one, None) {
                 RemoteLookup::Ready(found) => found,
                 RemoteLookup::Pending => return Ok(None),
-                RemoteLookup::Failed(error) => return Err(failed(error)),
+                RemoteLookup::Failed(error) => return Err(store_error(error)),
             };
         let Some(first) = bytes.first_chunk::<8>().map(|base| Offset(i64::from_be_bytes(*base)))
         else {
@@ -138,7 +138,7 @@ impl Serving {
     }
 }
 
-impl Tiered {
+impl TierState {
     /// The end of an epoch that the local log has dropped along with its uploaded records. `None` if the local log's
     /// result applies.
     fn epoch_end(&self, log: &Log, epoch: LeaderEpoch) -> Result<Option<EpochEnd>, NoManifest> {
@@ -191,7 +191,7 @@ impl LogView<'_> {
         self.log.epoch_of(offset).or_else(uploaded).unwrap_or(LeaderEpoch::NONE)
     }
 
-    /// See [`Tiered::epoch_end`].
+    /// See [`TierState::epoch_end`].
     pub(crate) fn uploaded_epoch_end(
         &self,
         epoch: LeaderEpoch,
@@ -256,13 +256,13 @@ impl LogView<'_> {
                 TimestampedOffset { offset, timestamp, leader_epoch }
             })),
             RemoteLookup::Pending => Err(SearchError::Pending),
-            RemoteLookup::Failed(error) => Err(SearchError::Failed(failed(error))),
+            RemoteLookup::Failed(error) => Err(SearchError::Failed(store_error(error))),
         }
     }
 }
 
 /// Converts a store error into a retriable one. Reporting it as a disk error would fail the log directory.
-fn failed(error: Error) -> PartitionError {
+fn store_error(error: Error) -> PartitionError {
     PartitionError::Offline(Arc::from(error.message))
 }
 

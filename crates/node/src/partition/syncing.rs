@@ -1,9 +1,9 @@
 //! A partition's part in the syncs of its log directory: see [`crate::folder`].
 
-use super::phase::{LongTask, Phase, Serving};
+use super::phase::{LongTask, OpenLog, Phase};
 use super::{Partition, State};
-use crate::folder::Folder;
 use crate::outbox::Outbox;
+use crate::storage::log_dir::BrokerLogDir;
 use headwater_log::{DiskError, SyncPlan};
 use headwater_replication::Role;
 use std::sync::Arc;
@@ -14,46 +14,48 @@ pub(super) enum SyncState {
     /// No sync covers it.
     Idle {
         /// Whether the log directory has listed it for the next sync.
-        is_listed: bool,
+        is_queued: bool,
     },
     /// A sync is in flight, and covers the writes from before it began.
-    UnderWay {
+    InFlight {
         /// Whether the log directory has listed it for the sync after this one.
-        is_listed: bool,
+        is_queued: bool,
     },
     /// No sync begins, because a move is about to end.
-    Held {
+    Paused {
         /// Whether the move waits for the end of a sync that had begun before.
-        is_under_way: bool,
+        is_in_flight: bool,
     },
 }
 
 impl Default for SyncState {
     fn default() -> Self {
-        Self::Idle { is_listed: false }
+        Self::Idle { is_queued: false }
     }
 }
 
 impl SyncState {
     /// Whether a sync is in flight.
-    pub fn is_under_way(self) -> bool {
-        matches!(self, Self::UnderWay { .. } | Self::Held { is_under_way: true })
+    pub fn is_in_flight(self) -> bool {
+        matches!(self, Self::InFlight { .. } | Self::Paused { is_in_flight: true })
     }
 
     /// The log directory has taken the partition off its dirty list, and may have begun to sync it.
-    fn taken_off_list(&mut self, has_begun: bool) {
+    fn mark_dequeued(&mut self, has_begun: bool) {
         *self = match *self {
-            Self::Idle { .. } if !has_begun => Self::Idle { is_listed: false },
-            Self::Idle { .. } | Self::UnderWay { .. } => Self::UnderWay { is_listed: false },
-            held @ Self::Held { .. } => held,
+            Self::Idle { .. } if !has_begun => Self::Idle { is_queued: false },
+            Self::Idle { .. } | Self::InFlight { .. } => Self::InFlight { is_queued: false },
+            held @ Self::Paused { .. } => held,
         }
     }
 
     /// A sync that covers the log has ended.
     fn end(&mut self) {
         *self = match *self {
-            Self::Idle { is_listed } | Self::UnderWay { is_listed } => Self::Idle { is_listed },
-            Self::Held { .. } => Self::Held { is_under_way: false },
+            Self::Idle { is_queued: is_listed } | Self::InFlight { is_queued: is_listed } => {
+                Self::Idle { is_queued: is_listed }
+            }
+            Self::Paused { .. } => Self::Paused { is_in_flight: false },
         }
     }
 }
@@ -61,9 +63,9 @@ impl SyncState {
 impl Partition {
     /// The partition's plan for the next sync of a log directory. `None` if nothing is dirty, or if the partition has
     /// moved to another log directory since it was listed.
-    pub(crate) fn begin_sync(&self, folder: &Folder, out: &mut Outbox) -> Option<SyncPlan> {
+    pub(crate) fn begin_sync(&self, log_dir: &BrokerLogDir, out: &mut Outbox) -> Option<SyncPlan> {
         let state = &mut *self.state.lock();
-        if !self.is_held_in(folder) {
+        if !self.is_in_log_dir(log_dir) {
             return None;
         }
         let Phase::Serving(serving) = &mut state.phase else { return None };
@@ -76,9 +78,9 @@ impl Partition {
         let plan = match serving.sync {
             SyncState::Idle { .. } => serving.log.begin_sync(),
             // The end of the sync, or of the move, lists it again.
-            SyncState::UnderWay { .. } | SyncState::Held { .. } => None,
+            SyncState::InFlight { .. } | SyncState::Paused { .. } => None,
         };
-        serving.sync.taken_off_list(plan.is_some());
+        serving.sync.mark_dequeued(plan.is_some());
         plan
     }
 
@@ -107,14 +109,15 @@ impl Partition {
                 match &mut serving.role {
                     Role::Leader(leader) => {
                         if let Some(high_watermark) = leader.synced(durable_end) {
-                            waiters.moved(high_watermark, out);
+                            waiters.high_watermark_moved(high_watermark, out);
                         }
                     }
                     Role::Follower(_) => self.notify_fetcher(),
                     Role::Unassigned { .. } => {}
                 }
-                self.list_if_dirty(serving);
-                if let (SyncState::Held { .. }, Some(LongTask::Move(moving))) = (serving.sync, task)
+                self.queue_sync_if_dirty(serving);
+                if let (SyncState::Paused { .. }, Some(LongTask::Move(moving))) =
+                    (serving.sync, task)
                 {
                     moving.queue(out);
                 }
@@ -124,29 +127,30 @@ impl Partition {
     }
 
     /// Lists a log for its log directory's next sync if it has unsynced data.
-    pub(super) fn list_if_dirty(self: &Arc<Self>, serving: &mut Serving) {
+    pub(super) fn queue_sync_if_dirty(self: &Arc<Self>, serving: &mut OpenLog) {
         if serving.log.is_dirty() {
-            self.list(serving);
+            self.mark_dirty(serving);
         }
     }
 
     /// Lists a log for its log directory's next sync, unless it is listed already.
-    pub(super) fn list(self: &Arc<Self>, serving: &mut Serving) {
-        if let SyncState::Idle { is_listed } | SyncState::UnderWay { is_listed } = &mut serving.sync
+    pub(super) fn mark_dirty(self: &Arc<Self>, serving: &mut OpenLog) {
+        if let SyncState::Idle { is_queued: is_listed }
+        | SyncState::InFlight { is_queued: is_listed } = &mut serving.sync
             && !std::mem::replace(is_listed, true)
         {
-            self.folder.load().mark_dirty(Arc::clone(self));
+            self.log_dir.load().mark_dirty(Arc::clone(self));
         }
     }
 
     /// Lets syncs begin again after a move was called off.
-    pub(super) fn end_hold(self: &Arc<Self>, serving: &mut Serving) {
-        if let SyncState::Held { is_under_way } = serving.sync {
-            serving.sync = match is_under_way {
-                true => SyncState::UnderWay { is_listed: false },
+    pub(super) fn resume_syncs(self: &Arc<Self>, serving: &mut OpenLog) {
+        if let SyncState::Paused { is_in_flight } = serving.sync {
+            serving.sync = match is_in_flight {
+                true => SyncState::InFlight { is_queued: false },
                 false => SyncState::default(),
             };
-            self.list_if_dirty(serving);
+            self.queue_sync_if_dirty(serving);
         }
     }
 }

@@ -3,21 +3,21 @@
 //! A tiered partition has two start offsets. The log has the local one, and replicas know no other. Clients see the
 //! manifest's. Only the leader has the manifest, once its uploader has run its first step.
 
-use super::phase::Serving;
-use super::{NotFollowed, Partition, PartitionError};
-use crate::remote_tier::{RemoteLookup, TierSlot};
+use super::phase::OpenLog;
+use super::{FollowError, Partition, PartitionError};
+use crate::storage::remote_tier::{RemoteLookup, TierSlot};
 use bytes::Bytes;
 use headwater_log::Log;
 use headwater_metadata::config::TopicConfig;
 use headwater_replication::Leader;
-use headwater_tier::internal::{Manifest, Place};
+use headwater_tier::internal::{Manifest, RemoteLocation};
 use headwater_types::{EndOffset, LeaderEpoch, Now, Offset, TopicPartition};
 use std::sync::Arc;
 
 /// A replica's in-memory tier state. It is valid for one tier id and one leader epoch.
-pub(super) struct Tiered {
+pub(super) struct TierState {
     pub slot: Arc<TierSlot>,
-    pub place: Place,
+    pub location: RemoteLocation,
     /// The epoch in which this broker leads.
     pub leader_epoch: Option<LeaderEpoch>,
     /// Whether the metadata says that the store has a segment of this partition.
@@ -25,10 +25,10 @@ pub(super) struct Tiered {
     /// The last confirmed manifest.
     pub manifest: Option<Arc<Manifest>>,
     /// The records before it are to be deleted from both tiers.
-    pub wanted_start: Offset,
+    pub requested_start: Offset,
 }
 
-impl Tiered {
+impl TierState {
     /// The log start offset that clients see, if it is known.
     pub fn start(&self, log: &Log) -> Option<Offset> {
         match &self.manifest {
@@ -47,10 +47,10 @@ impl Tiered {
     }
 
     /// Asks the uploader to delete the records before an offset.
-    pub fn want_start(&mut self, start: Offset, partition: TopicPartition) {
-        if start > self.wanted_start {
-            self.wanted_start = start;
-            self.slot.attend(partition);
+    pub fn request_start(&mut self, start: Offset, partition: TopicPartition) {
+        if start > self.requested_start {
+            self.requested_start = start;
+            self.slot.wake_uploader(partition);
         }
     }
 
@@ -61,14 +61,14 @@ impl Tiered {
     pub fn replica_start(
         &self,
         leaders_start: Offset,
-    ) -> Result<(Offset, Option<Bytes>), NotFollowed> {
+    ) -> Result<(Offset, Option<Bytes>), FollowError> {
         let Some(remote) = self.slot.remote().filter(|_| self.has_uploads) else {
             return Ok((leaders_start, None));
         };
-        match remote.replica_start(&self.place, leaders_start) {
+        match remote.replica_start(&self.location, leaders_start) {
             RemoteLookup::Ready(start) => Ok(start),
-            RemoteLookup::Pending => Err(NotFollowed::AwaitsSnapshot),
-            RemoteLookup::Failed(error) => Err(NotFollowed::NoSnapshot(error)),
+            RemoteLookup::Pending => Err(FollowError::AwaitsSnapshot),
+            RemoteLookup::Failed(error) => Err(FollowError::NoSnapshot(error)),
         }
     }
 
@@ -85,19 +85,19 @@ impl Tiered {
 impl Partition {
     /// Call this when the role or the config may have changed. Returns whether the tier state was created, reset or
     /// removed.
-    pub(super) fn follow_tier(&self, serving: &mut Serving, config: &TopicConfig) -> bool {
+    pub(super) fn update_tier(&self, serving: &mut OpenLog, config: &TopicConfig) -> bool {
         let Some(topic) = &config.tier else { return serving.tier.take().is_some() };
         let leader_epoch = serving.role.leader().map(Leader::epoch);
         let has_uploads = topic.uploaded.contains(&self.id.partition.0);
         if let Some(tier) = &mut serving.tier
-            && (tier.place.tier_id, tier.leader_epoch) == (topic.tier_id, leader_epoch)
+            && (tier.location.tier_id, tier.leader_epoch) == (topic.tier_id, leader_epoch)
         {
             tier.has_uploads = has_uploads;
             return false;
         }
-        serving.tier = Some(Box::new(Tiered {
+        serving.tier = Some(Box::new(TierState {
             slot: Arc::clone(&self.tier_slot),
-            place: Place {
+            location: RemoteLocation {
                 topic: Arc::clone(&self.name),
                 tier_id: topic.tier_id,
                 partition: self.id.partition,
@@ -105,21 +105,21 @@ impl Partition {
             leader_epoch,
             has_uploads,
             manifest: None,
-            wanted_start: Offset(0),
+            requested_start: Offset(0),
         }));
         true
     }
 
-    /// Like `follow_tier`, for a log that goes into service. Wakes its uploader, which may have waited for that.
-    pub(super) fn resume_tier(&self, serving: &mut Serving, config: &TopicConfig) {
-        self.follow_tier(serving, config);
+    /// Like `update_tier`, for a log that goes into service. Wakes its uploader, which may have waited for that.
+    pub(super) fn resume_tier(&self, serving: &mut OpenLog, config: &TopicConfig) {
+        self.update_tier(serving, config);
         if serving.tier.is_some() && serving.role.leader().is_some() {
-            self.tier_slot.attend(self.id);
+            self.tier_slot.wake_uploader(self.id);
         }
     }
 }
 
-impl Serving {
+impl OpenLog {
     /// The log start offset that clients see. It is 0 while unknown, so that no valid position looks out of range.
     pub fn log_start(&self) -> Offset {
         match &self.tier {

@@ -1,6 +1,6 @@
 //! A leader's part in transactions: it appends verified batches and markers.
 
-use super::{Partition, PartitionError, Phase, Promise, check_epoch};
+use super::{Partition, PartitionError, PendingAppend, Phase, check_epoch};
 use crate::outbox::Outbox;
 use headwater_log::{
     ActiveProducer, AppendError, AppendOptions, Appended, Log, Origin, TransactionEnd, Verification,
@@ -13,13 +13,13 @@ use std::sync::Arc;
 
 /// Lets a producer's batch into its transaction: see [`Verification`].
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Proof {
+pub(crate) struct VerificationGuard {
     /// The leader epoch of the verification. Another leader may have appended a marker in a later epoch.
     epoch: LeaderEpoch,
     verification: Option<Verification>,
 }
 
-impl Proof {
+impl VerificationGuard {
     /// Whether the coordinator has to confirm the transaction before the proof may be used.
     pub fn needs_coordinator(self) -> bool {
         self.verification.is_some()
@@ -31,7 +31,7 @@ pub(crate) struct TransactionalBatch {
     pub batch: ValidBatch,
     pub origin: Origin,
     /// `None` if `transaction.partition.verification.enable` is off.
-    pub proof: Option<Proof>,
+    pub guard: Option<VerificationGuard>,
     /// Whether a producer that the log does not know must begin with sequence 0 (`transaction.version` 2).
     pub begins_at_zero: bool,
 }
@@ -44,8 +44,8 @@ impl TransactionalBatch {
         now: Now,
     ) -> Result<Appended, AppendError> {
         let header = self.batch.header();
-        if let Some(proof) = self.proof {
-            log.check_verified(header, proof.verification)?;
+        if let Some(guard) = self.guard {
+            log.check_verified(header, guard.verification)?;
         }
         let (producer, first_sequence) = (header.producer_id, header.base_sequence);
         if self.begins_at_zero && first_sequence != 0 && !log.knows_producer(producer) {
@@ -73,14 +73,17 @@ impl Partition {
         &self,
         producer: Producer,
         now: Now,
-    ) -> Result<Proof, PartitionError> {
+    ) -> Result<VerificationGuard, PartitionError> {
         let state = &mut *self.state.lock();
         self.open_if_new(state, now)?;
         // The log may still know a producer of a mirror's source by this id. An unknown producer is always verified.
         let id = if state.unfinished_stop().is_some() { ProducerId::NONE } else { producer.id };
         let serving = state.phase.serving()?;
         let epoch = check_epoch(serving.role.leader(), LeaderEpoch::NONE)?.epoch();
-        Ok(Proof { epoch, verification: serving.log.begin_verification(id, producer.epoch) })
+        Ok(VerificationGuard {
+            epoch,
+            verification: serving.log.begin_verification(id, producer.epoch),
+        })
     }
 
     /// Appends a batch of a transaction. `epoch` is as for [`Partition::append_in_epoch`].
@@ -97,7 +100,7 @@ impl Partition {
     ) -> Result<Appended, PartitionError> {
         let state = &mut *self.state.lock();
         let leader = state.phase.serving().ok().and_then(|serving| serving.role.leader());
-        if leader.zip(batch.proof).is_some_and(|(leader, proof)| leader.epoch() != proof.epoch) {
+        if leader.zip(batch.guard).is_some_and(|(leader, guard)| leader.epoch() != guard.epoch) {
             return Err(PartitionError::NotLeader);
         }
         let bytes = batch.batch.size_bytes();
@@ -106,7 +109,7 @@ impl Partition {
         let appended = self.guard_sequences(state, has_sequence, |state| {
             self.write_unless_mirrored(state, epoch, write, min_in_sync, now, out)
         });
-        state.counters.produced(bytes, &appended);
+        state.counters.count_produce(bytes, &appended);
         appended
     }
 
@@ -120,7 +123,7 @@ impl Partition {
         end: TransactionEnd,
         now: Now,
         out: &mut Outbox,
-    ) -> Result<Promise, PartitionError> {
+    ) -> Result<PendingAppend, PartitionError> {
         let min_in_sync = Some(self.min_in_sync());
         let write = |log: &mut Log, epoch| log.append_marker(end, epoch, now.wall_ms);
         let appended = self.write_unless_mirrored(
@@ -131,7 +134,7 @@ impl Partition {
             now,
             out,
         )?;
-        Ok(Promise::from(&appended))
+        Ok(PendingAppend::from(&appended))
     }
 
     /// The producer whose open transaction has begun first, if this broker leads. The outer `None` says that another thread
@@ -149,19 +152,22 @@ impl Partition {
             return false;
         }
         let has_records = serving.log.has_records(offsets);
-        self.note_damage(&serving.log);
+        self.report_damage(&serving.log);
         has_records.is_ok_and(|has| !has) && serving.log.damage().is_none()
     }
 
     /// Whether a marker is committed. If not, the node's marker queue runs again once that may have changed.
     ///
     /// # Errors
-    /// As [`Partition::is_kept`].
-    pub(crate) fn watch_marker(&self, promise: Promise) -> Result<bool, PartitionError> {
-        if self.is_kept(promise)? {
+    /// As [`Partition::is_append_committed`].
+    pub(crate) fn watch_marker(
+        &self,
+        pending_append: PendingAppend,
+    ) -> Result<bool, PartitionError> {
+        if self.is_append_committed(pending_append)? {
             return Ok(true);
         }
         self.state.lock().waiters.watch_markers();
-        self.is_kept(promise)
+        self.is_append_committed(pending_append)
     }
 }

@@ -1,17 +1,18 @@
 //! The leader's log as the shell's uploader sees it. Only a confirmed manifest moves the local start.
 
 use super::lifecycle::role_of;
-use super::phase::{Phase, Serving};
-use super::tiering::Tiered;
+use super::phase::{OpenLog, Phase};
+use super::tiering::TierState;
 use super::{Partition, State};
-use crate::facts::Fact;
+use crate::events::NodeEvent;
 use crate::outbox::Outbox;
-use crate::replica_session::Urgency;
+use crate::replication::replica_session::Urgency;
 use crate::settings::retentions;
 use headwater_log::{ChangeError, Log};
 use headwater_metadata::config::TopicConfig;
 use headwater_tier::internal::{
-    Aborted, EpochStart, Error, ErrorKind, Local, LocalSegment, Manifest, Place, Source,
+    AbortedTxn, EpochStart, Error, ErrorKind, LocalSegment, LocalState, Manifest, RemoteLocation,
+    UploadSource,
 };
 use headwater_types::{EndOffset, LeaderEpoch, Now, Offset};
 use parking_lot::MutexGuard;
@@ -19,9 +20,9 @@ use std::sync::Arc;
 
 /// One leadership of a tiered partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TierLead {
+pub struct TierLeadership {
     /// Its folder in the store.
-    pub place: Place,
+    pub location: RemoteLocation,
     /// The epoch in which this broker leads.
     pub leader_epoch: LeaderEpoch,
 }
@@ -47,7 +48,7 @@ pub struct TierStatus {
 impl Partition {
     /// `None` unless this broker leads a tiered partition and its log is open. Starts opening the log if needed, and
     /// rolls the segment if that is due.
-    pub fn tier_lead(self: &Arc<Self>, now: Now, out: &mut Outbox) -> Option<TierLead> {
+    pub fn tier_leadership(self: &Arc<Self>, now: Now, out: &mut Outbox) -> Option<TierLeadership> {
         let state = &mut *self.state.lock();
         // Stale metadata may name a leader whose log has lost records since. Claiming the manifest would truncate them
         // there too.
@@ -57,33 +58,34 @@ impl Partition {
         }
         self.begin_opening(state, now, out);
         self.open_if_new(state, now).ok()?;
-        let Serving { log, tier, .. } = state.phase.serving().ok()?;
+        let OpenLog { log, tier, .. } = state.phase.serving().ok()?;
         let tier = tier.as_ref()?;
-        let lead = TierLead { place: tier.place.clone(), leader_epoch: tier.leader_epoch? };
+        let leadership =
+            TierLeadership { location: tier.location.clone(), leader_epoch: tier.leader_epoch? };
         if is_roll_due(log, &state.config, self.tier_slot.interval_ms, now) {
             // The next call tries again, and the next append reports a full or failed disk.
             let _ = log.roll(now.wall_ms);
         }
-        Some(lead)
+        Some(leadership)
     }
 
     /// The state of the log, without `partitions` and `configs`. It may block on the disk.
     ///
     /// # Errors
-    /// `lead` is out of date, or the log cannot be read.
-    pub fn tier_state(&self, lead: &TierLead) -> Result<Local, Error> {
+    /// `leadership` is out of date, or the log cannot be read.
+    pub fn tier_local_state(&self, leadership: &TierLeadership) -> Result<LocalState, Error> {
         let mut state = self.state.lock();
         // After a start each segment is read once for its timestamp. Requests get the lock in between.
-        let closed: Vec<_> = state.led(lead)?.0.log.closed_segments().collect();
+        let closed: Vec<_> = state.leader_log(leadership)?.0.log.closed_segments().collect();
         for segment in &closed {
-            state.led(lead)?.0.log.newest_ms(segment).map_err(local)?;
+            state.leader_log(leadership)?.0.log.newest_ms(segment).map_err(local_error)?;
             MutexGuard::bump(&mut state);
         }
-        let (serving, tier) = state.led(lead)?;
+        let (serving, tier) = state.leader_log(leadership)?;
         let log = &serving.log;
-        self.note_damage(log);
+        self.report_damage(log);
         let segments = log.closed_segments().map(|one| {
-            let newest_ms = log.newest_ms(&one).map_err(local)?;
+            let newest_ms = log.newest_ms(&one).map_err(local_error)?;
             Ok(LocalSegment {
                 base: one.base,
                 end: one.end,
@@ -95,65 +97,65 @@ impl Partition {
         let segments = segments.collect::<Result<_, Error>>()?;
         let epochs = log.epoch_starts().map(|(epoch, start)| EpochStart { epoch, start }).collect();
         let (retention, local_retention) = retentions(&state.config);
-        Ok(Local {
+        Ok(LocalState {
             start: log.log_start(),
             end: log.log_end(),
-            last_stable: serving.ends().last_stable,
+            last_stable: serving.offsets().last_stable,
             segments,
             active_bytes: log.last_segment().map_or(0, |(_, bytes)| bytes),
             epochs,
-            wanted_start: tier.wanted_start,
+            requested_start: tier.requested_start,
             retention,
             local_retention,
             is_copy_disabled: state.config.remote_log_copy_disable,
             has_uploads: tier.has_uploads,
-            ..Local::default()
+            ..LocalState::default()
         })
     }
 
     /// Opens the closed segment that ends at `end`, from the batch that has `from`. Its bytes are read without the lock.
     ///
     /// # Errors
-    /// `lead` is out of date, or the log is damaged or cannot be read.
+    /// `leadership` is out of date, or the log is damaged or cannot be read.
     pub fn tier_open(
         &self,
-        lead: &TierLead,
+        leadership: &TierLeadership,
         from: Offset,
         end: EndOffset,
-    ) -> Result<Source, Error> {
+    ) -> Result<UploadSource, Error> {
         let (aborted, reader) = {
             let state = self.state.lock();
-            let log = &state.led(lead)?.0.log;
+            let log = &state.leader_log(leadership)?.0.log;
             // The search for aborted transactions may find damage, so the opening comes after it.
             let opened = (log.aborted_transactions(from..end.next()), log.open_closed(from, end));
-            self.note_damage(log);
+            self.report_damage(log);
             opened
         };
-        let (aborted, reader) = (aborted.map_err(local)?, reader.map_err(local)?);
-        let aborted = aborted.iter().map(|one| Aborted {
+        let (aborted, reader) = (aborted.map_err(local_error)?, reader.map_err(local_error)?);
+        let aborted = aborted.iter().map(|one| AbortedTxn {
             producer: one.producer,
             first: one.first,
             last: one.last,
         });
-        let snapshot = reader.snapshot().map_err(local)?;
-        Ok(Source { batches: Box::new(reader), aborted: aborted.collect(), snapshot })
+        let snapshot = reader.snapshot().map_err(local_error)?;
+        Ok(UploadSource { batches: Box::new(reader), aborted: aborted.collect(), snapshot })
     }
 
-    /// Applies the result of an uploader step, unless `lead` is out of date. The log may delete all records before
+    /// Applies the result of an uploader step, unless `leadership` is out of date. The log may delete all records before
     /// `local_start`.
-    pub fn tier_recorded(
+    pub fn apply_tier_step(
         self: &Arc<Self>,
-        lead: &TierLead,
+        leadership: &TierLeadership,
         manifest: Arc<Manifest>,
         local_start: Offset,
         now: Now,
         out: &mut Outbox,
     ) {
         let state = &mut *self.state.lock();
-        let Ok((serving, _)) = state.led(lead) else { return };
+        let Ok((serving, _)) = state.leader_log(leadership) else { return };
         let is_blank = serving.log.log_end() == EndOffset(0) && manifest.end() > EndOffset(0);
         if is_blank && let Err(error) = self.restore(state, manifest.end().next(), now, out) {
-            return self.note_failed_restore(&error, now);
+            return self.record_failed_restore(&error, now);
         }
         let State { phase, waiters, .. } = state;
         let Ok(serving) = phase.serving() else { return };
@@ -168,8 +170,8 @@ impl Partition {
             leader.records_deleted(start);
             waiters.followers.notify(Urgency::Now, out);
             // Searches wait while the log has records before the manifest's start.
-            waiters.opened(out);
-            self.idleness.note_use();
+            waiters.wake_openers(out);
+            self.idleness.record_use();
         }
         // Deleted records must not come back if the store is down after a crash.
         if serving.durable_start < manifest.start.min(serving.log.log_start()) {
@@ -217,27 +219,27 @@ impl Partition {
         serving.log.truncate_fully_and_start_at(start, now.wall_ms)?;
         serving.durable_start = start;
         serving.role = role_of(self.me, image, config, durability, &mut serving.log, EndOffset(0));
-        self.idleness.note_use();
+        self.idleness.record_use();
         waiters.wake_all(out);
         Ok(())
     }
 
-    fn note_failed_restore(&self, error: &ChangeError, now: Now) {
+    fn record_failed_restore(&self, error: &ChangeError, now: Now) {
         match error {
-            ChangeError::Offline(error) if error.lacks_only_room() => {
-                self.facts.note_full(error, self.folder.load().path(), now);
+            ChangeError::Offline(error) if error.is_retriable_full() => {
+                self.events.record_full(error, self.log_dir.load().path(), now);
             }
             _ => {
                 let problem = error.to_string();
-                self.facts.note(Fact::LogUnusable { replica: self.replica(), problem });
+                self.events.record(NodeEvent::LogUnusable { replica: self.replica(), problem });
             }
         }
     }
 }
 
 impl State {
-    /// The open log, if `lead` is still current.
-    fn led(&self, lead: &TierLead) -> Result<(&Serving, &Tiered), Error> {
+    /// The open log, if `leadership` is still current.
+    fn leader_log(&self, leadership: &TierLeadership) -> Result<(&OpenLog, &TierState), Error> {
         let fenced = || Error::new(ErrorKind::Fenced, "This broker no longer leads the partition.");
         let serving = match &self.phase {
             Phase::Serving(serving) => &**serving,
@@ -248,7 +250,8 @@ impl State {
             }
         };
         let tier = serving.tier.as_deref().ok_or_else(fenced)?;
-        let holds = tier.place == lead.place && tier.leader_epoch == Some(lead.leader_epoch);
+        let holds = tier.location == leadership.location
+            && tier.leader_epoch == Some(leadership.leader_epoch);
         if holds { Ok((serving, tier)) } else { Err(fenced()) }
     }
 }
@@ -266,6 +269,6 @@ fn is_roll_due(log: &Log, config: &TopicConfig, age_min_ms: u64, now: Now) -> bo
         && (exceeds(age_ms, local.ms) || exceeds(age_ms, total.ms) || exceeds(bytes, local.bytes))
 }
 
-fn local(error: impl std::error::Error) -> Error {
+fn local_error(error: impl std::error::Error) -> Error {
     Error::new(ErrorKind::Local, format!("The local log cannot be read: {error}."))
 }

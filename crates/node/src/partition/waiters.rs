@@ -2,8 +2,8 @@
 
 use super::watches::Watches;
 use crate::outbox::Outbox;
-use crate::replica_session::Urgency;
-use crate::shell::Due;
+use crate::replication::replica_session::Urgency;
+use crate::shell::Timer;
 use headwater_types::{EndOffset, Ticket};
 
 /// The requests that wait for one partition.
@@ -22,7 +22,7 @@ pub(super) struct Waiters {
     /// Woken once, when the replicas may have deleted more records.
     deleters: Vec<Ticket>,
     /// The work to schedule for this partition's coordinator, if it waits for a commit.
-    coordinator: Option<Due>,
+    coordinator: Option<Timer>,
     /// Whether a marker of a coordinator on this broker waits for its commit.
     has_marker: bool,
 }
@@ -59,14 +59,14 @@ impl Waiters {
 
     /// Wakes the affected requests after the manifest was loaded, changed or dropped.
     pub fn tier_changed(&mut self, out: &mut Outbox) {
-        self.opened(out);
+        self.wake_openers(out);
         self.readers.iter_mut().for_each(|reader| reader.wake(out));
         self.wake_deleters(out);
     }
 
     /// Wakes the requests that wait for the log to open, also after a failure. They are woken in arrival order, so that
     /// one connection's requests stay in order.
-    pub fn opened(&mut self, out: &mut Outbox) {
+    pub fn wake_openers(&mut self, out: &mut Outbox) {
         for ticket in self.openers.drain(..) {
             out.wake(ticket);
         }
@@ -109,8 +109,8 @@ impl Waiters {
     }
 
     /// Schedules the work of this partition's coordinator once, at the next move of the high watermark.
-    pub fn watch(&mut self, due: Due) {
-        self.coordinator = Some(due);
+    pub fn watch(&mut self, timer: Timer) {
+        self.coordinator = Some(timer);
     }
 
     /// Schedules the node's marker queue once, at the next move of the high watermark.
@@ -118,10 +118,10 @@ impl Waiters {
         self.has_marker = true;
     }
 
-    fn attend_to_coordinators(&mut self, out: &mut Outbox) {
-        let markers = std::mem::take(&mut self.has_marker).then_some(Due::Markers);
-        for due in self.coordinator.take().into_iter().chain(markers) {
-            out.schedule(due, None);
+    fn schedule_coordinators(&mut self, out: &mut Outbox) {
+        let markers = std::mem::take(&mut self.has_marker).then_some(Timer::Markers);
+        for timer in self.coordinator.take().into_iter().chain(markers) {
+            out.schedule(timer, None);
         }
     }
 
@@ -135,16 +135,16 @@ impl Waiters {
 
     /// The high watermark has moved. Readers come first, because followers and consumers wait for the
     /// producers' records.
-    pub fn moved(&mut self, high_watermark: EndOffset, out: &mut Outbox) {
+    pub fn high_watermark_moved(&mut self, high_watermark: EndOffset, out: &mut Outbox) {
         for reader in &mut self.readers {
             reader.wake(out);
         }
         self.followers.notify_of_commit(out);
-        self.attend_to_coordinators(out);
-        self.committed(high_watermark, out);
+        self.schedule_coordinators(out);
+        self.wake_committed(high_watermark, out);
     }
 
-    fn committed(&mut self, high_watermark: EndOffset, out: &mut Outbox) {
+    fn wake_committed(&mut self, high_watermark: EndOffset, out: &mut Outbox) {
         self.producers.retain(|(end, ticket)| {
             let reached = *end <= high_watermark;
             if reached {
@@ -155,18 +155,18 @@ impl Waiters {
     }
 
     /// The log is back in service after a move. Requests that arrived meanwhile may have found no log.
-    pub fn put_back(&mut self, before: EndOffset, after: EndOffset, out: &mut Outbox) {
-        self.opened(out);
+    pub fn wake_after_move(&mut self, before: EndOffset, after: EndOffset, out: &mut Outbox) {
+        self.wake_openers(out);
         if after > before {
-            self.moved(after, out);
+            self.high_watermark_moved(after, out);
         } else {
-            self.attend_to_coordinators(out);
-            self.committed(after, out);
+            self.schedule_coordinators(out);
+            self.wake_committed(after, out);
         }
     }
 
     /// Wakes producers after an ISR change, so that they can check whether to keep waiting. They stay listed.
-    pub fn in_sync_changed(&self, out: &mut Outbox) {
+    pub fn isr_changed(&self, out: &mut Outbox) {
         for (_, ticket) in &self.producers {
             out.wake(*ticket);
         }
@@ -174,8 +174,8 @@ impl Waiters {
 
     /// Wakes all requests, because the partition is gone, broken, or led by another broker.
     pub fn wake_all(&mut self, out: &mut Outbox) {
-        self.opened(out);
-        self.attend_to_coordinators(out);
+        self.wake_openers(out);
+        self.schedule_coordinators(out);
         for (_, ticket) in self.producers.drain(..) {
             out.wake(ticket);
         }
@@ -192,13 +192,13 @@ mod tests {
     use super::*;
     use headwater_types::WorkerId;
 
-    fn ticket(place: u32) -> Ticket {
-        Ticket { worker: WorkerId(0), place, generation: 0 }
+    fn ticket(index: u32) -> Ticket {
+        Ticket { worker: WorkerId(0), place: index, generation: 0 }
     }
 
     fn wakes(waiters: &mut Waiters, high_watermark: i64) -> usize {
         let mut out = Outbox::new();
-        waiters.moved(EndOffset(high_watermark), &mut out);
+        waiters.high_watermark_moved(EndOffset(high_watermark), &mut out);
         out.take_effects().count()
     }
 

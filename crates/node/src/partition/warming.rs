@@ -6,7 +6,7 @@
 use super::phase::Phase;
 use super::{Partition, State};
 use crate::outbox::{Outbox, Pool};
-use crate::replica_session::Urgency;
+use crate::replication::replica_session::Urgency;
 use headwater_log::FileSlice;
 use headwater_types::{Offset, Ticket};
 use std::sync::Arc;
@@ -101,14 +101,14 @@ impl Partition {
             parking_lot::MutexGuard::unlocked(&mut state, || chunk.check());
             let Phase::Serving(serving) = &state.phase else { break };
             let checked = serving.log.take_checked(chunk);
-            self.note_damage(&serving.log);
+            self.report_damage(&serving.log);
             if checked.is_err() {
                 next = Warming::Failed;
                 break;
             }
         }
         if state.cache_miss == Some(CacheMiss::Pending(from)) {
-            if let Some(range) = state.old_range(from, bytes) {
+            if let Some(range) = state.prefetch_range(from, bytes) {
                 parking_lot::MutexGuard::unlocked(&mut state, || range.load());
             }
             state.cache_miss = Some(CacheMiss::Loaded(from));
@@ -116,7 +116,7 @@ impl Partition {
         state.warming = next;
         // In `Opening`, the task that has the files wakes the waiting requests.
         if !matches!(state.phase, Phase::Opening) {
-            state.waiters.opened(out);
+            state.waiters.wake_openers(out);
         }
         state.waiters.followers.notify(Urgency::Now, out);
     }
@@ -138,15 +138,15 @@ impl State {
         // Readers must not replace each other's cache misses, or none might make progress.
         let misses = bytes >= PROBED_BYTES_MIN
             && self.warming != Warming::Running
-            && self.old_range(from, bytes).is_some_and(|range| range.is_uncached());
+            && self.prefetch_range(from, bytes).is_some_and(|range| range.is_uncached());
         if misses {
             self.cache_miss = Some(CacheMiss::Pending(from));
         }
         misses
     }
 
-    fn old_range(&self, from: Offset, bytes: usize) -> Option<FileSlice> {
+    fn prefetch_range(&self, from: Offset, bytes: usize) -> Option<FileSlice> {
         let Phase::Serving(serving) = &self.phase else { return None };
-        serving.log.old_range(from, bytes)
+        serving.log.prefetch_range(from, bytes)
     }
 }

@@ -1,7 +1,7 @@
-//! The followers that wait for updates of one partition: see [`crate::replica_session`].
+//! The followers that wait for updates of one partition: see [`crate::replication::replica_session`].
 
 use crate::outbox::Outbox;
-use crate::replica_session::{ReplicaSession, Urgency};
+use crate::replication::replica_session::{ReplicaSession, Urgency};
 use headwater_replication::FollowerFetch;
 use headwater_types::{EndOffset, TopicPartition};
 use std::sync::{Arc, Weak};
@@ -15,7 +15,7 @@ pub(crate) struct ReplicaRead {
     /// The high watermark that the follower knows.
     pub high_watermark: EndOffset,
     /// Whether the follower keeps committed records that the leader lacks.
-    pub refuses_cut: bool,
+    pub refuses_truncation: bool,
     /// How soon the follower has to learn of a newer high watermark. Consumers that read from the follower wait for that.
     pub commit_urgency: Urgency,
     /// The maximum number of bytes to read.
@@ -42,7 +42,7 @@ impl Watch {
         }
     }
 
-    fn is_of(&self, session: &ReplicaSession) -> bool {
+    fn belongs_to(&self, session: &ReplicaSession) -> bool {
         std::ptr::eq(self.session.as_ptr(), session)
     }
 }
@@ -60,7 +60,7 @@ impl Watches {
         urgency: Option<Urgency>,
         out: &mut Outbox,
     ) {
-        let queued = self.of(session).and_then(|watch| watch.queued);
+        let queued = self.get(session).and_then(|watch| watch.queued);
         self.remove(session);
         let mut watch = Watch { session: Arc::downgrade(session), read, queued };
         if let Some(urgency) = urgency {
@@ -71,22 +71,22 @@ impl Watches {
         self.0.push(watch);
     }
 
-    pub fn of(&self, session: &ReplicaSession) -> Option<&Watch> {
-        self.0.iter().find(|watch| watch.is_of(session))
+    pub fn get(&self, session: &ReplicaSession) -> Option<&Watch> {
+        self.0.iter().find(|watch| watch.belongs_to(session))
     }
 
     /// Records that a response took the partition from a session's queue without including it. The next update queues
     /// it again.
-    pub fn dequeued(&mut self, session: &ReplicaSession) {
+    pub fn mark_dequeued(&mut self, session: &ReplicaSession) {
         self.0
             .iter_mut()
-            .filter(|watch| watch.is_of(session))
+            .filter(|watch| watch.belongs_to(session))
             .for_each(|watch| watch.queued = None);
     }
 
     /// Forgets a session, and all that have ended.
     pub fn remove(&mut self, session: &ReplicaSession) {
-        self.0.retain(|watch| !watch.is_of(session) && watch.session.strong_count() > 0);
+        self.0.retain(|watch| !watch.belongs_to(session) && watch.session.strong_count() > 0);
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Watch> {

@@ -88,26 +88,26 @@ impl Node {
     ) {
         match id.connection {
             PeerConnection::Records | PeerConnection::Reports => {
-                self.fetch_answered(id, typed(response), now, out);
+                self.handle_fetch_response(id, typed(response), now, out);
             }
             PeerConnection::Verifications => {
-                self.transactions.verifications.answered(id, typed(response).ok(), now, out);
+                self.transactions.verifications.handle_response(id, typed(response).ok(), now, out);
             }
             PeerConnection::Markers => {
-                self.transactions.markers.answered(self, id, typed(response).ok(), now, out);
+                self.transactions.markers.handle_response(self, id, typed(response).ok(), now, out);
             }
             PeerConnection::TransactionalIds => {
                 // After a failure, the warning is logged without the transactional id.
                 if let Ok(response) = typed(response) {
-                    self.transactions.blocked.answered(&response, self.facts());
+                    self.transactions.blocked.handle_response(&response, self.events());
                 }
             }
             PeerConnection::ShareState(_) => {
-                self.shares.persister.answered(self, id, response.ok(), now, out);
+                self.shares.persister.handle_response(self, id, response.ok(), now, out);
                 self.end_round(out);
             }
             PeerConnection::ShareOffsets | PeerConnection::DeadLetters => {
-                self.shares.peers.answered(self, id, response, now, out);
+                self.shares.peers.handle_response(self, id, response, now, out);
                 self.end_round(out);
             }
         }

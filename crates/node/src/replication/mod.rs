@@ -3,15 +3,23 @@
 //! This module batches the work of many partitions into requests. Each [`Partition`](crate::Partition) decides on its own
 //! high watermark, ISR and truncation. Nothing here knows groups or transactions.
 
-use crate::fetchers::Fetchers;
-use crate::in_sync::InSyncReviews;
-use crate::mirror_board::MirrorBoard;
+pub(crate) mod fetchers;
+pub(crate) mod isr;
+pub(crate) mod mirror_state;
+pub(crate) mod mirrors;
+pub(crate) mod preferred_leaders;
+pub(crate) mod replica_session;
+pub(crate) mod replication_throttle;
+
 use crate::node::{Node, View};
 use crate::outbox::Outbox;
-use crate::preferred_leaders::LeadershipReviews;
-use crate::replica_session::ReplicaSessions;
-use crate::replication_throttle::ReplicationThrottle;
+use fetchers::Fetchers;
 use headwater_types::Now;
+use isr::IsrCheckSchedule;
+use mirror_state::SharedMirrorState;
+use preferred_leaders::LeaderRebalanceSchedule;
+use replica_session::ReplicaSessions;
+use replication_throttle::ReplicationThrottle;
 use std::sync::Arc;
 
 /// The replication state that spans partitions.
@@ -20,9 +28,9 @@ pub(crate) struct ReplicationSubsystem {
     pub fetchers: Arc<Fetchers>,
     pub sessions: ReplicaSessions,
     pub leader_throttle: ReplicationThrottle,
-    pub isr_checks: InSyncReviews,
-    pub leader_rebalance: LeadershipReviews,
-    pub mirrors: MirrorBoard,
+    pub isr_checks: IsrCheckSchedule,
+    pub leader_rebalance: LeaderRebalanceSchedule,
+    pub mirrors: SharedMirrorState,
 }
 
 impl ReplicationSubsystem {
@@ -32,6 +40,6 @@ impl ReplicationSubsystem {
         for leader in self.fetchers.leaders() {
             node.replicate(leader, now, out);
         }
-        node.review_leadership(view, now, out);
+        node.rebalance_leaders(view, now, out);
     }
 }

@@ -2,24 +2,28 @@
 //!
 //! Users, ACLs and tokens are in the metadata image. This module reads them, and touches no partition.
 
+pub(crate) mod authorization;
+pub(crate) mod login;
+pub(crate) mod token_expiry;
+
 use crate::authorizer::Authorizer;
 use crate::node::{Node, View};
 use crate::outbox::Outbox;
-use crate::rights::Rights;
-use crate::token_expiry::TokenExpiry;
+use authorization::Authorization;
 use headwater_metadata::config::ServerConfig;
 use headwater_types::Now;
 use std::sync::Arc;
+use token_expiry::TokenExpiry;
 
 /// The security state that all connections share.
 pub(crate) struct SecuritySubsystem {
-    pub authorization: Arc<Rights>,
+    pub authorization: Arc<Authorization>,
     token_expiry: TokenExpiry,
 }
 
 impl SecuritySubsystem {
     pub fn new(server: &ServerConfig, authorizer: Arc<dyn Authorizer>) -> Self {
-        let authorization = Arc::new(Rights::new(server, authorizer));
+        let authorization = Arc::new(Authorization::new(server, authorizer));
         Self { authorization, token_expiry: TokenExpiry::default() }
     }
 

@@ -4,13 +4,13 @@
 //! the fetch's *mark*. Otherwise a deposed leader could deliver a record whose acceptance the new leader has confirmed.
 
 use super::Env;
-use super::batches::{Place, ReadSize, is_aborted, walk};
+use super::batches::{BatchRange, ReadSize, is_aborted, walk};
 use super::entry::{Entry, FIRST_WRITE, State};
 use super::sessions::Session;
 use crate::node::Node;
 use crate::partition::{Isolation, PartitionError, PartitionRead, ReadRequest};
 use headwater_log::{ReadError, ReadSlice};
-use headwater_share::internal::{Acquired, LogBatch, Want};
+use headwater_share::internal::{AcquireRequest, Acquired, LogBatch};
 use headwater_types::{EndOffset, ErrorCode, LeaderEpoch, Offset, Ticket};
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ pub(crate) struct Demand<'a> {
     pub is_strict: bool,
     pub is_response_empty: bool,
     /// Whether the fetch's wait is over.
-    pub is_late: bool,
+    pub is_expired: bool,
 }
 
 /// The records that a fetch has acquired in a partition.
@@ -49,11 +49,11 @@ pub(crate) struct Delivery {
 
 /// Why a fetch got no records from a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Outcome {
+pub(crate) enum NoRecords {
     /// The fetch is woken when there may be records.
-    Waits,
+    AwaitingRecords,
     /// A state read or write is in flight. Its completion wakes the fetch, so even an expired fetch waits.
-    Soon,
+    AwaitingState,
     /// There are records, but the state write that must precede acquiring is still in flight. Its completion wakes the
     /// fetch.
     Unconfirmed,
@@ -64,12 +64,14 @@ pub(crate) enum Outcome {
     Failed(ErrorCode),
 }
 
-impl From<PartitionError> for Outcome {
+impl From<PartitionError> for NoRecords {
     fn from(error: PartitionError) -> Self {
         match error {
             PartitionError::Opening => Self::Unopened,
             // The log or the entry has not applied the new metadata yet.
-            PartitionError::FencedEpoch { .. } | PartitionError::UnknownEpoch { .. } => Self::Waits,
+            PartitionError::FencedEpoch { .. } | PartitionError::UnknownEpoch { .. } => {
+                Self::AwaitingRecords
+            }
             error => Self::Failed(error.code_for_reader()),
         }
     }
@@ -77,7 +79,7 @@ impl From<PartitionError> for Outcome {
 
 impl Entry {
     /// Registers a new fetch. Returns its mark: the number of the state write that it must wait for, or 0 for none.
-    pub fn arrive(self: &Arc<Self>, env: &mut Env<'_>, is_added: bool) -> u64 {
+    pub fn register_fetch(self: &Arc<Self>, env: &mut Env<'_>, is_added: bool) -> u64 {
         let state = &mut *self.lock(env);
         state.used_ms = env.now.monotonic_ms;
         let Some(core) = state.core.as_mut().filter(|_| !state.is_dropped) else {
@@ -88,36 +90,41 @@ impl Entry {
             return 0;
         };
         if is_added {
-            state.writes.for_new_member = core.mark();
+            state.writes.for_new_member = core.next_write_number();
             core.request_write();
         }
-        let mark = if state.is_alone { state.writes.for_new_member } else { core.mark() };
-        let mark = if mark == 0 || core.is_written(mark) { 0 } else { mark };
+        let required_write = if state.is_only_replica {
+            state.writes.for_new_member
+        } else {
+            core.next_write_number()
+        };
+        let required_write =
+            if required_write == 0 || core.is_written(required_write) { 0 } else { required_write };
         if is_added {
-            self.settle(state, env);
+            self.after_change(state, env);
         }
-        mark
+        required_write
     }
 
-    /// Requests the state write `mark` if there are records, so that the writes of several partitions run concurrently.
+    /// Requests the state write `required_write` if there are records, so that the writes of several partitions run concurrently.
     /// Returns an upper bound on the number of records.
-    pub fn prepare(self: &Arc<Self>, env: &mut Env<'_>, mark: u64) -> usize {
+    pub fn prepare(self: &Arc<Self>, env: &mut Env<'_>, required_write: u64) -> usize {
         self.change(env, |state, env| {
             let Ok(Some(next)) = self.next_offset(state, env) else { return 0 };
-            request_write(state, mark);
+            request_write(state, required_write);
             usize::try_from(state.end.0 - next.0).unwrap_or(usize::MAX)
         })
     }
 
     /// How many bytes there are for `MinBytes`, up to `bytes_max`. The fetch is woken when that changes.
-    pub fn measure(
+    pub fn available_bytes(
         self: &Arc<Self>,
         env: &mut Env<'_>,
         demand: &Demand<'_>,
-    ) -> Result<usize, Outcome> {
-        self.visit(env, demand, |state, env| {
+    ) -> Result<usize, NoRecords> {
+        self.with_loaded_state(env, demand, |state, env| {
             self.refresh(state, env)?;
-            let next = self.next_offset(state, env)?.ok_or(Outcome::Waits)?;
+            let next = self.next_offset(state, env)?.ok_or(NoRecords::AwaitingRecords)?;
             // As in Kafka, older data is enough for any minimum.
             if self.log.is_cold(next, 1) {
                 return Ok(demand.bytes_max);
@@ -135,12 +142,13 @@ impl Entry {
         self: &Arc<Self>,
         env: &mut Env<'_>,
         demand: &Demand<'_>,
-        mark: u64,
-    ) -> Result<Delivery, Outcome> {
-        self.visit(env, demand, |state, env| {
+        required_write: u64,
+    ) -> Result<Delivery, NoRecords> {
+        self.with_loaded_state(env, demand, |state, env| {
             let next = self.next_offset(state, env)?;
-            confirm(state, demand, mark, next.is_some())?;
-            let from = next.filter(|_| !demand.session.has_ended()).ok_or(Outcome::Waits)?;
+            confirm(state, demand, required_write, next.is_some())?;
+            let from =
+                next.filter(|_| !demand.session.has_ended()).ok_or(NoRecords::AwaitingRecords)?;
             let mut delivery = Delivery::default();
             let ended = self.fill(state, env, demand, from, &mut delivery);
             if !delivery.ranges.is_empty() {
@@ -149,7 +157,7 @@ impl Entry {
             }
             ended?;
             if !demand.is_response_empty || state.position().is_none_or(|(next, _)| next == from) {
-                return Err(Outcome::Waits);
+                return Err(NoRecords::AwaitingRecords);
             }
             // Every record so far was skipped. The queue wakes a fetch to continue reading.
             state.queue.wait(demand.ticket, None);
@@ -158,17 +166,17 @@ impl Entry {
     }
 
     /// Removes a fetch that is answered or uses another entry. The next waiting fetch takes its place.
-    pub fn leave(self: &Arc<Self>, env: &mut Env<'_>, ticket: Ticket) {
+    pub fn unregister_fetch(self: &Arc<Self>, env: &mut Env<'_>, ticket: Ticket) {
         let state = &mut *self.state.lock();
         state.used_ms = env.now.monotonic_ms;
         self.log.stop_waiting(ticket);
         if state.queue.remove(ticket) {
-            self.settle(state, env);
+            self.after_change(state, env);
         }
     }
 
-    /// Like `leave`, for a fetch whose connection has closed.
-    pub fn forget(&self, node: &Node, ticket: Ticket) {
+    /// Like `unregister_fetch`, for a fetch whose connection has closed.
+    pub fn abandon_fetch(&self, node: &Node, ticket: Ticket) {
         if self.state.lock().queue.remove(ticket) {
             node.shares.partitions.watch(&self.key);
         }
@@ -176,18 +184,20 @@ impl Entry {
     }
 
     /// Runs `step` once the entry is loaded, and queues a fetch that has to wait.
-    fn visit<T>(
+    fn with_loaded_state<T>(
         self: &Arc<Self>,
         env: &mut Env<'_>,
         demand: &Demand<'_>,
-        step: impl FnOnce(&mut State, &mut Env<'_>) -> Result<T, Outcome>,
-    ) -> Result<T, Outcome> {
+        step: impl FnOnce(&mut State, &mut Env<'_>) -> Result<T, NoRecords>,
+    ) -> Result<T, NoRecords> {
         self.change(env, |state, env| {
             if state.is_dropped {
-                return Err(Outcome::Dropped);
+                return Err(NoRecords::Dropped);
             }
             let result = self.load(state, env, demand.ticket).and_then(|()| step(state, env));
-            if demand.is_response_empty && matches!(result, Err(Outcome::Waits | Outcome::Soon)) {
+            if demand.is_response_empty
+                && matches!(result, Err(NoRecords::AwaitingRecords | NoRecords::AwaitingState))
+            {
                 let position = state.position();
                 state.queue.wait(demand.ticket, position);
             }
@@ -217,21 +227,22 @@ impl Entry {
         demand: &Demand<'_>,
         mut from: Offset,
         delivery: &mut Delivery,
-    ) -> Result<(), Outcome> {
+    ) -> Result<(), NoRecords> {
         // The number of reads that yielded nothing to deliver. Each doubles the size of the next one.
         let mut misses = 0;
         for _ in 0..READS_MAX {
             let is_empty = demand.is_response_empty && delivery.ranges.is_empty();
             let records = demand.records_max.saturating_sub(delivery.records);
-            let room = demand.bytes_max.saturating_sub(delivery.bytes);
-            let bytes = state.read_size.bytes_for(records).saturating_mul(1 << misses).min(room);
-            if records == 0 || room == 0 || delivery.ends_response {
+            let capacity = demand.bytes_max.saturating_sub(delivery.bytes);
+            let bytes =
+                state.read_size.bytes_for(records).saturating_mul(1 << misses).min(capacity);
+            if records == 0 || capacity == 0 || delivery.ends_response {
                 break;
             }
             if self.log.is_cold(from, bytes)
                 && self.log.wait_for_warm(from, bytes, demand.ticket, env.out)
             {
-                return Err(Outcome::Waits);
+                return Err(NoRecords::AwaitingRecords);
             }
             let had = delivery.ranges.len();
             // If the core leaves an offset before this end unacquired, it has stopped on purpose.
@@ -240,20 +251,27 @@ impl Entry {
             match self.read(state, env, from, bytes, is_empty)? {
                 None => {}
                 Some(read) if read.records.bytes > 0 => {
-                    let want = Want {
+                    let request = AcquireRequest {
                         member: demand.member,
                         max_records: records,
                         batch_size: demand.batch_size,
                         is_strict: demand.is_strict,
                         is_response_empty: is_empty,
                     };
-                    offered_end = take(state, &want, from, &read, env.now.monotonic_ms, delivery)?;
+                    offered_end = acquire_from_read(
+                        state,
+                        &request,
+                        from,
+                        &read,
+                        env.now.monotonic_ms,
+                        delivery,
+                    )?;
                 }
                 Some(_) if self.log.wait_for_remote(from, demand.ticket, env.now, env.out) => {
-                    return Err(Outcome::Waits);
+                    return Err(NoRecords::AwaitingRecords);
                 }
                 // A download may just have ended, or the next batch is larger than the last ones.
-                Some(_) => is_unread = is_empty || bytes < room,
+                Some(_) => is_unread = is_empty || bytes < capacity,
             }
             misses += u32::from(delivery.ranges.len() == had);
             let Some((next, end)) = state.position() else { break };
@@ -287,7 +305,7 @@ impl Entry {
         };
         match self.log.read(&request, env.now) {
             Ok(read) => {
-                state.note_ends(read.log_start, read.high_watermark, read.last_stable);
+                state.update_offsets(read.log_start, read.high_watermark, read.last_stable);
                 Ok(Some(read))
             }
             Err(PartitionError::Read(ReadError::OutOfRange { .. })) => {
@@ -300,7 +318,7 @@ impl Entry {
 
 /// Requests the state write with this number, unless it has already begun.
 fn request_write(state: &mut State, number: u64) {
-    if let Some(core) = state.core.as_mut().filter(|core| core.mark() <= number) {
+    if let Some(core) = state.core.as_mut().filter(|core| core.next_write_number() <= number) {
         core.request_write();
     }
 }
@@ -309,24 +327,24 @@ fn request_write(state: &mut State, number: u64) {
 fn confirm(
     state: &mut State,
     demand: &Demand<'_>,
-    mark: u64,
+    required_write: u64,
     has_records: bool,
-) -> Result<(), Outcome> {
-    let number = mark.max(FIRST_WRITE);
+) -> Result<(), NoRecords> {
+    let number = required_write.max(FIRST_WRITE);
     if state.core.as_ref().is_some_and(|core| core.is_written(number)) {
         return Ok(());
     }
     let is_requested = number <= FIRST_WRITE.max(state.writes.for_new_member);
     let outcome = if !demand.is_response_empty || state.writes.is_failing {
-        return Err(Outcome::Waits);
+        return Err(NoRecords::AwaitingRecords);
     } else if has_records {
         request_write(state, number);
-        Outcome::Unconfirmed
-    } else if is_requested && demand.is_late {
+        NoRecords::Unconfirmed
+    } else if is_requested && demand.is_expired {
         // That write may detect an offset reset, which may make records available.
-        Outcome::Soon
+        NoRecords::AwaitingState
     } else {
-        return Err(Outcome::Waits);
+        return Err(NoRecords::AwaitingRecords);
     };
     state.writes.listen(number, demand.ticket);
     Err(outcome)
@@ -334,18 +352,18 @@ fn confirm(
 
 /// Acquires records of a read at `from`, and adds them to a delivery with their batches. Returns the end of the batches
 /// that the core has seen.
-fn take(
+fn acquire_from_read(
     state: &mut State,
-    want: &Want<'_>,
+    request: &AcquireRequest<'_>,
     from: Offset,
     read: &PartitionRead,
     now_ms: u64,
     delivery: &mut Delivery,
-) -> Result<EndOffset, Outcome> {
+) -> Result<EndOffset, NoRecords> {
     let mut batches: Vec<LogBatch> = Vec::new();
-    let mut places: Vec<Place> = Vec::new();
+    let mut batch_ranges: Vec<BatchRange> = Vec::new();
     let (mut size, mut offered) = (ReadSize::default(), 0_usize);
-    let walked = walk(&read.records.slices, |header, place| {
+    let walked = walk(&read.records.slices, |header, batch_range| {
         let (first, last) = (header.base_offset, header.last_offset());
         // Clients expect transaction markers, and acknowledge them as gaps. None is delivered twice, so none reaches
         // the delivery limit.
@@ -358,31 +376,33 @@ fn take(
             let count = usize::try_from(last.0 - first.max(from).0 + 1).unwrap_or(0);
             offered = offered.saturating_add(count);
         }
-        size.bytes += place.bytes.len();
+        size.bytes += batch_range.bytes.len();
         size.records += usize::try_from(header.records_count).unwrap_or(0);
         size.batches += 1;
         batches.push(LogBatch { first, last, is_skipped });
-        places.push(place);
-        offered < want.max_records && batches.len() < BATCHES_MAX
+        batch_ranges.push(batch_range);
+        offered < request.max_records && batches.len() < BATCHES_MAX
     });
     // Records before an error are still delivered.
     let Some((last, core)) = batches.last().zip(state.core.as_mut()) else {
-        return Err(walked.err().map_or(Outcome::Waits, Outcome::Failed));
+        return Err(walked.err().map_or(NoRecords::AwaitingRecords, NoRecords::Failed));
     };
     state.read_size = size;
-    let acquired = core.acquire(want, from, &batches, now_ms);
-    let mut sent: Vec<Place> = Vec::new();
+    let acquired = core.acquire(request, from, &batches, now_ms);
+    let mut sent: Vec<BatchRange> = Vec::new();
     let mut ranges = acquired.ranges.iter().peekable();
-    for (batch, place) in batches.iter().zip(&places) {
+    for (batch, batch_range) in batches.iter().zip(&batch_ranges) {
         while ranges.next_if(|range| range.last < batch.first).is_some() {}
         let is_acquired = ranges.peek().is_some_and(|range| range.first <= batch.last);
         if is_acquired && !batch.is_skipped && !delivery.end.covers(batch.last) {
-            place.add_to(&mut sent);
-            delivery.bytes += place.bytes.len();
+            batch_range.add_to(&mut sent);
+            delivery.bytes += batch_range.bytes.len();
             delivery.end = EndOffset::after(batch.last);
         }
     }
-    delivery.slices.extend(sent.iter().filter_map(|place| place.cut(&read.records.slices)));
+    delivery
+        .slices
+        .extend(sent.iter().filter_map(|batch_range| batch_range.extract(&read.records.slices)));
     state.delivered_end = state.delivered_end.max(delivery.end);
     delivery.records += acquired.records;
     delivery.ends_response = acquired.ends_response;

@@ -14,23 +14,23 @@ const FIRST_READ_BYTES: usize = 256 << 10;
 
 /// The byte range of one or more batches in a read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct BatchRange {
     slice: usize,
     pub bytes: Range<usize>,
 }
 
-impl Place {
+impl BatchRange {
     /// Adds the range to a list, and merges it with the last one if they are adjacent.
-    pub fn add_to(&self, places: &mut Vec<Self>) {
-        match places.last_mut() {
+    pub fn add_to(&self, batch_ranges: &mut Vec<Self>) {
+        match batch_ranges.last_mut() {
             Some(last) if last.slice == self.slice && last.bytes.end == self.bytes.start => {
                 last.bytes.end = self.bytes.end;
             }
-            _ => places.push(self.clone()),
+            _ => batch_ranges.push(self.clone()),
         }
     }
 
-    pub fn cut(&self, slices: &[ReadSlice]) -> Option<ReadSlice> {
+    pub fn extract(&self, slices: &[ReadSlice]) -> Option<ReadSlice> {
         Some(match slices.get(self.slice)? {
             ReadSlice::Memory(bytes) => ReadSlice::Memory(bytes.slice(self.bytes.clone())),
             ReadSlice::File(whole) => {
@@ -46,7 +46,7 @@ impl Place {
 /// Calls `visit` for each batch, until it returns false.
 pub(super) fn walk(
     slices: &[ReadSlice],
-    mut visit: impl FnMut(&BatchHeader, Place) -> bool,
+    mut visit: impl FnMut(&BatchHeader, BatchRange) -> bool,
 ) -> Result<(), ErrorCode> {
     for (index, slice) in slices.iter().enumerate() {
         // The bytes from `start` on that are in memory.
@@ -66,7 +66,7 @@ pub(super) fn walk(
             let header = BatchHeader::parse(&window).map_err(|_| ErrorCode::CorruptMessage)?;
             let size = header.size_bytes().filter(|size| *size <= length - start);
             let size = size.filter(|_| header.magic == MAGIC).ok_or(ErrorCode::CorruptMessage)?;
-            if !visit(&header, Place { slice: index, bytes: start..start + size }) {
+            if !visit(&header, BatchRange { slice: index, bytes: start..start + size }) {
                 return Ok(());
             }
             start += size;

@@ -4,14 +4,14 @@
 //! written twice. The broker writes with its own permissions, so the topic must opt in.
 
 use super::Env;
+use super::dead_letter_batch::{BuildRequest, DeadLetterBatch, Delay, OffsetRange, build};
 use super::entry::{Entry, State};
-use super::letter_batch::{Delay, Letters, Order, Run, build};
 use crate::node::{Node, View};
 use crate::outbox::{Outbox, Pool};
-use crate::partition::{Partition, Promise};
+use crate::partition::{Partition, PendingAppend};
 use crate::peers::{PeerConnection, PeerRequest, PeerResponse};
 use crate::settings::topic_config;
-use crate::shell::Due;
+use crate::shell::Timer;
 use crate::topic_name::is_valid_topic_name;
 use headwater_metadata::command::{Command, CreateTopics, NewTopic};
 use headwater_metadata::config::ShareGroupConfig;
@@ -39,7 +39,7 @@ const PRODUCE_TIMEOUT_MS: i32 = 8_000;
 /// A problem that lasts gets one log line in this many ms.
 const NOTICE_EVERY_MS: u64 = 60_000;
 /// The config by which a topic opts in to dead letters.
-const CONSENT: &str = "errors.deadletterqueue.group.enable";
+const OPT_IN_CONFIG: &str = "errors.deadletterqueue.group.enable";
 
 #[derive(Default)]
 pub(super) struct DeadLetters {
@@ -51,7 +51,7 @@ pub(super) struct DeadLetters {
     problem: Option<String>,
     next_notice_ms: u64,
     short_retries: u32,
-    has_asked_for_topic: bool,
+    has_requested_topic: bool,
 }
 
 #[derive(Default)]
@@ -59,9 +59,9 @@ enum Stage {
     #[default]
     Idle,
     Building,
-    Built(Result<Letters, Delay>),
+    Built(Result<DeadLetterBatch, Delay>),
     /// The batch was appended to a partition that this broker leads.
-    Appended(Arc<Partition>, Promise, Vec<Run>),
+    Appended(Arc<Partition>, PendingAppend, Vec<OffsetRange>),
     /// The batch was sent to another broker.
     Sent,
 }
@@ -71,7 +71,7 @@ impl DeadLetters {
         self.problem.as_deref()
     }
 
-    /// When [`Entry::write_letters`] has work.
+    /// When [`Entry::write_dead_letters`] has work.
     pub fn next_ms(
         &self,
         core: &SharePartition,
@@ -98,42 +98,47 @@ struct Target<'v> {
 
 impl Entry {
     /// Advances the writing of dead letters as far as possible.
-    pub(super) fn write_letters(self: &Arc<Self>, state: &mut State, env: &mut Env<'_>) {
-        if let Err(delay) =
-            self.continue_letters(state, env).and_then(|()| self.begin_letters(state, env))
+    pub(super) fn write_dead_letters(self: &Arc<Self>, state: &mut State, env: &mut Env<'_>) {
+        if let Err(delay) = self
+            .continue_dead_letters(state, env)
+            .and_then(|()| self.begin_dead_letters(state, env))
         {
-            self.delay_letters(state, env, delay);
+            self.delay_dead_letters(state, env, delay);
         }
     }
 
-    fn begin_letters(self: &Arc<Self>, state: &mut State, env: &mut Env<'_>) -> Result<(), Delay> {
-        let is_due = matches!(state.letters.stage, Stage::Idle)
-            && state.letters.until_ms <= env.now.monotonic_ms
+    fn begin_dead_letters(
+        self: &Arc<Self>,
+        state: &mut State,
+        env: &mut Env<'_>,
+    ) -> Result<(), Delay> {
+        let is_due = matches!(state.dead_letters.stage, Stage::Idle)
+            && state.dead_letters.until_ms <= env.now.monotonic_ms
             && state.config.dead_letter_topic.is_some();
         let Some(core) = state.core.as_ref().filter(|_| is_due) else { return Ok(()) };
-        let runs = core.dead_letters(LETTERS_MAX);
-        if runs.is_empty() {
-            (state.letters.problem, state.letters.until_ms) = (None, 0);
+        let ranges = core.dead_letters(LETTERS_MAX);
+        if ranges.is_empty() {
+            (state.dead_letters.problem, state.dead_letters.until_ms) = (None, 0);
             return Ok(());
         }
         let view = env.node.view();
         let bytes_max = self.target(state, env, &view)?.bytes_max;
         let copies_record = state.config.dead_letter_copies_record;
         if copies_record {
-            self.log.open_soon(env.now, env.out);
+            self.log.open_in_background(env.now, env.out);
         }
-        let order = Order { runs, copies_record, bytes_max, now: env.now };
-        let letters = &mut state.letters;
+        let request = BuildRequest { ranges, copies_record, bytes_max, now: env.now };
+        let letters = &mut state.dead_letters;
         letters.attempt += 1;
         (letters.stage, letters.until_ms) =
             (Stage::Building, env.now.monotonic_ms + ATTEMPT_MAX_MS);
         let (entry, attempt) = (Arc::clone(self), letters.attempt);
         let task = move |out: &mut Outbox| {
-            let built = build(&entry, &order, out);
-            let letters = &mut entry.state.lock().letters;
+            let built = build(&entry, &request, out);
+            let letters = &mut entry.state.lock().dead_letters;
             if letters.attempt == attempt {
                 letters.stage = Stage::Built(built);
-                out.schedule(Due::Shares, None);
+                out.schedule(Timer::Shares, None);
             }
         };
         env.node.shares.partitions.watch(&self.key);
@@ -141,41 +146,41 @@ impl Entry {
         Ok(())
     }
 
-    fn continue_letters(
+    fn continue_dead_letters(
         self: &Arc<Self>,
         state: &mut State,
         env: &mut Env<'_>,
     ) -> Result<(), Delay> {
-        let mut stage = std::mem::take(&mut state.letters.stage);
+        let mut stage = std::mem::take(&mut state.dead_letters.stage);
         if let Stage::Built(built) = stage {
-            stage = self.send_letters(state, env, built?)?;
+            stage = self.send_dead_letters(state, env, built?)?;
         }
         match &stage {
             Stage::Idle => return Ok(()),
             Stage::Building => env.node.shares.partitions.watch(&self.key),
-            Stage::Appended(log, promise, runs) => {
+            Stage::Appended(log, pending_append, ranges) => {
                 env.node.shares.partitions.watch(&self.key);
-                // `is_kept` returns the same error.
-                let _ = log.watch_commits(LeaderEpoch::NONE, Due::Shares);
-                if log.is_kept(*promise)? {
-                    archive(state, runs);
+                // `is_append_committed` returns the same error.
+                let _ = log.watch_commits(LeaderEpoch::NONE, Timer::Shares);
+                if log.is_append_committed(*pending_append)? {
+                    archive(state, ranges);
                     return Ok(());
                 }
             }
             Stage::Built(_) | Stage::Sent => {}
         }
-        if state.letters.until_ms <= env.now.monotonic_ms {
+        if state.dead_letters.until_ms <= env.now.monotonic_ms {
             return Err(Delay::Problem("the write has timed out".to_owned()));
         }
-        state.letters.stage = stage;
+        state.dead_letters.stage = stage;
         Ok(())
     }
 
-    fn send_letters(
+    fn send_dead_letters(
         self: &Arc<Self>,
         state: &mut State,
         env: &mut Env<'_>,
-        Letters { batch, runs }: Letters,
+        DeadLetterBatch { batch, ranges }: DeadLetterBatch,
     ) -> Result<Stage, Delay> {
         let view = env.node.view();
         let Target { topic, partition, .. } = self.target(state, env, &view)?;
@@ -185,9 +190,9 @@ impl Entry {
         if leader == env.node.me() {
             let log = view.partition(topic.id, partition.0);
             let log = log.ok_or_else(|| Delay::Problem("the partition is offline".to_owned()))?;
-            log.open_soon(env.now, env.out);
+            log.open_in_background(env.now, env.out);
             let appended = log.append(vec![batch], Some(log.min_in_sync()), env.now, env.out)?;
-            return Ok(Stage::Appended(Arc::clone(log), Promise::from(&appended), runs));
+            return Ok(Stage::Appended(Arc::clone(log), PendingAppend::from(&appended), ranges));
         }
         let data = PartitionProduceData {
             index: partition.0,
@@ -205,16 +210,18 @@ impl Entry {
             }],
             ..ProduceRequest::default()
         };
-        let (entry, attempt) = (Arc::clone(self), state.letters.attempt);
+        let (entry, attempt) = (Arc::clone(self), state.dead_letters.attempt);
         let done = move |node: &Node,
-                         answer: Result<PeerResponse, String>,
+                         response: Result<PeerResponse, String>,
                          now: Now,
                          out: &mut Outbox| {
             entry.change(&mut Env { node, now, out }, |state, env| {
-                if state.letters.attempt == attempt && !state.is_dropped {
-                    match check(answer) {
-                        Ok(()) => archive(state, &runs),
-                        Err(problem) => entry.delay_letters(state, env, Delay::Problem(problem)),
+                if state.dead_letters.attempt == attempt && !state.is_dropped {
+                    match check(response) {
+                        Ok(()) => archive(state, &ranges),
+                        Err(problem) => {
+                            entry.delay_dead_letters(state, env, Delay::Problem(problem))
+                        }
                     }
                 }
             });
@@ -249,20 +256,20 @@ impl Entry {
             if !view.settings.dead_letter_auto_create_topics {
                 return refuse("the topic does not exist");
             }
-            let configs = vec![(CONSENT.to_owned(), Some("true".to_owned()))];
+            let configs = vec![(OPT_IN_CONFIG.to_owned(), Some("true".to_owned()))];
             let topics = vec![NewTopic { name: name.to_owned(), configs, ..NewTopic::default() }];
             let command = Command::CreateTopics(CreateTopics { topics, validate_only: false });
             env.out.submit(command, None);
-            if std::mem::replace(&mut state.letters.has_asked_for_topic, true) {
+            if std::mem::replace(&mut state.dead_letters.has_requested_topic, true) {
                 return refuse("the topic is not created yet");
             }
             return Err(Delay::Creation);
         };
         let config = topic_config(env.node.server(), &view.image, env.node.me(), topic);
         if !config.accepts_dead_letters {
-            return refuse(&format!("the topic needs {CONSENT}=true"));
+            return refuse(&format!("the topic needs {OPT_IN_CONFIG}=true"));
         }
-        if crate::schemas::is_validated(&config) {
+        if crate::clients::schemas::is_validated(&config) {
             return refuse("the topic validates schemas");
         }
         let count = i32::try_from(topic.partition_count()).unwrap_or(i32::MAX).max(1);
@@ -273,8 +280,8 @@ impl Entry {
         })
     }
 
-    fn delay_letters(&self, state: &mut State, env: &Env<'_>, delay: Delay) {
-        let (letters, now_ms) = (&mut state.letters, env.now.monotonic_ms);
+    fn delay_dead_letters(&self, state: &mut State, env: &Env<'_>, delay: Delay) {
+        let (letters, now_ms) = (&mut state.dead_letters, env.now.monotonic_ms);
         letters.attempt += 1;
         letters.stage = Stage::Idle;
         let reason = match delay {
@@ -306,12 +313,12 @@ impl Entry {
 }
 
 /// Archives records whose dead letters are committed.
-fn archive(state: &mut State, runs: &[Run]) {
-    let letters = &mut state.letters;
+fn archive(state: &mut State, ranges: &[OffsetRange]) {
+    let letters = &mut state.dead_letters;
     (letters.stage, letters.until_ms, letters.problem) = (Stage::Idle, 0, None);
-    (letters.short_retries, letters.has_asked_for_topic) = (0, false);
+    (letters.short_retries, letters.has_requested_topic) = (0, false);
     if let Some(core) = &mut state.core {
-        runs.iter().for_each(|(first, last)| core.dead_letters_written(*first, *last));
+        ranges.iter().for_each(|(first, last)| core.dead_letters_written(*first, *last));
     }
 }
 

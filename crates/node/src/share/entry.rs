@@ -5,10 +5,10 @@
 
 use super::batches::ReadSize;
 use super::dead_letters::DeadLetters;
-use super::figures::{ShareNotice, add};
 use super::loading::Load;
+use super::metrics::{ShareNotice, add};
 use super::queue::{Position, Queue};
-use super::{Env, Led, Shares, led};
+use super::{Env, LedPartition, Shares, led_partition};
 use crate::node::Node;
 use crate::outbox::Outbox;
 use crate::partition::{Partition, PartitionError};
@@ -38,7 +38,7 @@ pub(crate) struct Entry {
     pub(super) totals: Arc<Mutex<Counts>>,
     pub(super) state: Mutex<State>,
     /// Whether an image came while the state was locked.
-    is_behind: AtomicBool,
+    has_deferred_image: AtomicBool,
 }
 
 pub(super) struct State {
@@ -47,7 +47,7 @@ pub(super) struct State {
     /// `None` until the state is loaded.
     pub core: Option<SharePartition>,
     pub writes: Writes,
-    pub letters: DeadLetters,
+    pub dead_letters: DeadLetters,
     pub queue: Queue,
     /// The end of the records that the group may see, as of the last check.
     pub end: EndOffset,
@@ -55,7 +55,7 @@ pub(super) struct State {
     pub delivered_end: EndOffset,
     pub read_size: ReadSize,
     /// Whether the partition has one replica, so that no other broker can take it over.
-    pub is_alone: bool,
+    pub is_only_replica: bool,
     pub is_dropped: bool,
     pub used_ms: u64,
     timer_ms: Option<u64>,
@@ -107,7 +107,7 @@ impl State {
         }
     }
 
-    pub fn note_ends(&mut self, log_start: Offset, committed: EndOffset, stable: EndOffset) {
+    pub fn update_offsets(&mut self, log_start: Offset, committed: EndOffset, stable: EndOffset) {
         self.end = if self.config.is_read_committed { stable } else { committed };
         if let Some(core) = &mut self.core {
             core.log_start_moved(log_start);
@@ -118,7 +118,7 @@ impl State {
         let Some(core) = &self.core else {
             return self.load.retry_ms().filter(|_| !self.writes.listeners.is_empty());
         };
-        let letters_ms = self.letters.next_ms(core, &self.config, now);
+        let letters_ms = self.dead_letters.next_ms(core, &self.config, now);
         [core.next_deadline_ms(), self.writes.retry_ms, letters_ms].into_iter().flatten().min()
     }
 }
@@ -126,7 +126,7 @@ impl State {
 impl Entry {
     pub(super) fn new(
         key: ShareKey,
-        (log, image): Led<'_>,
+        (log, image): LedPartition<'_>,
         config: ShareGroupConfig,
         totals: Arc<Mutex<Counts>>,
         now: Now,
@@ -136,19 +136,26 @@ impl Entry {
             load: Load::new(now),
             core: None,
             writes: Writes::default(),
-            letters: DeadLetters::default(),
+            dead_letters: DeadLetters::default(),
             queue: Queue::default(),
             end: EndOffset(0),
             delivered_end: EndOffset(0),
             read_size: ReadSize::default(),
-            is_alone: image.replicas.len() == 1,
+            is_only_replica: image.replicas.len() == 1,
             is_dropped: false,
             used_ms: now.monotonic_ms,
             timer_ms: None,
             is_ahead_of_log: false,
         });
         let is_behind = AtomicBool::new(false);
-        Self { key, log: Arc::clone(log), epoch: image.leader_epoch, totals, state, is_behind }
+        Self {
+            key,
+            log: Arc::clone(log),
+            epoch: image.leader_epoch,
+            totals,
+            state,
+            has_deferred_image: is_behind,
+        }
     }
 
     /// Applies acknowledgements, and returns the number of the write that their response waits for.
@@ -191,12 +198,12 @@ impl Entry {
     pub(super) fn progress(&self, now: Now) -> Option<ShareProgress> {
         let state = self.state.lock();
         let progress = state.core.as_ref()?.progress(now.monotonic_ms);
-        let problem = state.letters.problem().filter(|_| progress.dead_letters_waiting > 0);
+        let problem = state.dead_letters.problem().filter(|_| progress.dead_letters_waiting > 0);
         Some(ShareProgress { dead_letter_problem: problem.unwrap_or("").to_owned(), ..progress })
     }
 
     /// Does the work that is due.
-    pub(super) fn attend(self: &Arc<Self>, env: &mut Env<'_>) {
+    pub(super) fn poll(self: &Arc<Self>, env: &mut Env<'_>) {
         self.change(env, |state, env| {
             let now_ms = env.now.monotonic_ms;
             state.timer_ms.take_if(|at_ms| *at_ms <= now_ms);
@@ -205,7 +212,7 @@ impl Entry {
             }
             if let Some(core) = state.core.as_mut().filter(|_| !state.is_dropped) {
                 core.expire(now_ms);
-                self.write_letters(state, env);
+                self.write_dead_letters(state, env);
             }
         });
     }
@@ -223,41 +230,41 @@ impl Entry {
         });
     }
 
-    /// Applies a new image. Returns whether the entry needs [`Entry::attend`].
+    /// Applies a new image. Returns whether the entry needs [`Entry::poll`].
     ///
     /// It never waits for the lock, because a fetch holds that while it reads the disk.
-    pub(super) fn follow(
+    pub(super) fn apply_metadata(
         &self,
         shares: &Shares,
-        led: Option<Led<'_>>,
+        led: Option<LedPartition<'_>>,
         config: &ShareGroupConfig,
         out: &mut Outbox,
     ) -> bool {
         let Some(mut state) = self.state.try_lock() else {
-            self.is_behind.store(true, Ordering::Release);
+            self.has_deferred_image.store(true, Ordering::Release);
             shares.watch(&self.key);
             return true;
         };
-        self.take_image(&mut state, shares, led, config, out)
+        self.apply_metadata_locked(&mut state, shares, led, config, out)
     }
 
-    /// Locks the state, and applies an image that [`Entry::follow`] had to defer.
+    /// Locks the state, and applies an image that [`Entry::apply_metadata`] had to defer.
     pub(super) fn lock(&self, env: &mut Env<'_>) -> MutexGuard<'_, State> {
         let mut state = self.state.lock();
-        if self.is_behind.swap(false, Ordering::AcqRel) {
+        if self.has_deferred_image.swap(false, Ordering::AcqRel) {
             let (node, view) = (env.node, env.node.view());
             let config = ShareGroupConfig::resolve(&view.settings, &view.image, &self.key.group);
-            let led = led(node.me(), &view, self.key.partition);
-            self.take_image(&mut state, &node.shares.partitions, led, &config, env.out);
+            let led = led_partition(node.me(), &view, self.key.partition);
+            self.apply_metadata_locked(&mut state, &node.shares.partitions, led, &config, env.out);
         }
         state
     }
 
-    fn take_image(
+    fn apply_metadata_locked(
         &self,
         state: &mut State,
         shares: &Shares,
-        led: Option<Led<'_>>,
+        led: Option<LedPartition<'_>>,
         config: &ShareGroupConfig,
         out: &mut Outbox,
     ) -> bool {
@@ -268,8 +275,8 @@ impl Entry {
             self.discard(state, shares, out);
             return false;
         };
-        state.is_alone = image.replicas.len() == 1;
-        let mut has_work = state.letters.retry_soon();
+        state.is_only_replica = image.replicas.len() == 1;
+        let mut has_work = state.dead_letters.retry_soon();
         if state.config != *config {
             state.config = config.clone();
             // The isolation may have changed.
@@ -294,11 +301,11 @@ impl Entry {
     ) -> T {
         let state = &mut *self.lock(env);
         let result = step(state, env);
-        self.settle(state, env);
+        self.after_change(state, env);
         result
     }
 
-    pub(super) fn settle(self: &Arc<Self>, state: &mut State, env: &mut Env<'_>) {
+    pub(super) fn after_change(self: &Arc<Self>, state: &mut State, env: &mut Env<'_>) {
         if state.is_dropped {
             return;
         }
@@ -321,7 +328,7 @@ impl Entry {
             return;
         }
         // Register before checking the log end, so that no append is missed.
-        self.log.wait_for_move(head);
+        self.log.wait_for_high_watermark(head);
         if self.refresh(state, env).is_ok() {
             let position = state.position();
             state.queue.offer(position, env.out);
@@ -330,10 +337,10 @@ impl Entry {
 
     /// Refreshes the log's start and end offsets.
     pub(super) fn refresh(&self, state: &mut State, env: &Env<'_>) -> Result<(), PartitionError> {
-        let ends = self.log.ends(self.epoch, env.now)?;
-        state.note_ends(ends.log_start, ends.high_watermark, ends.last_stable);
+        let offsets = self.log.offsets(self.epoch, env.now)?;
+        state.update_offsets(offsets.log_start, offsets.high_watermark, offsets.last_stable);
         let Some(core) = &state.core else { return Ok(()) };
-        let (start, end) = (core.start().0, ends.log_end.0);
+        let (start, end) = (core.start().0, offsets.log_end.0);
         if !std::mem::replace(&mut state.is_ahead_of_log, start > end) && start > end {
             let message = "a share group waits, because its start lies beyond the end of the log";
             self.notify(env, message, format!("the start is {start}, and the end is {end}"));
@@ -346,14 +353,20 @@ impl Entry {
         let core = state.core.as_mut().filter(|_| state.writes.retry_ms.is_none());
         let Some((number, write)) = core.and_then(SharePartition::take_write) else { return };
         self.submit(env, StateOp::Write(write), move |entry, state, env, result| {
-            entry.written(state, env, number, result.err());
+            entry.handle_write_result(state, env, number, result.err());
         });
     }
 
-    fn written(&self, state: &mut State, env: &mut Env<'_>, number: u64, error: Option<ErrorCode>) {
+    fn handle_write_result(
+        &self,
+        state: &mut State,
+        env: &mut Env<'_>,
+        number: u64,
+        error: Option<ErrorCode>,
+    ) {
         use ErrorCode::{FencedLeaderEpoch, FencedStateEpoch, InvalidRequest};
         if let Some(core) = &mut state.core {
-            core.write_ended(error.is_none());
+            core.complete_write(error.is_none());
         }
         match error {
             None => {}
@@ -396,7 +409,7 @@ impl Entry {
         let counts = core.take_counts();
         if counts != Counts::default() {
             add(&mut self.totals.lock(), &counts);
-            add(&mut env.node.shares.partitions.tally.lock().counts, &counts);
+            add(&mut env.node.shares.partitions.stats.lock().counts, &counts);
         }
         for run in core.take_dropped() {
             let (first, last, count) = (run.first.0, run.last.0, run.delivery_count);
@@ -411,7 +424,7 @@ impl Entry {
 
     pub(super) fn notify(&self, env: &Env<'_>, message: &'static str, detail: String) {
         let notice = ShareNotice::new(&self.key, self.log.name(), message, detail);
-        env.node.shares.partitions.tally.lock().note(notice);
+        env.node.shares.partitions.stats.lock().record(notice);
     }
 
     /// Drops the entry. Waiting fetches open a new one if this broker still leads the partition.

@@ -1,7 +1,7 @@
 //! Loads a share partition: reads its state, and chooses a start if the state has none.
 
 use super::Env;
-use super::acquiring::Outcome;
+use super::acquiring::NoRecords;
 use super::entry::{Entry, State};
 use crate::partition::{PartitionError, SearchError};
 use headwater_metadata::config::ShareStart;
@@ -20,7 +20,7 @@ pub(super) struct Load {
     first_end: Option<EndOffset>,
     begun_ms: u64,
     has_failed: bool,
-    is_noticed: bool,
+    is_logged: bool,
 }
 
 enum Phase {
@@ -39,7 +39,7 @@ impl Load {
             first_end: None,
             begun_ms: now.monotonic_ms,
             has_failed: false,
-            is_noticed: false,
+            is_logged: false,
         }
     }
 
@@ -58,7 +58,7 @@ impl Entry {
             state.load.first_end = self.visible_end(state, env.now).ok().flatten();
         }
         state.load.phase = Phase::Reading;
-        self.submit(env, StateOp::Read(self.epoch), Self::was_read);
+        self.submit(env, StateOp::Read(self.epoch), Self::handle_read_result);
     }
 
     /// Continues the load. Until it is done, the error tells the fetch how to proceed.
@@ -67,25 +67,29 @@ impl Entry {
         state: &mut State,
         env: &mut Env<'_>,
         ticket: Ticket,
-    ) -> Result<(), Outcome> {
+    ) -> Result<(), NoRecords> {
         self.begin_load(state, env);
         let stored = match &state.load.phase {
             Phase::Done => return Ok(()),
             Phase::Due(_) | Phase::Reading => {
                 state.writes.listen(0, ticket);
-                return Err(if state.load.has_failed { Outcome::Waits } else { Outcome::Soon });
+                return Err(if state.load.has_failed {
+                    NoRecords::AwaitingRecords
+                } else {
+                    NoRecords::AwaitingState
+                });
             }
             Phase::WithoutStart(stored) => stored.clone(),
         };
-        let start = self.choose_start(state, env, ticket)?.ok_or(Outcome::Waits)?;
-        self.serve(state, env, ShareState { start, ..stored });
+        let start = self.choose_start(state, env, ticket)?.ok_or(NoRecords::AwaitingRecords)?;
+        self.finish_load(state, env, ShareState { start, ..stored });
         Ok(())
     }
 
-    fn was_read(&self, state: &mut State, env: &mut Env<'_>, result: StateResult) {
+    fn handle_read_result(&self, state: &mut State, env: &mut Env<'_>, result: StateResult) {
         state.writes.wake(0, env.out);
         let error = match result {
-            Ok(Some(stored)) if stored.start.0 >= 0 => return self.serve(state, env, stored),
+            Ok(Some(stored)) if stored.start.0 >= 0 => return self.finish_load(state, env, stored),
             Ok(Some(stored)) => {
                 state.load.phase = Phase::WithoutStart(stored);
                 return;
@@ -99,15 +103,15 @@ impl Entry {
         if has_no_state {
             load.first_end = None;
         }
-        if now_ms.saturating_sub(load.begun_ms) >= NOTICE_AFTER_MS && !load.is_noticed {
-            load.is_noticed = true;
+        if now_ms.saturating_sub(load.begun_ms) >= NOTICE_AFTER_MS && !load.is_logged {
+            load.is_logged = true;
             let detail =
                 if has_no_state { "the group has not initialised it" } else { error.name() };
             self.notify(env, "the state of a share group cannot be read", detail.to_owned());
         }
     }
 
-    fn serve(&self, state: &mut State, env: &Env<'_>, stored: ShareState) {
+    fn finish_load(&self, state: &mut State, env: &Env<'_>, stored: ShareState) {
         state.delivered_end =
             stored.batches.last().map_or(EndOffset(0), |batch| EndOffset::after(batch.last));
         let mut core = SharePartition::load(stored, self.epoch, state.limits());
@@ -115,7 +119,7 @@ impl Entry {
         state.core = Some(core);
         state.load.phase = Phase::Done;
         let took_ms = env.now.monotonic_ms.saturating_sub(state.load.begun_ms);
-        env.node.shares.partitions.tally.lock().note_load(took_ms);
+        env.node.shares.partitions.stats.lock().record_load(took_ms);
         // A fetch gets the same error, and reports it.
         let _ = self.refresh(state, env);
     }
@@ -127,7 +131,7 @@ impl Entry {
         env: &mut Env<'_>,
         ticket: Ticket,
     ) -> Result<Option<Offset>, PartitionError> {
-        self.log.wait_for_move(ticket);
+        self.log.wait_for_high_watermark(ticket);
         let end = self.visible_end(state, env.now)?;
         let since_ms = match state.config.start {
             ShareStart::Latest => return Ok(state.load.first_end.or(end).map(EndOffset::next)),
@@ -158,8 +162,8 @@ impl Entry {
     fn visible_end(&self, state: &State, now: Now) -> Result<Option<EndOffset>, PartitionError> {
         self.log.with_log(self.epoch, now, |view| {
             let end = match state.config.is_read_committed {
-                true => view.ends.last_stable,
-                false => view.ends.high_watermark,
+                true => view.offsets.last_stable,
+                false => view.offsets.high_watermark,
             };
             (!view.is_end_unknown).then_some(end)
         })

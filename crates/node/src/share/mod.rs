@@ -7,18 +7,18 @@
 
 mod acquiring;
 mod batches;
+mod dead_letter_batch;
 mod dead_letters;
 mod entry;
-mod figures;
-mod letter_batch;
 mod loading;
+mod metrics;
 mod queue;
 mod sessions;
 mod subsystem;
 
-pub(crate) use acquiring::{Delivery, Demand, Outcome};
+pub(crate) use acquiring::{Delivery, Demand, NoRecords};
 pub(crate) use entry::Entry;
-pub use figures::{ShareFigures, ShareNotice};
+pub use metrics::{ShareMetrics, ShareNotice};
 pub(crate) use sessions::Session;
 pub(crate) use subsystem::ShareSubsystem;
 
@@ -27,8 +27,7 @@ use crate::features::has_share_groups;
 use crate::node::{Node, View};
 use crate::outbox::Outbox;
 use crate::partition::{Partition, PartitionError};
-use crate::shell::Due;
-use figures::Tally;
+use crate::shell::Timer;
 use headwater_metadata::config::ShareGroupConfig;
 use headwater_metadata::image::PartitionImage;
 use headwater_protocol::extension::share::ShareProgress;
@@ -36,6 +35,7 @@ use headwater_share::internal::{ConnectionKey, SessionRequest, SessionStep, Shar
 use headwater_types::{
     BrokerId, ErrorCode, LeaderEpoch, Now, PartitionIndex, TopicId, TopicPartition,
 };
+use metrics::ShareStats;
 use parking_lot::{Mutex, RwLock};
 use sessions::OpenSessions;
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,15 +62,15 @@ impl<'a> Env<'a> {
 pub(crate) struct Shares {
     entries: RwLock<BTreeMap<ShareKey, Arc<Entry>>>,
     sessions: Mutex<OpenSessions>,
-    agenda: Mutex<Agenda>,
-    tally: Mutex<Tally>,
+    scheduled: Mutex<ScheduledWork>,
+    stats: Mutex<ShareStats>,
 }
 
-/// The work of [`Due::Shares`].
+/// The work of [`Timer::Shares`].
 #[derive(Default)]
-struct Agenda {
+struct ScheduledWork {
     timers: BTreeSet<(u64, ShareKey)>,
-    /// Entries that the next `attend` visits, regardless of their timers.
+    /// Entries that the next `poll` visits, regardless of their timers.
     watched: BTreeSet<ShareKey>,
     /// Group and member of the sessions whose connection has closed.
     closed: Vec<(Arc<str>, Arc<str>)>,
@@ -78,26 +78,26 @@ struct Agenda {
 
 impl Shares {
     /// Does the work that is due: timers, closed connections and dead letters.
-    pub fn attend(&self, node: &Node, now: Now, out: &mut Outbox) {
-        let mut agenda = self.agenda.lock();
-        let closed = std::mem::take(&mut agenda.closed);
-        let mut due = std::mem::take(&mut agenda.watched);
-        while agenda.timers.first().is_some_and(|(at_ms, _)| *at_ms <= now.monotonic_ms) {
-            due.extend(agenda.timers.pop_first().map(|(_, key)| key));
+    pub fn poll(&self, node: &Node, now: Now, out: &mut Outbox) {
+        let mut scheduled = self.scheduled.lock();
+        let closed = std::mem::take(&mut scheduled.closed);
+        let mut due = std::mem::take(&mut scheduled.watched);
+        while scheduled.timers.first().is_some_and(|(at_ms, _)| *at_ms <= now.monotonic_ms) {
+            due.extend(scheduled.timers.pop_first().map(|(_, key)| key));
         }
-        drop(agenda);
+        drop(scheduled);
         let env = &mut Env { node, now, out };
         for (group, member) in &closed {
             self.release(env, group, member);
         }
         for entry in due.iter().filter_map(|key| self.get(key)) {
-            entry.attend(env);
+            entry.poll(env);
         }
     }
 
     /// Called each second. It also follows the starts of the logs, and drops idle entries.
     pub fn tick(&self, node: &Node, now: Now, out: &mut Outbox) {
-        self.attend(node, now, out);
+        self.poll(node, now, out);
         let env = &mut Env { node, now, out };
         for entry in self.all() {
             entry.tick(env);
@@ -105,26 +105,31 @@ impl Shares {
     }
 
     /// Applies the leadership and the settings of a new image.
-    pub fn follow(&self, me: BrokerId, view: &View, out: &mut Outbox) {
+    pub fn apply_metadata(&self, me: BrokerId, view: &View, out: &mut Outbox) {
         let mut has_work = false;
         for of_group in self.all().chunk_by(|one, next| one.key.group == next.key.group) {
             let Some(first) = of_group.first() else { continue };
             let config = ShareGroupConfig::resolve(&view.settings, &view.image, &first.key.group);
             for entry in of_group {
-                has_work |= entry.follow(self, led(me, view, entry.key.partition), &config, out);
+                has_work |= entry.apply_metadata(
+                    self,
+                    led_partition(me, view, entry.key.partition),
+                    &config,
+                    out,
+                );
             }
         }
         if has_work {
-            out.schedule(Due::Shares, None);
+            out.schedule(Timer::Shares, None);
         }
     }
 
-    /// Queues the release of a connection's locks. If true, the caller schedules [`Due::Shares`].
-    pub fn disconnected(&self, connection: ConnectionKey) -> bool {
+    /// Queues the release of a connection's locks. If true, the caller schedules [`Timer::Shares`].
+    pub fn handle_disconnect(&self, connection: ConnectionKey) -> bool {
         let closed = self.sessions.lock().disconnect(connection);
-        let mut agenda = self.agenda.lock();
-        agenda.closed.extend(closed);
-        !agenda.closed.is_empty() || !agenda.watched.is_empty()
+        let mut scheduled = self.scheduled.lock();
+        scheduled.closed.extend(closed);
+        !scheduled.closed.is_empty() || !scheduled.watched.is_empty()
     }
 
     /// A group's progress in a partition that this broker leads. Without an entry only the end offset is known.
@@ -137,11 +142,11 @@ impl Shares {
     ) -> Result<ShareProgress, ErrorCode> {
         let view = node.view();
         let (log, _) =
-            led(node.me(), &view, key.partition).ok_or(ErrorCode::NotLeaderOrFollower)?;
-        let end_offset = match log.ends(LeaderEpoch::NONE, now) {
-            Ok(ends) => ends.high_watermark.0,
+            led_partition(node.me(), &view, key.partition).ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let end_offset = match log.offsets(LeaderEpoch::NONE, now) {
+            Ok(offsets) => offsets.high_watermark.0,
             Err(PartitionError::Opening) => {
-                log.open_soon(now, out);
+                log.open_in_background(now, out);
                 return Err(ErrorCode::LeaderNotAvailable);
             }
             Err(error) => return Err(error.code_for_reader()),
@@ -151,7 +156,7 @@ impl Shares {
     }
 
     /// Opens, continues or closes a member's session.
-    pub fn step(
+    pub fn step_session(
         &self,
         request: &SessionRequest<'_>,
         sessions_max: usize,
@@ -189,12 +194,12 @@ impl Shares {
         if let Some(entry) = entries.get(&key) {
             return Ok(Arc::clone(entry));
         }
-        // Read the view under the lock, so that `follow` finds the entry if a newer image arrives.
+        // Read the view under the lock, so that `apply_metadata` finds the entry if a newer image arrives.
         let view = env.node.view();
-        let (log, image) =
-            led(env.node.me(), &view, key.partition).ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let (log, image) = led_partition(env.node.me(), &view, key.partition)
+            .ok_or(ErrorCode::NotLeaderOrFollower)?;
         if entries.len() >= SHARE_PARTITIONS_MAX {
-            self.tally.lock().note_limit(&key, log.name(), env.now);
+            self.stats.lock().record_limit(&key, log.name(), env.now);
             return Err(ErrorCode::UnknownServerError);
         }
         let sibling = entries.range(first_key(&key.group, key.partition.topic)..).next();
@@ -212,26 +217,26 @@ impl Shares {
         self.entries.read().values().cloned().collect()
     }
 
-    /// Makes the next [`Due::Shares`] visit an entry.
+    /// Makes the next [`Timer::Shares`] visit an entry.
     fn watch(&self, key: &ShareKey) {
-        self.agenda.lock().watched.insert(key.clone());
+        self.scheduled.lock().watched.insert(key.clone());
     }
 
     fn set_timer(&self, key: &ShareKey, at_ms: u64, out: &mut Outbox) {
-        self.agenda.lock().timers.insert((at_ms, key.clone()));
-        out.schedule(Due::Shares, Some(at_ms));
+        self.scheduled.lock().timers.insert((at_ms, key.clone()));
+        out.schedule(Timer::Shares, Some(at_ms));
     }
 }
 
 /// Whether this broker serves share groups for a partition.
 pub(crate) fn is_led(call: &Call<'_>, partition: TopicPartition) -> bool {
-    led(call.node.me(), &call.view, partition).is_some()
+    led_partition(call.node.me(), &call.view, partition).is_some()
 }
 
 /// A partition that this broker leads, and its metadata.
-type Led<'v> = (&'v Arc<Partition>, &'v PartitionImage);
+type LedPartition<'v> = (&'v Arc<Partition>, &'v PartitionImage);
 
-fn led(me: BrokerId, view: &View, id: TopicPartition) -> Option<Led<'_>> {
+fn led_partition(me: BrokerId, view: &View, id: TopicPartition) -> Option<LedPartition<'_>> {
     let image = view.image.topic(id.topic)?.partition(id.partition)?;
     // Stale metadata may still name this broker as the leader.
     let is_led = image.leader == Some(me) && view.has_caught_up && has_share_groups(&view.image);

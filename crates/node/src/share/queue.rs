@@ -31,8 +31,8 @@ impl Queue {
 
     /// Returns whether the fetch was waiting.
     pub fn remove(&mut self, ticket: Ticket) -> bool {
-        let place = self.0.iter().position(|one| one.ticket == ticket);
-        place.and_then(|place| self.0.remove(place)).is_some()
+        let index = self.0.iter().position(|one| one.ticket == ticket);
+        index.and_then(|index| self.0.remove(index)).is_some()
     }
 
     pub fn head(&self) -> Option<Ticket> {
@@ -64,24 +64,24 @@ mod tests {
     use crate::outbox::Effect;
     use headwater_types::WorkerId;
 
-    fn ticket(place: u32) -> Ticket {
-        Ticket { worker: WorkerId(0), place, generation: 0 }
+    fn ticket(index: u32) -> Ticket {
+        Ticket { worker: WorkerId(0), place: index, generation: 0 }
     }
 
     fn woken(queue: &mut Queue, next: i64, end: i64) -> Vec<u32> {
         let mut out = Outbox::new();
         queue.offer(Some((Offset(next), EndOffset(end))), &mut out);
-        let places = out.take_effects().filter_map(|effect| match effect {
+        let indexes = out.take_effects().filter_map(|effect| match effect {
             Effect::Wake(ticket, _) => Some(ticket.place),
             _ => None,
         });
-        places.collect()
+        indexes.collect()
     }
 
     #[test]
     fn records_wake_one_fetch_after_the_other() {
         let mut queue = Queue::default();
-        (1..=3).for_each(|place| queue.wait(ticket(place), None));
+        (1..=3).for_each(|index| queue.wait(ticket(index), None));
         assert!(woken(&mut queue, 0, 0).is_empty(), "there are no records");
         assert_eq!(woken(&mut queue, 0, 5), [1]);
         assert!(woken(&mut queue, 0, 6).is_empty(), "the first has not looked yet");

@@ -1,14 +1,14 @@
-//! Joins a broker's two roles for share groups: partition leader ([`crate::share`]) and share coordinator
+//! Joins a broker's two roles for share groups: partition leader ([`crate::per_cleaner`]) and share coordinator
 //! ([`crate::share_state`]). The members belong to the group coordinator.
 
 use super::Shares;
 use crate::coordinators::Coordinator;
-use crate::facts::Facts;
+use crate::events::NodeEvents;
 use crate::node::{Node, View};
 use crate::outbox::Outbox;
-use crate::share_state::{Persister, SharePeers, StateUpkeep};
+use crate::share_state::{Persister, SharePeers, StateMaintenance};
 use headwater_metadata::image::Delta;
-use headwater_share::internal::{ShareStates, StateNews};
+use headwater_share::internal::{ShareStates, StateNotification};
 use headwater_types::{BrokerId, Now};
 use std::sync::Arc;
 
@@ -16,17 +16,17 @@ use std::sync::Arc;
 pub(crate) struct ShareSubsystem {
     pub partitions: Shares,
     pub coordinator: Coordinator<ShareStates>,
-    pub maintenance: StateUpkeep,
+    pub maintenance: StateMaintenance,
     pub persister: Persister,
     pub peers: SharePeers,
 }
 
 impl ShareSubsystem {
-    pub fn new(events: &Arc<Facts>) -> Self {
+    pub fn new(events: &Arc<NodeEvents>) -> Self {
         Self {
             partitions: Shares::default(),
             coordinator: Coordinator::new(Arc::clone(events)),
-            maintenance: StateUpkeep::default(),
+            maintenance: StateMaintenance::default(),
             persister: Persister::default(),
             peers: SharePeers::default(),
         }
@@ -34,16 +34,16 @@ impl ShareSubsystem {
 
     /// Applies leader changes and topic deletions.
     pub fn apply_metadata(&self, me: BrokerId, view: &View, delta: &Delta, out: &mut Outbox) {
-        if Coordinator::<ShareStates>::is_concerned(delta) {
-            self.coordinator.follow(me, view, delta, out);
+        if Coordinator::<ShareStates>::is_affected_by(delta) {
+            self.coordinator.apply_metadata(me, view, delta, out);
             self.persister.coordinators_changed(out);
         }
         if !delta.topics_deleted.is_empty() {
             for hosted in self.coordinator.all() {
-                hosted.tell(&[StateNews::TopicsDeleted], out);
+                hosted.notify(&[StateNotification::TopicsDeleted], out);
             }
         }
-        self.partitions.follow(me, view, out);
+        self.partitions.apply_metadata(me, view, out);
     }
 
     /// Does the periodic work of both roles.
@@ -54,7 +54,7 @@ impl ShareSubsystem {
 
     /// Sends the queued requests to share coordinators and other brokers.
     pub fn poll_requests(&self, node: &Node, now: Now, out: &mut Outbox) {
-        self.persister.attend(node, now, out);
-        self.peers.attend(node, now, out);
+        self.persister.poll(node, now, out);
+        self.peers.poll(node, now, out);
     }
 }

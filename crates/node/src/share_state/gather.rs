@@ -1,8 +1,8 @@
 //! Parks a request until several callbacks have brought their results.
 
-use super::StateDone;
-use super::queue::Open;
-use crate::call::{Answer, Call};
+use super::StateCallback;
+use super::queue::PendingOp;
+use crate::call::{Call, HandlerResult};
 use crate::outbox::{Outbox, Wake};
 use crate::parked::{Parked, Progress};
 use headwater_share::internal::{ShareKey, StateOp, StateResult};
@@ -11,35 +11,36 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 
 /// Asks the share coordinators, and calls `then` with the results in the order of `ops`.
-pub(crate) fn ask_states<T: 'static>(
+pub(crate) fn submit_state_ops<T: 'static>(
     call: &mut Call<'_>,
     ops: Vec<(ShareKey, StateOp)>,
-    then: impl FnOnce(&mut Call<'_>, Vec<StateResult>) -> Answer<T> + Send + 'static,
-) -> Answer<T> {
-    ask(call, ops, false, then)
+    then: impl FnOnce(&mut Call<'_>, Vec<StateResult>) -> HandlerResult<T> + Send + 'static,
+) -> HandlerResult<T> {
+    submit(call, ops, false, then)
 }
 
-/// Like `ask_states`, for another broker's request: there are no retries, and a state that another broker coordinates
+/// Like `submit_state_ops`, for another broker's request: there are no retries, and a state that another broker coordinates
 /// gets NOT_COORDINATOR.
-pub(crate) fn ask_hosted_states<T: 'static>(
+pub(crate) fn submit_local_state_ops<T: 'static>(
     call: &mut Call<'_>,
     ops: Vec<(ShareKey, StateOp)>,
-    then: impl FnOnce(&mut Call<'_>, Vec<StateResult>) -> Answer<T> + Send + 'static,
-) -> Answer<T> {
-    ask(call, ops, true, then)
+    then: impl FnOnce(&mut Call<'_>, Vec<StateResult>) -> HandlerResult<T> + Send + 'static,
+) -> HandlerResult<T> {
+    submit(call, ops, true, then)
 }
 
-fn ask<T: 'static>(
+fn submit<T: 'static>(
     call: &mut Call<'_>,
     ops: Vec<(ShareKey, StateOp)>,
     is_from_peer: bool,
-    then: impl FnOnce(&mut Call<'_>, Vec<StateResult>) -> Answer<T> + Send + 'static,
-) -> Answer<T> {
-    let Some(results) = Results::new(call, ops.len()) else { return Answer::Close };
-    for (place, (key, op)) in ops.into_iter().enumerate() {
+    then: impl FnOnce(&mut Call<'_>, Vec<StateResult>) -> HandlerResult<T> + Send + 'static,
+) -> HandlerResult<T> {
+    let Some(results) = Results::new(call, ops.len()) else { return HandlerResult::Close };
+    for (index, (key, op)) in ops.into_iter().enumerate() {
         let results = Arc::clone(&results);
-        let done: StateDone = Box::new(move |_, result, _, out| results.put(place, result, out));
-        call.node.shares.persister.add(Open::new(key, op, done, is_from_peer), call.out);
+        let done: StateCallback =
+            Box::new(move |_, result, _, out| results.put(index, result, out));
+        call.node.shares.persister.add(PendingOp::new(key, op, done, is_from_peer), call.out);
     }
     // The persister enforces the deadlines.
     results.wait(call, None, then)
@@ -67,9 +68,9 @@ impl<R: Send + 'static> Results<R> {
     }
 
     /// Call this once for each index. The last call wakes the request.
-    pub fn put(&self, place: usize, result: Result<R, ErrorCode>, out: &mut Outbox) {
+    pub fn put(&self, index: usize, result: Result<R, ErrorCode>, out: &mut Outbox) {
         let mut inner = self.inner.lock();
-        let Some(slot) = inner.results.get_mut(place) else { return };
+        let Some(slot) = inner.results.get_mut(index) else { return };
         *slot = result;
         inner.missing = inner.missing.saturating_sub(1);
         if inner.missing == 0 && inner.is_parked {
@@ -89,22 +90,23 @@ impl<R: Send + 'static> Results<R> {
         self: Arc<Self>,
         call: &mut Call<'_>,
         deadline_ms: Option<u64>,
-        then: impl FnOnce(&mut Call<'_>, Vec<Result<R, ErrorCode>>) -> Answer<T> + Send + 'static,
-    ) -> Answer<T> {
+        then: impl FnOnce(&mut Call<'_>, Vec<Result<R, ErrorCode>>) -> HandlerResult<T> + Send + 'static,
+    ) -> HandlerResult<T> {
         if let Some(results) = self.take(false) {
             return then(call, results);
         }
         let parked = Box::new(AwaitResults { results: self, then: Some(Box::new(then)) });
-        Answer::Later { parked, deadline_ms }
+        HandlerResult::Later { parked, deadline_ms }
     }
 }
 
-type Then<R, T> = Box<dyn FnOnce(&mut Call<'_>, Vec<Result<R, ErrorCode>>) -> Answer<T> + Send>;
+type Continuation<R, T> =
+    Box<dyn FnOnce(&mut Call<'_>, Vec<Result<R, ErrorCode>>) -> HandlerResult<T> + Send>;
 
 struct AwaitResults<R, T> {
     results: Arc<Results<R>>,
     /// Taken when it is called.
-    then: Option<Then<R, T>>,
+    then: Option<Continuation<R, T>>,
 }
 
 impl<R: Send + 'static, T> Parked for AwaitResults<R, T> {
@@ -112,8 +114,8 @@ impl<R: Send + 'static, T> Parked for AwaitResults<R, T> {
 
     fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<T> {
         let Some(results) = self.results.take(matches!(wake, Wake::Deadline)) else {
-            return Progress::Waits;
+            return Progress::Pending;
         };
-        Progress::Handled(self.then.take().map_or(Answer::Close, |then| then(call, results)))
+        Progress::Handled(self.then.take().map_or(HandlerResult::Close, |then| then(call, results)))
     }
 }

@@ -1,6 +1,6 @@
 //! Sends dead letters and queries for a share group's offsets to other brokers, one request at a time.
 
-use super::{ANSWER_BYTES_MAX, PeerDone, Timer, attend_now};
+use super::{PeerCallback, PollTimer, RESPONSE_BYTES_MAX, schedule_poll_now};
 use crate::node::Node;
 use crate::outbox::Outbox;
 use crate::peers::{
@@ -26,29 +26,35 @@ pub(crate) struct SharePeers(Mutex<Inner>);
 #[derive(Default)]
 struct Inner {
     /// New requests that have no deadline yet.
-    fresh: Vec<(ConnectionKey, PeerRequest, PeerDone)>,
+    fresh: Vec<(ConnectionKey, PeerRequest, PeerCallback)>,
     /// The waiting requests, in order of their deadlines.
     queued: BTreeMap<ConnectionKey, VecDeque<(PeerRequest, Caller)>>,
     /// `None` after a timeout. The connection stays busy until the shell reports the request's outcome.
     in_flight: InFlight<Option<Caller>>,
-    timer: Timer,
+    timer: PollTimer,
 }
 
 struct Caller {
     deadline_ms: u64,
-    done: PeerDone,
+    done: PeerCallback,
 }
 
 impl SharePeers {
     /// Sends a request once, with a timeout of 10 s. It only queues, so any lock may be held. `done` is called exactly
     /// once, later, with no lock held.
-    pub fn send(&self, to: ConnectionKey, request: PeerRequest, out: &mut Outbox, done: PeerDone) {
+    pub fn send(
+        &self,
+        to: ConnectionKey,
+        request: PeerRequest,
+        out: &mut Outbox,
+        done: PeerCallback,
+    ) {
         self.0.lock().fresh.push((to, request, done));
-        attend_now(out);
+        schedule_poll_now(out);
     }
 
     /// Fails expired requests, and sends the next request on each free connection.
-    pub fn attend(&self, node: &Node, now: Now, out: &mut Outbox) {
+    pub fn poll(&self, node: &Node, now: Now, out: &mut Outbox) {
         let failed = self.0.lock().advance(now, out);
         for (done, problem) in failed {
             done(node, Err(problem.to_owned()), now, out);
@@ -56,7 +62,7 @@ impl SharePeers {
     }
 
     /// Another broker has answered, or cannot be reached.
-    pub fn answered(
+    pub fn handle_response(
         &self,
         node: &Node,
         id: RequestId,
@@ -68,13 +74,13 @@ impl SharePeers {
         if let Some(Caller { done, .. }) = caller {
             done(node, response, now, out);
         }
-        self.attend(node, now, out);
+        self.poll(node, now, out);
     }
 }
 
 impl Inner {
     /// Returns the requests that have failed.
-    fn advance(&mut self, now: Now, out: &mut Outbox) -> Vec<(PeerDone, &'static str)> {
+    fn advance(&mut self, now: Now, out: &mut Outbox) -> Vec<(PeerCallback, &'static str)> {
         let (mut failed, now_ms) = (Vec::new(), now.monotonic_ms);
         for (key, request, done) in std::mem::take(&mut self.fresh) {
             let queued = self.queued.entry(key).or_default();
@@ -98,7 +104,7 @@ impl Inner {
                 out.send(OutboundRequest {
                     timeout_ms: caller.deadline_ms.saturating_sub(now_ms),
                     id: self.in_flight.start(key, Some(caller)),
-                    response_bytes_max: ANSWER_BYTES_MAX,
+                    response_bytes_max: RESPONSE_BYTES_MAX,
                     body,
                 });
             }

@@ -1,15 +1,15 @@
 //! Takes each operation on a share partition's state to its share coordinator, and brings the result back.
 
-use super::queue::{Open, Queue};
-use super::{ANSWER_BYTES_MAX, StateDone, Timer, attend_now, wire};
-use crate::coordinators::{Hosted, internal_topic, partition_in, partition_of};
+use super::queue::{PendingOp, Queue};
+use super::{PollTimer, RESPONSE_BYTES_MAX, StateCallback, schedule_poll_now, wire};
+use crate::coordinators::{HostedMachine, internal_topic, partition_in, partition_of};
 use crate::node::{Node, View};
 use crate::outbox::Outbox;
 use crate::peers::{OutboundRequest, PeerConnection, PeerResponse, RequestId};
 use crate::transactions::Timed;
 use headwater_metadata::command::{Command, CreateTopics};
 use headwater_metadata::decide::SHARE_STATE_TOPIC;
-use headwater_share::internal::{ShareKey, ShareStates, StateOp, StateResult, StateWorld};
+use headwater_share::internal::{ShareKey, ShareStates, StateClusterView, StateOp, StateResult};
 use headwater_types::{BrokerId, ErrorCode, Now, PartitionIndex, Ticket, WorkerId};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub(crate) struct Persister(Mutex<Inner>);
 #[derive(Default)]
 struct Inner {
     queue: Queue,
-    timer: Timer,
+    timer: PollTimer,
     /// When the topic's creation may be requested again.
     create_from_ms: u64,
     writes: Timed,
@@ -38,8 +38,8 @@ struct Inner {
 
 /// Where a key's coordinator runs.
 enum Route {
-    Here(Arc<Hosted<ShareStates>>),
-    There(BrokerId),
+    Local(Arc<HostedMachine<ShareStates>>),
+    Remote(BrokerId),
     Unknown,
 }
 
@@ -48,10 +48,10 @@ struct Round<'a> {
     node: &'a Node,
     view: Arc<View>,
     /// Whether this broker's metadata is stuck, so that another broker may be the coordinator by now.
-    is_left_behind: bool,
+    is_metadata_stuck: bool,
     now: Now,
     /// The callbacks to run when no lock is held.
-    ended: Vec<(StateDone, StateResult)>,
+    completed: Vec<(StateCallback, StateResult)>,
 }
 
 impl Persister {
@@ -60,13 +60,13 @@ impl Persister {
     /// The persister creates the topic, finds the coordinator, and retries for `share.coordinator.write.timeout.ms`.
     /// After that, or after an unexpected error, the result is COORDINATOR_NOT_AVAILABLE. The operation may still take
     /// effect.
-    pub fn submit(&self, key: ShareKey, op: StateOp, out: &mut Outbox, done: StateDone) {
-        self.add(Open::new(key, op, done, false), out);
+    pub fn submit(&self, key: ShareKey, op: StateOp, out: &mut Outbox, done: StateCallback) {
+        self.add(PendingOp::new(key, op, done, false), out);
     }
 
-    pub(super) fn add(&self, open: Open, out: &mut Outbox) {
-        if self.0.lock().queue.add(open) {
-            attend_now(out);
+    pub(super) fn add(&self, pending: PendingOp, out: &mut Outbox) {
+        if self.0.lock().queue.add(pending) {
+            schedule_poll_now(out);
         }
     }
 
@@ -75,7 +75,7 @@ impl Persister {
         let queue = &mut self.0.lock().queue;
         if !queue.is_empty() {
             queue.reroute();
-            attend_now(out);
+            schedule_poll_now(out);
         }
     }
 
@@ -86,12 +86,12 @@ impl Persister {
     }
 
     /// Collects the local coordinators' responses, fails expired operations, and sends the ready ones.
-    pub fn attend(&self, node: &Node, now: Now, out: &mut Outbox) {
-        self.work(Round::new(node, now), out);
+    pub fn poll(&self, node: &Node, now: Now, out: &mut Outbox) {
+        self.run_round(Round::new(node, now), out);
     }
 
     /// Another broker has answered, or cannot be reached.
-    pub fn answered(
+    pub fn handle_response(
         &self,
         node: &Node,
         request: RequestId,
@@ -105,61 +105,63 @@ impl Persister {
         let mut sent = inner.queue.take_sent(request);
         for (partition, result) in results {
             if let Some(id) = sent.remove(&partition) {
-                inner.settle(id, result, &mut round);
+                inner.handle_result(id, result, &mut round);
             }
         }
         for id in sent.into_values() {
-            inner.settle(id, NOT_AVAILABLE, &mut round);
+            inner.handle_result(id, NOT_AVAILABLE, &mut round);
         }
         drop(inner);
-        self.work(round, out);
+        self.run_round(round, out);
     }
 
-    fn work(&self, mut round: Round<'_>, out: &mut Outbox) {
+    fn run_round(&self, mut round: Round<'_>, out: &mut Outbox) {
         let (node, now) = (round.node, round.now);
         let timeout_ms = round.view.settings.share_write_timeout_ms;
         let local = self.0.lock().route(&mut round, out);
-        let mut answers = node.shares.coordinator.take_answers();
+        let mut responses = node.shares.coordinator.take_responses();
         for (hosted, ticket, request) in local {
-            let answer = hosted.ask_as_node(node, ticket, request, now, out);
-            answers.extend(answer.map(|answer| (ticket, answer)));
+            let response = hosted.handle_internal_request(node, ticket, request, now, out);
+            responses.extend(response.map(|response| (ticket, response)));
         }
         let mut inner = self.0.lock();
-        for (ticket, result) in answers {
-            inner.settle(id_of(ticket), result, &mut round);
+        for (ticket, result) in responses {
+            inner.handle_result(id_of(ticket), result, &mut round);
         }
-        for open in inner.queue.take_failed(now.monotonic_ms, timeout_ms) {
-            inner.end(open, NOT_AVAILABLE, &mut round);
+        for pending in inner.queue.take_failed(now.monotonic_ms, timeout_ms) {
+            inner.complete(pending, NOT_AVAILABLE, &mut round);
         }
         for (id, body) in inner.queue.take_requests() {
-            let response_bytes_max = ANSWER_BYTES_MAX;
+            let response_bytes_max = RESPONSE_BYTES_MAX;
             out.send(OutboundRequest { id, timeout_ms, response_bytes_max, body });
         }
         let next_ms = inner.queue.next_ms(timeout_ms);
         inner.timer.set(next_ms, now, out);
         drop(inner);
-        for (done, result) in round.ended {
+        for (done, result) in round.completed {
             done(node, result, now, out);
         }
     }
 }
 
 /// A request for a machine of this broker.
-type Local = (Arc<Hosted<ShareStates>>, Ticket, (ShareKey, StateOp));
+type LocalRequest = (Arc<HostedMachine<ShareStates>>, Ticket, (ShareKey, StateOp));
 
 impl Inner {
     /// Queues the ready operations for their connections. Returns those for this broker.
-    fn route(&mut self, round: &mut Round<'_>, out: &mut Outbox) -> Vec<Local> {
+    fn route(&mut self, round: &mut Round<'_>, out: &mut Outbox) -> Vec<LocalRequest> {
         let mut local = Vec::new();
         for id in self.queue.take_ready(round.now.monotonic_ms) {
-            let Some(open) = self.queue.get(id) else { continue };
-            match round.route(&open.key) {
-                Route::Here(hosted) => {
-                    local.push((hosted, ticket_of(id), (open.key.clone(), open.op.clone())));
+            let Some(pending) = self.queue.get(id) else { continue };
+            match round.route(&pending.key) {
+                Route::Local(hosted) => {
+                    local.push((hosted, ticket_of(id), (pending.key.clone(), pending.op.clone())));
                 }
-                _ if open.is_from_peer => self.settle(id, Err(ErrorCode::NotCoordinator), round),
-                Route::There(broker) => {
-                    let index = partition_of(&open.key.group, CONNECTIONS.into());
+                _ if pending.is_from_peer => {
+                    self.handle_result(id, Err(ErrorCode::NotCoordinator), round)
+                }
+                Route::Remote(broker) => {
+                    let index = partition_of(&pending.key.group, CONNECTIONS.into());
                     let connection = PeerConnection::ShareState(u8::try_from(index).unwrap_or(0));
                     self.queue.enqueue((broker, connection), id);
                 }
@@ -185,13 +187,13 @@ impl Inner {
     }
 
     /// Handles the result of one attempt: retries the operation or completes it.
-    fn settle(&mut self, id: u64, mut result: StateResult, round: &mut Round<'_>) {
-        let Some(open) = self.queue.get(id) else { return };
-        if let (StateOp::Read(epoch), Ok(Some(state))) = (&open.op, &mut result) {
+    fn handle_result(&mut self, id: u64, mut result: StateResult, round: &mut Round<'_>) {
+        let Some(pending) = self.queue.get(id) else { return };
+        if let (StateOp::Read(epoch), Ok(Some(state))) = (&pending.op, &mut result) {
             // The ReadShareGroupState response does not include the leader epoch.
             state.leader_epoch = state.leader_epoch.max(*epoch);
         }
-        if let Some(error) = result.as_ref().err().copied().filter(|_| !open.is_from_peer) {
+        if let Some(error) = result.as_ref().err().copied().filter(|_| !pending.is_from_peer) {
             match error {
                 ErrorCode::FencedLeaderEpoch
                 | ErrorCode::FencedStateEpoch
@@ -199,10 +201,10 @@ impl Inner {
                 // Final only if this broker does not know the partition either. Otherwise the coordinator's metadata
                 // lags.
                 ErrorCode::UnknownTopicOrPartition
-                    if !round.view.has_partition(open.key.partition) => {}
+                    if !round.view.has_partition(pending.key.partition) => {}
                 // A summary fails at once, so that an operator sees the cause. Other operations retry, because a new
                 // leader may be able to read the log.
-                ErrorCode::CorruptMessage if matches!(open.op, StateOp::Summary) => {}
+                ErrorCode::CorruptMessage if matches!(pending.op, StateOp::Summary) => {}
                 ErrorCode::UnknownTopicOrPartition
                 | ErrorCode::CorruptMessage
                 | ErrorCode::CoordinatorLoadInProgress
@@ -214,26 +216,32 @@ impl Inner {
                 _ => result = NOT_AVAILABLE,
             }
         }
-        if let Some(open) = self.queue.remove(id) {
-            self.end(open, result, round);
+        if let Some(pending) = self.queue.remove(id) {
+            self.complete(pending, result, round);
         }
     }
 
-    fn end(&mut self, open: Open, result: StateResult, round: &mut Round<'_>) {
-        if matches!(open.op, StateOp::Write(_)) && !open.is_from_peer {
+    fn complete(&mut self, pending: PendingOp, result: StateResult, round: &mut Round<'_>) {
+        if matches!(pending.op, StateOp::Write(_)) && !pending.is_from_peer {
             let now_ms = round.now.monotonic_ms;
             self.writes.count += 1;
-            self.writes.sum_ms += now_ms.saturating_sub(open.since_ms.unwrap_or(now_ms));
+            self.writes.sum_ms += now_ms.saturating_sub(pending.since_ms.unwrap_or(now_ms));
             self.failed_writes += u64::from(result.is_err());
         }
-        round.ended.push((open.done, result));
+        round.completed.push((pending.done, result));
     }
 }
 
 impl<'a> Round<'a> {
     fn new(node: &'a Node, now: Now) -> Self {
-        let is_left_behind = node.is_left_behind();
-        Self { node, view: node.view(), is_left_behind, now, ended: Vec::new() }
+        let is_left_behind = node.is_metadata_stuck();
+        Self {
+            node,
+            view: node.view(),
+            is_metadata_stuck: is_left_behind,
+            now,
+            completed: Vec::new(),
+        }
     }
 
     fn route(&self, key: &ShareKey) -> Route {
@@ -241,9 +249,9 @@ impl<'a> Round<'a> {
         let index = partition_in(image, SHARE_STATE_TOPIC, &key.to_string());
         let topic = image.topic_named(SHARE_STATE_TOPIC);
         match topic.and_then(|topic| topic.partition(PartitionIndex(index))?.leader) {
-            Some(leader) if leader != self.node.me() => Route::There(leader),
-            Some(_) if !self.is_left_behind => {
-                self.node.shares.coordinator.hosted(index).map_or(Route::Unknown, Route::Here)
+            Some(leader) if leader != self.node.me() => Route::Remote(leader),
+            Some(_) if !self.is_metadata_stuck => {
+                self.node.shares.coordinator.hosted(index).map_or(Route::Unknown, Route::Local)
             }
             _ => Route::Unknown,
         }

@@ -1,6 +1,6 @@
 //! The persister's pending operations, with their retries, deadlines and connections.
 
-use super::StateDone;
+use super::StateCallback;
 use super::wire;
 use crate::peers::{ConnectionKey, InFlight, PeerRequest, RequestId};
 use headwater_share::internal::{ShareKey, StateOp};
@@ -9,14 +9,14 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem::discriminant;
 
 /// The maximum number of pending operations.
-const OPEN_MAX: usize = 200_000;
+const PENDING_MAX: usize = 200_000;
 
 /// The pause before the first retry, in ms. Each further one is twice as long.
 const BACKOFF_MIN_MS: u64 = 20;
 const BACKOFF_MAX_MS: u64 = 320;
 
 /// Operations in one request.
-const JOINED_MAX: usize = 200;
+const REQUEST_OPS_MAX: usize = 200;
 
 /// A request takes no more operations once its writes have this many batches.
 const BATCHES_MAX: usize = 100_000;
@@ -28,10 +28,10 @@ const CONSIDERED_MAX: usize = 2_000;
 type Batch = BTreeMap<TopicPartition, u64>;
 
 /// A pending operation.
-pub(super) struct Open {
+pub(super) struct PendingOp {
     pub key: ShareKey,
     pub op: StateOp,
-    pub done: StateDone,
+    pub done: StateCallback,
     /// Whether another broker sent it. Then it is neither retried nor forwarded.
     pub is_from_peer: bool,
     /// When its first attempt began.
@@ -39,8 +39,8 @@ pub(super) struct Open {
     backoff_ms: u64,
 }
 
-impl Open {
-    pub fn new(key: ShareKey, op: StateOp, done: StateDone, is_from_peer: bool) -> Self {
+impl PendingOp {
+    pub fn new(key: ShareKey, op: StateOp, done: StateCallback, is_from_peer: bool) -> Self {
         Self { key, op, done, is_from_peer, since_ms: None, backoff_ms: BACKOFF_MIN_MS }
     }
 }
@@ -50,13 +50,13 @@ impl Open {
 #[derive(Default)]
 pub(super) struct Queue {
     /// By ascending id, so the first one has the earliest deadline.
-    open: BTreeMap<u64, Open>,
+    pending: BTreeMap<u64, PendingOp>,
     next_id: u64,
     ready: Vec<u64>,
     /// Pairs of retry time and operation id.
     paused: BTreeSet<(u64, u64)>,
     /// Operations that found the queue full.
-    rejected: Vec<Open>,
+    rejected: Vec<PendingOp>,
     /// The operations that wait for a connection to be free.
     queued: BTreeMap<ConnectionKey, VecDeque<u64>>,
     in_flight: InFlight<Batch>,
@@ -64,34 +64,34 @@ pub(super) struct Queue {
 
 impl Queue {
     /// Returns whether work has to be scheduled for it.
-    pub fn add(&mut self, open: Open) -> bool {
-        if self.open.len() >= OPEN_MAX {
-            self.rejected.push(open);
+    pub fn add(&mut self, pending: PendingOp) -> bool {
+        if self.pending.len() >= PENDING_MAX {
+            self.rejected.push(pending);
             return self.rejected.len() == 1;
         }
         self.next_id += 1;
-        self.open.insert(self.next_id, open);
+        self.pending.insert(self.next_id, pending);
         self.ready.push(self.next_id);
         self.ready.len() == 1
     }
 
     pub fn is_empty(&self) -> bool {
-        self.open.is_empty()
+        self.pending.is_empty()
     }
 
-    pub fn get(&self, id: u64) -> Option<&Open> {
-        self.open.get(&id)
+    pub fn get(&self, id: u64) -> Option<&PendingOp> {
+        self.pending.get(&id)
     }
 
-    pub fn remove(&mut self, id: u64) -> Option<Open> {
-        self.open.remove(&id)
+    pub fn remove(&mut self, id: u64) -> Option<PendingOp> {
+        self.pending.remove(&id)
     }
 
     /// Schedules an operation's retry after a backoff.
     pub fn pause(&mut self, id: u64, now_ms: u64) {
-        if let Some(open) = self.open.get_mut(&id) {
-            self.paused.insert((now_ms.saturating_add(open.backoff_ms), id));
-            open.backoff_ms = (open.backoff_ms * 2).min(BACKOFF_MAX_MS);
+        if let Some(pending) = self.pending.get_mut(&id) {
+            self.paused.insert((now_ms.saturating_add(pending.backoff_ms), id));
+            pending.backoff_ms = (pending.backoff_ms * 2).min(BACKOFF_MAX_MS);
         }
     }
 
@@ -110,30 +110,30 @@ impl Queue {
         let mut ready = std::mem::take(&mut self.ready);
         ready.sort_unstable();
         for id in &ready {
-            if let Some(open) = self.open.get_mut(id) {
-                open.since_ms.get_or_insert(now_ms);
+            if let Some(pending) = self.pending.get_mut(id) {
+                pending.since_ms.get_or_insert(now_ms);
             }
         }
         ready
     }
 
     /// Takes the operations that were rejected or have run out of time.
-    pub fn take_failed(&mut self, now_ms: u64, timeout_ms: u64) -> Vec<Open> {
+    pub fn take_failed(&mut self, now_ms: u64, timeout_ms: u64) -> Vec<PendingOp> {
         let mut failed = std::mem::take(&mut self.rejected);
         while self.deadline_ms(timeout_ms).is_some_and(|at_ms| at_ms <= now_ms) {
-            failed.extend(self.open.pop_first().map(|(_, open)| open));
+            failed.extend(self.pending.pop_first().map(|(_, pending)| pending));
         }
         if !failed.is_empty() {
             // A queue must not grow behind a request that is never answered.
             for queued in self.queued.values_mut() {
-                queued.retain(|id| self.open.contains_key(id));
+                queued.retain(|id| self.pending.contains_key(id));
             }
         }
         failed
     }
 
     fn deadline_ms(&self, timeout_ms: u64) -> Option<u64> {
-        Some(self.open.values().next()?.since_ms?.saturating_add(timeout_ms))
+        Some(self.pending.values().next()?.since_ms?.saturating_add(timeout_ms))
     }
 
     /// When a pause or a deadline ends next.
@@ -151,7 +151,7 @@ impl Queue {
         let mut requests = Vec::new();
         for (&key, queued) in &mut self.queued {
             if !self.in_flight.is_busy(key)
-                && let Some((batch, request)) = next_batch(queued, &self.open)
+                && let Some((batch, request)) = next_batch(queued, &self.pending)
             {
                 requests.push((self.in_flight.start(key, batch), request));
             }
@@ -168,17 +168,17 @@ impl Queue {
 /// Batches the first operation with later ones of its group and kind. None overtakes an earlier one of its partition.
 fn next_batch(
     queued: &mut VecDeque<u64>,
-    all: &BTreeMap<u64, Open>,
+    all: &BTreeMap<u64, PendingOp>,
 ) -> Option<(Batch, PeerRequest)> {
     let first = queued.iter().find_map(|id| all.get(id))?;
     let (mut joined, mut left, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
     let (mut sent, mut batches) = (Batch::new(), 0);
-    while joined.len() < JOINED_MAX
+    while joined.len() < REQUEST_OPS_MAX
         && batches < BATCHES_MAX
         && left.len() < CONSIDERED_MAX
         && let Some(id) = queued.pop_front()
     {
-        let Some(Open { key, op, .. }) = all.get(&id) else { continue };
+        let Some(PendingOp { key, op, .. }) = all.get(&id) else { continue };
         let is_next = key.group == first.key.group && seen.insert(key.partition);
         if !is_next || discriminant(op) != discriminant(&first.op) {
             left.push(id);
@@ -208,7 +208,7 @@ mod tests {
         let partition =
             TopicPartition { topic: Uuid([1; 16]), partition: PartitionIndex(partition) };
         let key = ShareKey { group: group.into(), partition };
-        queue.add(Open::new(key, op, Box::new(|_, _, _, _| {}), false));
+        queue.add(PendingOp::new(key, op, Box::new(|_, _, _, _| {}), false));
     }
 
     #[test]
@@ -249,11 +249,12 @@ mod tests {
     #[test]
     fn a_full_queue_rejects_the_newest_operation() {
         let mut queue = Queue::default();
-        for partition in (0..).take(OPEN_MAX + 1) {
+        for partition in (0..).take(PENDING_MAX + 1) {
             add(&mut queue, "a", partition, READ);
         }
         let failed = queue.take_failed(0, 1_000);
-        let failed: Vec<_> = failed.iter().map(|open| open.key.partition.partition.0).collect();
+        let failed: Vec<_> =
+            failed.iter().map(|pending| pending.key.partition.partition.0).collect();
         assert_eq!(failed, [200_000]);
     }
 }

@@ -2,47 +2,65 @@
 //!
 //! It reaches an open log through its [`Partition`](crate::Partition), and sends no request to another broker.
 
-use crate::chores::Chores;
-use crate::cleaning::Cleaners;
-use crate::facts::Facts;
-use crate::moves::Moves;
+pub(crate) mod cleaning;
+pub(crate) mod commit_delay;
+pub(crate) mod housekeeping;
+pub(crate) mod log_dir;
+pub(crate) mod log_starts;
+pub(crate) mod moves;
+pub(crate) mod only_copy;
+pub(crate) mod placement;
+pub(crate) mod remote_tier;
+pub(crate) mod replica_maintenance;
+pub(crate) mod scrubbing;
+pub(crate) mod unsynced;
+
+use crate::events::NodeEvents;
 use crate::node::View;
 use crate::outbox::Outbox;
 use crate::partition::UnreadCache;
-use crate::placement::Folders;
-use crate::remote_tier::TierSlot;
-use crate::scrubbing::Scrubber;
-use crate::unsynced::UnsyncedTopics;
+use cleaning::CleanerManager;
 use headwater_metadata::config::BrokerConfig;
 use headwater_types::Now;
+use moves::Moves;
+use placement::LogDirs;
+use remote_tier::TierSlot;
+use replica_maintenance::ReplicaMaintenance;
+use scrubbing::Scrubber;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use unsynced::UnsyncedTopics;
 
 /// The storage state that spans partitions.
 pub(crate) struct StorageSubsystem {
-    pub log_dirs: Folders,
+    pub log_dirs: LogDirs,
     pub moves: Arc<Moves>,
-    pub maintenance: Chores,
+    pub maintenance: ReplicaMaintenance,
     pub tier: Arc<TierSlot>,
     pub unsynced: UnsyncedTopics,
     pub scrubber: Arc<Scrubber>,
     pub unread_cache: Arc<UnreadCache>,
-    pub cleaners: Arc<Cleaners>,
+    pub cleaners: Arc<CleanerManager>,
     /// The wall clock time of the last tick or retention pass.
     pub wall_ms: AtomicI64,
 }
 
 impl StorageSubsystem {
-    pub fn new(log_dirs: Folders, settings: &BrokerConfig, seed: u64, events: &Arc<Facts>) -> Self {
+    pub fn new(
+        log_dirs: LogDirs,
+        settings: &BrokerConfig,
+        seed: u64,
+        events: &Arc<NodeEvents>,
+    ) -> Self {
         Self {
             unsynced: UnsyncedTopics::new(log_dirs.all()),
             log_dirs,
             moves: Arc::new(Moves::new(seed, Arc::clone(events))),
-            maintenance: Chores::default(),
+            maintenance: ReplicaMaintenance::default(),
             tier: Arc::new(TierSlot::new(settings.remote_task_interval_ms)),
             scrubber: Arc::default(),
             unread_cache: Arc::default(),
-            cleaners: Arc::new(Cleaners::new(seed, Arc::clone(events))),
+            cleaners: Arc::new(CleanerManager::new(seed, Arc::clone(events))),
             wall_ms: AtomicI64::new(0),
         }
     }

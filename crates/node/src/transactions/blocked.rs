@@ -2,8 +2,8 @@
 //!
 //! A log knows only the producer id. So the leader asks all coordinators for the transactional id before it warns.
 
-use super::ANSWER_BYTES_MAX;
-use crate::facts::{Fact, Facts, Replica};
+use super::RESPONSE_BYTES_MAX;
+use crate::events::{NodeEvent, NodeEvents, Replica};
 use crate::node::{Node, View};
 use crate::outbox::Outbox;
 use crate::peers::{OutboundRequest, PeerConnection, PeerRequest, RequestId};
@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The interval between two checks of all partitions, in ms. Coordinators have that long to return a transactional id.
-const LOOK_EVERY_MS: u64 = 30_000;
+const CHECK_EVERY_MS: u64 = 30_000;
 
 /// Kafka counts a transaction as late if its last write is this much older than the maximum timeout, in ms.
 const LATE_PADDING_MS: i64 = 300_000;
@@ -27,11 +27,11 @@ pub(crate) struct BlockedPartitions(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    next_look_ms: u64,
-    oldest: BTreeMap<TopicPartition, Oldest>,
+    next_check_ms: u64,
+    oldest: BTreeMap<TopicPartition, OldestTransaction>,
 }
 
-struct Oldest {
+struct OldestTransaction {
     replica: Replica,
     producer: ProducerId,
     first: Offset,
@@ -45,15 +45,15 @@ struct Oldest {
 enum Stage {
     Watched,
     /// The coordinators were asked for its transactional id.
-    Asked,
+    IdRequested,
     Reported,
 }
 
-impl Oldest {
-    fn report(&mut self, id: Option<Str>, facts: &Facts) {
-        if std::mem::replace(&mut self.stage, Stage::Reported) == Stage::Asked {
+impl OldestTransaction {
+    fn report(&mut self, id: Option<Str>, events: &NodeEvents) {
+        if std::mem::replace(&mut self.stage, Stage::Reported) == Stage::IdRequested {
             let (replica, producer, first) = (self.replica.clone(), self.producer, self.first);
-            facts.note(Fact::PartitionBlocked { replica, producer, first, id });
+            events.record(NodeEvent::PartitionBlocked { replica, producer, first, id });
         }
     }
 }
@@ -66,7 +66,7 @@ impl BlockedPartitions {
 
     /// Checks all partitions, if that is due.
     pub fn tick(&self, node: &Node, view: &View, now: Now, out: &mut Outbox) {
-        let overdue = self.0.lock().look(node.facts(), view, now);
+        let overdue = self.0.lock().find_overdue(node.events(), view, now);
         if overdue.is_empty() {
             return;
         }
@@ -81,7 +81,7 @@ impl BlockedPartitions {
         }
         let unnamed = overdue.iter().filter(|producer| !names.contains_key(producer));
         let unnamed: Vec<i64> = unnamed.map(|producer| producer.0).collect();
-        self.name(&names, node.facts());
+        self.report_with_ids(&names, node.events());
         let others =
             view.image.brokers().filter(|other| other.is_active() && other.id != node.me());
         for other in others.filter(|_| !unnamed.is_empty()) {
@@ -92,25 +92,27 @@ impl BlockedPartitions {
             let connection = PeerConnection::TransactionalIds;
             out.send(OutboundRequest {
                 id: RequestId { broker: other.id, connection, number: now.monotonic_ms },
-                timeout_ms: LOOK_EVERY_MS,
-                response_bytes_max: ANSWER_BYTES_MAX,
+                timeout_ms: CHECK_EVERY_MS,
+                response_bytes_max: RESPONSE_BYTES_MAX,
                 body: PeerRequest::ListTransactions(request),
             });
         }
     }
 
     /// Another broker has listed transactional ids.
-    pub fn answered(&self, response: &ListTransactionsResponse, facts: &Facts) {
+    pub fn handle_response(&self, response: &ListTransactionsResponse, events: &NodeEvents) {
         let listed = response.transaction_states.iter();
         let names =
             listed.map(|one| (ProducerId(one.producer_id), Str::from(&*one.transactional_id)));
-        self.name(&names.collect(), facts);
+        self.report_with_ids(&names.collect(), events);
     }
 
-    fn name(&self, names: &BTreeMap<ProducerId, Str>, facts: &Facts) {
-        for oldest in self.0.lock().oldest.values_mut().filter(|one| one.stage == Stage::Asked) {
+    fn report_with_ids(&self, names: &BTreeMap<ProducerId, Str>, events: &NodeEvents) {
+        for oldest in
+            self.0.lock().oldest.values_mut().filter(|one| one.stage == Stage::IdRequested)
+        {
             if let Some(id) = names.get(&oldest.producer) {
-                oldest.report(Some(id.clone()), facts);
+                oldest.report(Some(id.clone()), events);
             }
         }
     }
@@ -118,12 +120,12 @@ impl BlockedPartitions {
 
 impl State {
     /// Returns the producers whose transactions have become overdue.
-    fn look(&mut self, facts: &Facts, view: &View, now: Now) -> BTreeSet<ProducerId> {
+    fn find_overdue(&mut self, events: &NodeEvents, view: &View, now: Now) -> BTreeSet<ProducerId> {
         let mut overdue = BTreeSet::new();
-        if now.monotonic_ms < self.next_look_ms {
+        if now.monotonic_ms < self.next_check_ms {
             return overdue;
         }
-        self.next_look_ms = now.monotonic_ms.saturating_add(LOOK_EVERY_MS);
+        self.next_check_ms = now.monotonic_ms.saturating_add(CHECK_EVERY_MS);
         let timeout_ms = view.settings.transaction_max_timeout_ms;
         let mut before = std::mem::take(&mut self.oldest);
         for (id, partition) in &view.partitions {
@@ -136,23 +138,24 @@ impl State {
             else {
                 continue;
             };
-            let mut oldest = known.filter(|known| known.first == first).unwrap_or_else(|| Oldest {
-                replica: partition.replica(),
-                producer: found.producer,
-                first,
-                seen_ms: now.monotonic_ms,
-                is_late: false,
-                stage: Stage::Watched,
-            });
+            let mut oldest =
+                known.filter(|known| known.first == first).unwrap_or_else(|| OldestTransaction {
+                    replica: partition.replica(),
+                    producer: found.producer,
+                    first,
+                    seen_ms: now.monotonic_ms,
+                    is_late: false,
+                    stage: Stage::Watched,
+                });
             let silent_ms = now.wall_ms.saturating_sub(found.last_timestamp);
             oldest.is_late = silent_ms > i64::from(timeout_ms) + LATE_PADDING_MS;
             let open_ms = now.monotonic_ms.saturating_sub(oldest.seen_ms);
             match oldest.stage {
                 Stage::Watched if open_ms > u64::from(timeout_ms.unsigned_abs()) => {
-                    oldest.stage = Stage::Asked;
+                    oldest.stage = Stage::IdRequested;
                     overdue.insert(oldest.producer);
                 }
-                Stage::Asked => oldest.report(None, facts),
+                Stage::IdRequested => oldest.report(None, events),
                 Stage::Watched | Stage::Reported => {}
             }
             self.oldest.insert(*id, oldest);

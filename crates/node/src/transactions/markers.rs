@@ -3,23 +3,23 @@
 //! One request is in flight to each other broker at a time. The next one carries all markers that have become due
 //! meanwhile. Nothing here is durable: a new coordinator requests the markers again.
 
-use super::ANSWER_BYTES_MAX;
-use crate::coordinators::{Hosted, OFFSETS_TOPIC};
+use super::RESPONSE_BYTES_MAX;
+use crate::coordinators::{HostedMachine, OFFSETS_TOPIC};
 use crate::error::code_of;
-use crate::facts::Fact;
-use crate::mirrors::read_only;
+use crate::events::NodeEvent;
 use crate::node::{Node, View};
 use crate::outbox::Outbox;
-use crate::partition::{Partition, Promise};
+use crate::partition::{Partition, PendingAppend};
 use crate::peers::{InFlight, OutboundRequest, PeerConnection, PeerRequest, RequestId};
-use crate::shell::Due;
+use crate::replication::mirrors::read_only;
+use crate::shell::Timer;
 use headwater_log::TransactionEnd;
 use headwater_protocol::messages::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
 use headwater_protocol::records::EndTransactionMarker;
 use headwater_protocol::wire::Str;
-use headwater_transaction::{Decision, Markers, News, Protocol, Transactions};
+use headwater_transaction::{Decision, Markers, Notification, Protocol, Transactions};
 use headwater_types::{BrokerId, ErrorCode, LeaderEpoch, Now, PartitionIndex, ProducerId};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -37,10 +37,10 @@ const STUCK_RETRY_MS: u64 = 1_000;
 
 /// How long another broker may take to answer, in ms. It waits 5 s for a commit. If it has to open a log first, the
 /// request may be repeated.
-const ANSWER_MAX_MS: u64 = 10_000;
+const RESPONSE_TIMEOUT_MS: u64 = 10_000;
 
 /// Partitions in one request.
-const SENT_AT_ONCE: usize = 10_000;
+const REQUEST_PARTITIONS_MAX: usize = 10_000;
 
 /// Appends a marker to a partition that this broker leads. The groups of a partition of the offsets topic learn of it.
 ///
@@ -52,7 +52,7 @@ pub(crate) fn write_marker(
     end: TransactionEnd,
     now: Now,
     out: &mut Outbox,
-) -> Result<Promise, ErrorCode> {
+) -> Result<PendingAppend, ErrorCode> {
     if &**partition.name() != OFFSETS_TOPIC {
         return partition
             .append_marker(LeaderEpoch::NONE, end, now, out)
@@ -74,9 +74,9 @@ pub(crate) struct MarkerQueue {
     /// Taken before the locks of coordinators and partitions.
     state: Mutex<State>,
     /// Whether a thread found `state` locked, and left its round to the lock's holder.
-    is_wanted: AtomicBool,
+    needs_poll: AtomicBool,
     /// Whether the last round has left a request in flight.
-    has_flights: AtomicBool,
+    has_in_flight: AtomicBool,
 }
 
 #[derive(Default)]
@@ -96,7 +96,7 @@ struct Job {
     coordinator_epoch: LeaderEpoch,
     decision: Decision,
     /// The partitions whose marker is not committed yet.
-    left: BTreeMap<(Str, i32), Stage>,
+    remaining: BTreeMap<(Str, i32), Stage>,
     /// When the first attempt has failed.
     failing_since_ms: Option<u64>,
     /// Whether the broker has warned of it.
@@ -104,7 +104,7 @@ struct Job {
     /// Whether a marker was given up because of its producer's epoch.
     is_stale: bool,
     /// Rounds skip the job until this time, because all its markers wait for a retry.
-    rests_until_ms: u64,
+    backoff_until_ms: u64,
     /// Its markers whose partition had no leader at the last visit.
     leaderless: u64,
 }
@@ -115,12 +115,12 @@ enum Stage {
     /// The marker is in the request in flight to this broker.
     Sent(BrokerId),
     /// The marker was appended to a local log.
-    Written(Arc<Partition>, Promise),
+    Written(Arc<Partition>, PendingAppend),
 }
 
 impl MarkerQueue {
     /// Queues the markers for a coordinator's committed decision.
-    pub fn add(&self, from: &Hosted<Transactions>, markers: Markers, out: &mut Outbox) {
+    pub fn add(&self, from: &HostedMachine<Transactions>, markers: Markers, out: &mut Outbox) {
         let Markers { decision, partitions } = markers;
         let left = partitions.iter().flat_map(|(topic, indexes)| {
             indexes.iter().map(|index| ((topic.clone(), *index), Stage::Due(0)))
@@ -130,39 +130,39 @@ impl MarkerQueue {
         let added = &mut *self.added.lock();
         // One round handles all the jobs that were added together.
         if added.is_empty() {
-            out.schedule(Due::Markers, None);
+            out.schedule(Timer::Markers, None);
         }
         added.push(Job {
             coordinator,
             coordinator_epoch,
             decision,
-            left,
+            remaining: left,
             failing_since_ms: None,
             is_reported: false,
             is_stale: false,
-            rests_until_ms: 0,
+            backoff_until_ms: 0,
             leaderless: 0,
         });
     }
 
     /// Advances each marker as far as possible. One thread does that at a time. A second caller leaves its work to the
     /// first and returns, because a stalled disk may block the first.
-    pub fn attend(&self, node: &Node, now: Now, out: &mut Outbox) {
-        self.is_wanted.store(true, Ordering::SeqCst);
+    pub fn poll(&self, node: &Node, now: Now, out: &mut Outbox) {
+        self.needs_poll.store(true, Ordering::SeqCst);
         let Some(mut state) = self.state.try_lock() else { return };
-        self.is_wanted.store(false, Ordering::SeqCst);
+        self.needs_poll.store(false, Ordering::SeqCst);
         self.advance_all(&mut state, node, now, out);
         drop(state);
         std::sync::atomic::fence(Ordering::SeqCst);
-        if self.is_wanted.load(Ordering::SeqCst) {
-            out.schedule(Due::Markers, None);
+        if self.needs_poll.load(Ordering::SeqCst) {
+            out.schedule(Timer::Markers, None);
         }
     }
 
     /// The leadership of partitions may have changed, so a marker that was sent may be for another broker now.
-    pub fn review(&self, out: &mut Outbox) {
-        if self.has_flights.load(Ordering::SeqCst) {
-            out.schedule(Due::Markers, None);
+    pub fn handle_leader_changes(&self, out: &mut Outbox) {
+        if self.has_in_flight.load(Ordering::SeqCst) {
+            out.schedule(Timer::Markers, None);
         }
     }
 
@@ -182,21 +182,21 @@ impl MarkerQueue {
             let request = WriteTxnMarkersRequest { markers, ..Default::default() };
             out.send(OutboundRequest {
                 id: in_flight.start((broker, PeerConnection::Markers), ()),
-                timeout_ms: ANSWER_MAX_MS,
-                response_bytes_max: ANSWER_BYTES_MAX,
+                timeout_ms: RESPONSE_TIMEOUT_MS,
+                response_bytes_max: RESPONSE_BYTES_MAX,
                 body: PeerRequest::WriteTxnMarkers(request),
             });
         }
-        self.has_flights.store(!in_flight.is_empty(), Ordering::SeqCst);
+        self.has_in_flight.store(!in_flight.is_empty(), Ordering::SeqCst);
         retry_ms.take_if(|at_ms| *at_ms <= now.monotonic_ms);
         if next_ms.is_some_and(|next_ms| retry_ms.is_none_or(|at_ms| at_ms > next_ms)) {
             *retry_ms = next_ms;
-            out.schedule(Due::Markers, next_ms);
+            out.schedule(Timer::Markers, next_ms);
         }
     }
 
     /// Another broker has answered. `None` if it cannot be reached.
-    pub fn answered(
+    pub fn handle_response(
         &self,
         node: &Node,
         id: RequestId,
@@ -204,7 +204,7 @@ impl MarkerQueue {
         now: Now,
         out: &mut Outbox,
     ) {
-        out.schedule(Due::Markers, None);
+        out.schedule(Timer::Markers, None);
         let State { jobs, in_flight, .. } = &mut *self.state.lock();
         if in_flight.complete(id).is_none() {
             return;
@@ -224,12 +224,12 @@ impl MarkerQueue {
         }
         for (producer, job) in jobs {
             let sent = job
-                .left
+                .remaining
                 .iter()
                 .filter(|(_, stage)| matches!(stage, Stage::Sent(to) if *to == id.broker));
             for key in sent.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
                 let error = errors.get(&(producer.0, key.clone())).copied();
-                job.settle(node, key, error.unwrap_or(ErrorCode::NetworkException), now);
+                job.handle_result(node, key, error.unwrap_or(ErrorCode::NetworkException), now);
             }
         }
     }
@@ -241,7 +241,7 @@ impl Job {
     /// A marker that is rejected for its epochs is retried too, because a replaced coordinator learns of that from the
     /// metadata. If the producer's epoch stays stale, a repair has removed this coordinator's newer records. Then no
     /// attempt can succeed, and the transaction would block its id forever.
-    fn failed(
+    fn handle_failure(
         &mut self,
         node: &Node,
         (topic, partition): &(Str, i32),
@@ -259,19 +259,22 @@ impl Job {
         if is_skipped || is_stuck && !std::mem::replace(&mut self.is_reported, true) {
             let (id, topic, partition) =
                 (self.decision.id.clone(), Str::from(&**topic), PartitionIndex(*partition));
-            node.facts().note(Fact::MarkerNotWritten { id, topic, partition, error });
+            node.events().record(NodeEvent::MarkerNotWritten { id, topic, partition, error });
         }
         let pause_ms = if is_stuck { STUCK_RETRY_MS } else { RETRY_MS };
         (!is_skipped).then(|| Stage::Due(now.monotonic_ms.saturating_add(pause_ms)))
     }
 
     /// Applies the outcome of an attempt.
-    fn settle(&mut self, node: &Node, key: (Str, i32), error: ErrorCode, now: Now) {
-        let next =
-            if error == ErrorCode::None { None } else { self.failed(node, &key, error, now) };
+    fn handle_result(&mut self, node: &Node, key: (Str, i32), error: ErrorCode, now: Now) {
+        let next = if error == ErrorCode::None {
+            None
+        } else {
+            self.handle_failure(node, &key, error, now)
+        };
         match next {
-            Some(stage) => self.left.insert(key, stage),
-            None => self.left.remove(&key),
+            Some(stage) => self.remaining.insert(key, stage),
+            None => self.remaining.remove(&key),
         };
     }
 }
@@ -298,15 +301,15 @@ struct Outgoing {
 impl Round<'_> {
     /// Returns whether the job has work left.
     fn advance(&mut self, job: &mut Job) -> bool {
-        if job.rests_until_ms > self.now.monotonic_ms {
-            self.retry_ms = self.retry_ms.into_iter().chain([job.rests_until_ms]).min();
+        if job.backoff_until_ms > self.now.monotonic_ms {
+            self.retry_ms = self.retry_ms.into_iter().chain([job.backoff_until_ms]).min();
             return true;
         }
         let hosted = self.node.transactions.coordinator.hosted(job.coordinator).ok();
         let Some(hosted) = hosted.filter(|hosted| hosted.epoch() == job.coordinator_epoch) else {
             return false;
         };
-        let Job { decision, coordinator_epoch, left, leaderless, .. } = job;
+        let Job { decision, coordinator_epoch, remaining: left, leaderless, .. } = job;
         *leaderless = 0;
         let end = TransactionEnd {
             producer: decision.producer.id,
@@ -324,9 +327,9 @@ impl Round<'_> {
             is_done != Ok(true)
         });
         for (key, error) in failed {
-            job.settle(self.node, key, error, self.now);
+            job.handle_result(self.node, key, error, self.now);
         }
-        let Job { decision, left, rests_until_ms, is_stale, .. } = job;
+        let Job { decision, remaining: left, backoff_until_ms: rests_until_ms, is_stale, .. } = job;
         let retries = left.values().filter_map(|stage| match stage {
             Stage::Due(at_ms) => Some(*at_ms).filter(|at_ms| *at_ms > self.now.monotonic_ms),
             Stage::Sent(..) | Stage::Written(..) => None,
@@ -341,8 +344,9 @@ impl Round<'_> {
             timer.add(
                 u64::try_from(self.now.wall_ms.saturating_sub(decision.decided_ms)).unwrap_or(0),
             );
-            let news = if *is_stale { News::MarkersStale } else { News::MarkersWritten };
-            hosted.tell(&[news(decision.clone())], self.out);
+            let news =
+                if *is_stale { Notification::MarkersStale } else { Notification::MarkersWritten };
+            hosted.notify(&[news(decision.clone())], self.out);
         }
         !left.is_empty()
     }
@@ -366,8 +370,8 @@ impl Round<'_> {
         }
         *leaderless += u64::from(leader.is_none());
         match stage {
-            Stage::Written(partition, promise) => {
-                return partition.watch_marker(*promise).map_err(|error| code_of(&error));
+            Stage::Written(partition, pending_append) => {
+                return partition.watch_marker(*pending_append).map_err(|error| code_of(&error));
             }
             // A broker that has lost the leadership may never answer.
             Stage::Sent(broker) if leader == Some(*broker) => return Ok(false),
@@ -381,11 +385,11 @@ impl Round<'_> {
         }
         let partition = self.view.partition(topic, key.1).ok_or(ErrorCode::NotLeaderOrFollower)?;
         if partition.needs_opening() {
-            partition.open_soon(self.now, self.out);
+            partition.open_in_background(self.now, self.out);
         }
-        let promise = write_marker(self.node, partition, end, self.now, self.out)?;
-        *stage = Stage::Written(Arc::clone(partition), promise);
-        partition.watch_marker(promise).map_err(|error| code_of(&error))
+        let pending_append = write_marker(self.node, partition, end, self.now, self.out)?;
+        *stage = Stage::Written(Arc::clone(partition), pending_append);
+        partition.watch_marker(pending_append).map_err(|error| code_of(&error))
     }
 
     /// Adds a marker to the next request to a broker, and returns the marker's new stage. `None` if the marker must
@@ -400,7 +404,7 @@ impl Round<'_> {
             return None;
         }
         let request = self.requests.entry(broker).or_default();
-        if request.partitions == SENT_AT_ONCE {
+        if request.partitions == REQUEST_PARTITIONS_MAX {
             return None;
         }
         request.partitions += 1;

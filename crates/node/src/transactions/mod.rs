@@ -10,35 +10,35 @@
 //!
 //! Within one broker they are messages too: no partition's lock is held while another partition is called.
 
-mod ask;
 mod blocked;
-mod figures;
 mod markers;
+mod metrics;
+mod routing;
 mod verification;
 
-pub(crate) use ask::{ask_each, change};
 pub(crate) use blocked::BlockedPartitions;
-pub(crate) use figures::TransactionCounters;
-pub use figures::{Timed, TransactionFigures};
 pub(crate) use markers::{MarkerQueue, write_marker};
+pub(crate) use metrics::TransactionCounters;
+pub use metrics::{Timed, TransactionMetrics};
+pub(crate) use routing::{change, send_to_shards};
 pub(crate) use verification::{
     PendingVerification, Verification, Verifications, start_verification, verify,
 };
 
+use crate::clients::producer_ids::ProducerIds;
 use crate::context::RequestContext;
-use crate::coordinators::{Coordinator, Hosted, Kind, TRANSACTIONS_TOPIC};
-use crate::facts::{Fact, Facts};
+use crate::coordinators::{Coordinator, CoordinatorKind, HostedMachine, TRANSACTIONS_TOPIC};
+use crate::events::{NodeEvent, NodeEvents};
 use crate::features::TRANSACTION_VERSION;
 use crate::node::{Node, View};
 use crate::outbox::{Outbox, Wake};
-use crate::producer_ids::ProducerIds;
-use crate::shell::Due;
-use headwater_transaction::{Event, Protocol, Response, Settings, Transactions, World};
+use crate::shell::Timer;
+use headwater_transaction::{ClusterView, Event, Protocol, Response, Settings, Transactions};
 use headwater_types::{Now, ProducerId};
 use std::sync::Arc;
 
 /// The maximum size of another broker's response.
-const ANSWER_BYTES_MAX: usize = 64 << 20;
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 /// The transaction coordinator of this broker, and the queues between coordinators and partition leaders.
 pub(crate) struct TransactionSubsystem {
@@ -50,7 +50,7 @@ pub(crate) struct TransactionSubsystem {
 }
 
 impl TransactionSubsystem {
-    pub fn new(events: &Arc<Facts>) -> Self {
+    pub fn new(events: &Arc<NodeEvents>) -> Self {
         Self {
             coordinator: Coordinator::new(Arc::clone(events)),
             verifications: Verifications::default(),
@@ -62,23 +62,23 @@ impl TransactionSubsystem {
 
     /// Checks the pending markers, and warns of partitions that an open transaction blocks.
     pub fn tick(&self, node: &Node, view: &View, now: Now, out: &mut Outbox) {
-        self.markers.review(out);
+        self.markers.handle_leader_changes(out);
         self.blocked.tick(node, view, now, out);
     }
 }
 
-impl Kind for Transactions {
+impl CoordinatorKind for Transactions {
     const TOPIC: &'static str = TRANSACTIONS_TOPIC;
 
-    fn due(partition: i32) -> Due {
-        Due::Transactions(partition)
+    fn timer(partition: i32) -> Timer {
+        Timer::Transactions(partition)
     }
 
     fn wake(_: i32, response: Response) -> Wake {
         Wake::Transaction(Box::new(response))
     }
 
-    fn world(node: &Node, _: Option<&RequestContext>) -> Arc<Self::World> {
+    fn cluster_view(node: &Node, _: Option<&RequestContext>) -> Arc<Self::World> {
         let view = node.view();
         let settings = Settings {
             protocol: Protocol::of_version(view.image.feature_level(TRANSACTION_VERSION)),
@@ -93,13 +93,13 @@ impl Kind for Transactions {
         Arc::new(Broker { settings, producer_ids: Arc::clone(&node.clients.producer_ids) })
     }
 
-    fn deliver(node: &Node, from: &Hosted<Self>, event: Event, out: &mut Outbox) {
+    fn deliver(node: &Node, from: &HostedMachine<Self>, event: Event, out: &mut Outbox) {
         match event {
             Event::WriteMarkers(markers) => node.transactions.markers.add(from, markers, out),
             Event::TimedOut { id, timeout_ms } => {
-                node.facts().note(Fact::TransactionTimedOut { id, timeout_ms })
+                node.events().record(NodeEvent::TransactionTimedOut { id, timeout_ms })
             }
-            Event::Fenced { id } => node.facts().note(Fact::TransactionFenced { id }),
+            Event::Fenced { id } => node.events().record(NodeEvent::TransactionFenced { id }),
         }
     }
 }
@@ -110,12 +110,12 @@ struct Broker {
     producer_ids: Arc<ProducerIds>,
 }
 
-impl World for Broker {
+impl ClusterView for Broker {
     fn settings(&self) -> Settings {
         self.settings
     }
 
     fn draw_producer_id(&self) -> Option<ProducerId> {
-        self.producer_ids.draw_from_stock()
+        self.producer_ids.try_allocate()
     }
 }

@@ -3,9 +3,9 @@
 //! One request is in flight to each other broker at a time. The next one carries all verifications that were queued
 //! meanwhile.
 
-use super::ANSWER_BYTES_MAX;
-use super::ask::{outcome_of, send_each, wait};
-use crate::call::{Answer, Call};
+use super::RESPONSE_BYTES_MAX;
+use super::routing::{outcome_of, send_each, wait};
+use crate::call::{Call, HandlerResult};
 use crate::coordinators::{TRANSACTIONS_TOPIC, leader_of, partition_in};
 use crate::outbox::{Outbox, Wake};
 use crate::peers::{InFlight, OutboundRequest, PeerConnection, PeerRequest, RequestId};
@@ -28,7 +28,7 @@ const WAIT_MAX_MS: u64 = 3_000;
 const QUEUED_MAX: usize = 100_000;
 
 /// The maximum number of verifications in one request.
-const ASKED_AT_ONCE: usize = 1_000;
+const REQUEST_TRANSACTIONS_MAX: usize = 1_000;
 
 /// Asks the coordinator of `id`, unless `partitions` is empty. With `transaction.version` 2 the request also adds
 /// the partitions. Later requests of the connection wait meanwhile, so that sequence numbers stay in order.
@@ -51,12 +51,14 @@ pub(crate) fn start_verification(
         return Verification::Done(pending.finish(call, Err(ErrorCode::CoordinatorNotAvailable)));
     };
     if broker == call.node.me() {
-        let question = match protocol {
+        let verification = match protocol {
             Protocol::First => Change::Verify { producer, partitions },
             Protocol::Second => Change::Add { producer, partitions, protocol },
         };
         let partition = partition_in(&call.view.image, TRANSACTIONS_TOPIC, &id);
-        return match send_each(call, vec![(partition, Request::Change(id, question))]).as_deref() {
+        return match send_each(call, vec![(partition, Request::Change(id, verification))])
+            .as_deref()
+        {
             None => Verification::Close,
             Some([]) => Verification::Pending(pending),
             Some([response, ..]) => Verification::Done(pending.finish(call, response.producer())),
@@ -64,8 +66,8 @@ pub(crate) fn start_verification(
     }
     let Some(ticket) = call.ticket() else { return Verification::Close };
     let until_ms = call.now.monotonic_ms.saturating_add(WAIT_MAX_MS);
-    let question = Question { ticket, until_ms, id, producer, protocol, partitions };
-    if !call.node.transactions.verifications.queue(broker, question, call.now, call.out) {
+    let verification = VerificationRequest { ticket, until_ms, id, producer, protocol, partitions };
+    if !call.node.transactions.verifications.queue(broker, verification, call.now, call.out) {
         return Verification::Done(pending.finish(call, Err(ErrorCode::CoordinatorNotAvailable)));
     }
     Verification::Pending(PendingVerification { deadline_ms: Some(until_ms), ..pending })
@@ -77,8 +79,8 @@ pub(crate) fn verify<T: 'static>(
     id: &str,
     (producer, protocol): (Producer, Protocol),
     partitions: Partitions,
-    then: impl FnOnce(&mut Call<'_>, Result<(), ErrorCode>) -> Answer<T> + Send + 'static,
-) -> Answer<T> {
+    then: impl FnOnce(&mut Call<'_>, Result<(), ErrorCode>) -> HandlerResult<T> + Send + 'static,
+) -> HandlerResult<T> {
     match start_verification(call, id, (producer, protocol), partitions) {
         Verification::Done(result) => then(call, result),
         Verification::Pending(pending) => {
@@ -87,7 +89,7 @@ pub(crate) fn verify<T: 'static>(
                 then(call, result)
             })
         }
-        Verification::Close => Answer::Close,
+        Verification::Close => HandlerResult::Close,
     }
 }
 
@@ -127,11 +129,11 @@ impl PendingVerification {
         let counters = &call.node.transactions.counters;
         counters.verifications.add(call.now.monotonic_ms.saturating_sub(self.began_ms));
         counters.failed_verifications.fetch_add(outcome.is_err().into(), Relaxed);
-        outcome.map(drop).map_err(told_for)
+        outcome.map(drop).map_err(translate_error)
     }
 }
 
-fn told_for(error: ErrorCode) -> ErrorCode {
+fn translate_error(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotCoordinator => {
             ErrorCode::CoordinatorNotAvailable
@@ -143,7 +145,7 @@ fn told_for(error: ErrorCode) -> ErrorCode {
     }
 }
 
-struct Question {
+struct VerificationRequest {
     ticket: Ticket,
     until_ms: u64,
     id: Str,
@@ -152,7 +154,7 @@ struct Question {
     partitions: Partitions,
 }
 
-impl Question {
+impl VerificationRequest {
     fn to_request(&self) -> AddPartitionsToTxnTransaction {
         let topics = self.partitions.iter().map(|(name, indexes)| AddPartitionsToTxnTopic {
             name: name.clone(),
@@ -169,7 +171,7 @@ impl Question {
         }
     }
 
-    fn answer(self, error: ErrorCode, out: &mut Outbox) {
+    fn complete(self, error: ErrorCode, out: &mut Outbox) {
         let changed = headwater_transaction::Answer::Changed(self.producer);
         let outcome = (error == ErrorCode::None).then_some(changed).ok_or(error);
         out.resume(self.ticket, Wake::Transaction(Box::new(Response { id: self.id, outcome })));
@@ -182,26 +184,32 @@ pub(crate) struct Verifications(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    queued: BTreeMap<BrokerId, VecDeque<Question>>,
+    queued: BTreeMap<BrokerId, VecDeque<VerificationRequest>>,
     /// The verifications of each request. A response identifies them only by transactional id.
-    in_flight: InFlight<BTreeMap<Str, Question>>,
+    in_flight: InFlight<BTreeMap<Str, VerificationRequest>>,
 }
 
 impl Verifications {
     /// Returns false if too many verifications are queued.
-    fn queue(&self, broker: BrokerId, question: Question, now: Now, out: &mut Outbox) -> bool {
+    fn queue(
+        &self,
+        broker: BrokerId,
+        verification: VerificationRequest,
+        now: Now,
+        out: &mut Outbox,
+    ) -> bool {
         let mut state = self.0.lock();
         let queued = state.queued.entry(broker).or_default();
         let has_room = queued.len() < QUEUED_MAX;
         if has_room {
-            queued.push_back(question);
+            queued.push_back(verification);
             state.send(broker, now, out);
         }
         has_room
     }
 
     /// Another broker has answered. `None` if it cannot be reached.
-    pub fn answered(
+    pub fn handle_response(
         &self,
         id: RequestId,
         response: Option<AddPartitionsToTxnResponse>,
@@ -212,14 +220,14 @@ impl Verifications {
         let Some(mut sent) = state.in_flight.complete(id) else { return };
         let response = response.unwrap_or_default();
         for result in &response.results_by_transaction {
-            if let Some(question) = sent.remove(&result.transactional_id) {
-                question.answer(error_of(result), out);
+            if let Some(verification) = sent.remove(&result.transactional_id) {
+                verification.complete(error_of(result), out);
             }
         }
         let error =
             ErrorCode::from_code(response.error_code).filter(|error| *error != ErrorCode::None);
-        for question in sent.into_values() {
-            question.answer(error.unwrap_or(ErrorCode::CoordinatorNotAvailable), out);
+        for verification in sent.into_values() {
+            verification.complete(error.unwrap_or(ErrorCode::CoordinatorNotAvailable), out);
         }
         state.send(id.broker, now, out);
     }
@@ -243,25 +251,25 @@ impl State {
             return;
         }
         let (queued, mut batch) = (self.queued.entry(broker).or_default(), BTreeMap::new());
-        for question in std::mem::take(queued) {
-            if question.until_ms <= now.monotonic_ms {
+        for verification in std::mem::take(queued) {
+            if verification.until_ms <= now.monotonic_ms {
                 continue;
             }
-            if batch.len() == ASKED_AT_ONCE || batch.contains_key(&question.id) {
-                queued.push_back(question);
+            if batch.len() == REQUEST_TRANSACTIONS_MAX || batch.contains_key(&verification.id) {
+                queued.push_back(verification);
             } else {
-                batch.insert(question.id.clone(), question);
+                batch.insert(verification.id.clone(), verification);
             }
         }
         if batch.is_empty() {
             return;
         }
-        let transactions = batch.values().map(Question::to_request).collect();
+        let transactions = batch.values().map(VerificationRequest::to_request).collect();
         let request = AddPartitionsToTxnRequest { transactions, ..Default::default() };
         out.send(OutboundRequest {
             id: self.in_flight.start(key, batch),
             timeout_ms: WAIT_MAX_MS,
-            response_bytes_max: ANSWER_BYTES_MAX,
+            response_bytes_max: RESPONSE_BYTES_MAX,
             body: PeerRequest::AddPartitionsToTxn(request),
         });
     }

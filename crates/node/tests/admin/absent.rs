@@ -8,9 +8,9 @@ use headwater_types::ErrorCode;
 #[test]
 fn acls_are_disabled() {
     let mut broker = Broker::start();
-    let answer = broker.ask(3, &describe_acls::DescribeAclsRequest::default());
+    let response = broker.request(3, &describe_acls::DescribeAclsRequest::default());
     assert_eq!(
-        outcome("", answer.error_code, answer.error_message.as_ref()),
+        outcome("", response.error_code, response.error_message.as_ref()),
         bad("", ErrorCode::SecurityDisabled, "No Authorizer is configured on the broker")
     );
     let no_authorizer = bad("", ErrorCode::SecurityDisabled, "No Authorizer is configured.");
@@ -18,14 +18,14 @@ fn acls_are_disabled() {
         creations: vec![create_acls::AclCreation::default(); 2],
         ..Default::default()
     };
-    let told: Vec<_> = broker.ask(3, &request).results;
+    let told: Vec<_> = broker.request(3, &request).results;
     let told = told.iter().map(|one| outcome("", one.error_code, one.error_message.as_ref()));
     assert_eq!(told.collect::<Vec<_>>(), vec![no_authorizer.clone(); 2]);
     let request = delete_acls::DeleteAclsRequest {
         filters: vec![delete_acls::DeleteAclsFilter::default()],
         ..Default::default()
     };
-    let told = broker.ask(3, &request).filter_results;
+    let told = broker.request(3, &request).filter_results;
     let told = told.iter().map(|one| outcome("", one.error_code, one.error_message.as_ref()));
     assert_eq!(told.collect::<Vec<_>>(), [no_authorizer]);
 }
@@ -42,9 +42,9 @@ fn there_are_no_quotas() {
         };
         let components = filter.iter().map(component).collect();
         let request = DescribeClientQuotasRequest { components, ..Default::default() };
-        let answer = broker.ask(1, &request);
-        let entries = answer.entries.map(|entries| entries.len());
-        (code(answer.error_code), answer.error_message.map(|text| text.to_string()), entries)
+        let response = broker.request(1, &request);
+        let entries = response.entries.map(|entries| entries.len());
+        (code(response.error_code), response.error_message.map(|text| text.to_string()), entries)
     };
     for sound in [&[][..], &[("user", 2)], &[("user", 0), ("client-id", 1)], &[("ip", 0)]] {
         assert_eq!(ask(sound), (ErrorCode::None, Some(String::new()), Some(0)), "{sound:?}");
@@ -76,9 +76,9 @@ fn there_are_no_scram_users() {
         let named = |name: &&str| UserName { name: text(name), ..Default::default() };
         let users = users.map(|users| users.iter().map(named).collect());
         let request = DescribeUserScramCredentialsRequest { users, ..Default::default() };
-        let answer = broker.ask(0, &request);
-        assert_eq!(code(answer.error_code), ErrorCode::None);
-        let results = answer.results.iter();
+        let response = broker.request(0, &request);
+        assert_eq!(code(response.error_code), ErrorCode::None);
+        let results = response.results.iter();
         results.map(|one| outcome(&one.user, one.error_code, one.error_message.as_ref())).collect()
     };
     assert_eq!(ask(None), []);
@@ -97,15 +97,18 @@ fn there_are_no_scram_users() {
 fn delegation_tokens_need_an_authenticated_connection() {
     let mut broker = Broker::start();
     let not_allowed = ErrorCode::DelegationTokenRequestNotAllowed.code();
-    let created = broker.ask(3, &create_delegation_token::CreateDelegationTokenRequest::default());
+    let created =
+        broker.request(3, &create_delegation_token::CreateDelegationTokenRequest::default());
     assert_eq!(created.error_code, not_allowed);
     assert_eq!((&*created.principal_type, &*created.principal_name), ("User", "ANONYMOUS"));
-    let renewed = broker.ask(2, &renew_delegation_token::RenewDelegationTokenRequest::default());
+    let renewed =
+        broker.request(2, &renew_delegation_token::RenewDelegationTokenRequest::default());
     assert_eq!((renewed.error_code, renewed.expiry_timestamp_ms), (not_allowed, -1));
-    let expired = broker.ask(2, &expire_delegation_token::ExpireDelegationTokenRequest::default());
+    let expired =
+        broker.request(2, &expire_delegation_token::ExpireDelegationTokenRequest::default());
     assert_eq!((expired.error_code, expired.expiry_timestamp_ms), (not_allowed, -1));
     let request = describe_delegation_token::DescribeDelegationTokenRequest::default();
-    assert_eq!(broker.ask(3, &request).error_code, not_allowed);
+    assert_eq!(broker.request(3, &request).error_code, not_allowed);
 }
 
 #[test]
@@ -115,15 +118,15 @@ fn without_transactions_none_is_listed_or_described() {
         state_filters: ["Ongoing", "foo", "ongoing"].map(text).to_vec(),
         ..Default::default()
     };
-    let answer = broker.ask(2, &request);
-    assert_eq!(code(answer.error_code), ErrorCode::None);
-    assert_eq!(answer.unknown_state_filters, ["foo", "ongoing"].map(text));
-    assert!(answer.transaction_states.is_empty());
+    let response = broker.request(2, &request);
+    assert_eq!(code(response.error_code), ErrorCode::None);
+    assert_eq!(response.unknown_state_filters, ["foo", "ongoing"].map(text));
+    assert!(response.transaction_states.is_empty());
     let request = describe_transactions::DescribeTransactionsRequest {
         transactional_ids: ["a", ""].map(text).to_vec(),
         ..Default::default()
     };
-    let states = broker.ask(0, &request).transaction_states;
+    let states = broker.request(0, &request).transaction_states;
     let told: Vec<_> =
         states.iter().map(|one| bare(&one.transactional_id, code(one.error_code))).collect();
     let expected =
@@ -149,15 +152,15 @@ fn no_election_is_needed_if_every_partition_has_its_preferred_leader() {
             timeout_ms,
             ..Default::default()
         };
-        let answer = broker.ask(2, &request);
+        let response = broker.request(2, &request);
         let mut told: Vec<Outcome> = Vec::new();
-        for topic in answer.replica_election_results {
+        for topic in response.replica_election_results {
             for one in topic.partition_result {
                 let name = format!("{}-{}", topic.topic, one.partition_id);
                 told.push(outcome(name, one.error_code, one.error_message.as_ref()));
             }
         }
-        (code(answer.error_code), told)
+        (code(response.error_code), told)
     };
     let named: &[(&str, &[i32])] = &[("t", &[0, 7]), ("no", &[0])];
     let unknown = ErrorCode::UnknownTopicOrPartition;
@@ -190,7 +193,7 @@ fn a_topic_id_takes_precedence_over_a_name() {
             ..Default::default()
         };
         let request = metadata::MetadataRequest { topics: Some(vec![topic]), ..Default::default() };
-        let told = broker.ask(version, &request).topics.remove(0);
+        let told = broker.request(version, &request).topics.remove(0);
         (code(told.error_code), told.name.map(|name| name.to_string()))
     };
     let named = |name: &str| Some(name.to_owned());

@@ -25,12 +25,12 @@ fn topic(name: &str) -> Resource<'_> {
 }
 
 fn create(broker: &mut Broker, creations: Vec<AclCreation>) -> Vec<ErrorCode> {
-    let results = broker.ask(3, &CreateAclsRequest { creations, ..Default::default() }).results;
+    let results = broker.request(3, &CreateAclsRequest { creations, ..Default::default() }).results;
     results.iter().map(|result| code(result.error_code)).collect()
 }
 
 /// The resources that a filter finds, each with the number of its ACLs.
-fn found(broker: &mut Broker, pattern: i8, name: Option<&str>) -> Vec<String> {
+fn matching_resources(broker: &mut Broker, pattern: i8, name: Option<&str>) -> Vec<String> {
     let request = DescribeAclsRequest {
         resource_type_filter: 1,
         resource_name_filter: name.map(text),
@@ -41,7 +41,7 @@ fn found(broker: &mut Broker, pattern: i8, name: Option<&str>) -> Vec<String> {
         permission_type: 1,
         ..Default::default()
     };
-    let resources = broker.ask(3, &request).resources;
+    let resources = broker.request(3, &request).resources;
     resources.iter().map(|one| format!("{} {}", one.resource_name, one.acls.len())).collect()
 }
 
@@ -53,7 +53,7 @@ fn look_up(broker: &mut Broker, connection: ConnectionId, name: &str) -> ErrorCo
         allow_auto_topic_creation: false,
         ..Default::default()
     };
-    code(broker.ask_on(connection, 12, &request).topics[0].error_code)
+    code(broker.request_on(connection, 12, &request).topics[0].error_code)
 }
 
 #[test]
@@ -71,10 +71,10 @@ fn acls_are_created_found_and_deleted() {
     let mut expected = [ErrorCode::None; 6];
     expected[1] = InvalidRequest;
     assert_eq!(create(&mut broker, creations), expected);
-    assert_eq!(found(&mut broker, 1, Some("orders")), ["orders 2"]);
-    assert_eq!(found(&mut broker, 2, Some("orders")), ["* 1", "or 1", "orders 2"]);
-    assert_eq!(found(&mut broker, 4, None), ["or 1"]);
-    assert_eq!(code(broker.ask(3, &DescribeAclsRequest::default()).error_code), InvalidRequest);
+    assert_eq!(matching_resources(&mut broker, 1, Some("orders")), ["orders 2"]);
+    assert_eq!(matching_resources(&mut broker, 2, Some("orders")), ["* 1", "or 1", "orders 2"]);
+    assert_eq!(matching_resources(&mut broker, 4, None), ["or 1"]);
+    assert_eq!(code(broker.request(3, &DescribeAclsRequest::default()).error_code), InvalidRequest);
 
     let filters = vec![
         DeleteAclsFilter { operation: 99, ..naming("User:bob") },
@@ -82,11 +82,11 @@ fn acls_are_created_found_and_deleted() {
         naming("User:*"),
     ];
     let results =
-        broker.ask(3, &DeleteAclsRequest { filters, ..Default::default() }).filter_results;
+        broker.request(3, &DeleteAclsRequest { filters, ..Default::default() }).filter_results;
     let results: Vec<_> =
         results.iter().map(|one| (code(one.error_code), one.matching_acls.len())).collect();
     assert_eq!(results, [(InvalidRequest, 0), (ErrorCode::None, 3), (ErrorCode::None, 0)]);
-    assert_eq!(found(&mut broker, 1, None), ["orders 1"]);
+    assert_eq!(matching_resources(&mut broker, 1, None), ["orders 1"]);
 }
 
 #[test]
@@ -96,10 +96,16 @@ fn only_super_users_pass_until_the_metadata_has_caught_up() {
     let (alice, root) = (broker.connect_as(ALICE), broker.connect());
     assert_eq!(look_up(&mut broker, alice, "t"), UnknownTopicOrPartition);
     // The next run of the broker has read its old metadata, and has not registered yet.
-    let (server, folders) = (Arc::clone(broker.node.server()), Vec::new());
+    let (server, log_dirs) = (Arc::clone(broker.node.server()), Vec::new());
     let (authorizer, quorum) = (Arc::new(AllowAll), Arc::new(NoQuorum));
-    broker.node =
-        Arc::new(Node::new(NodeStart { me: ME, server, folders, authorizer, quorum, seed: 1 }));
+    broker.node = Arc::new(Node::new(NodeStart {
+        me: ME,
+        server,
+        folders: log_dirs,
+        authorizer,
+        quorum,
+        seed: 1,
+    }));
     let whole = delta(&Image::default(), &broker.image);
     broker.node.apply_image(Arc::new(broker.image.clone()), &whole, &mut Outbox::new());
     assert_eq!(look_up(&mut broker, alice, "t"), TopicAuthorizationFailed);
@@ -125,7 +131,7 @@ fn cve_2026_112375_a_config_is_not_validated_for_an_unauthorized_client() {
         };
         let request =
             IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
-        let refused = broker.ask_on(alice, 1, &request).responses.remove(0);
+        let refused = broker.request_on(alice, 1, &request).responses.remove(0);
         assert_eq!(code(refused.error_code), ErrorCode::ClusterAuthorizationFailed);
         assert_eq!(refused.error_message.as_deref(), Some("Cluster authorization failed."));
     }
@@ -134,7 +140,7 @@ fn cve_2026_112375_a_config_is_not_validated_for_an_unauthorized_client() {
 #[test]
 fn cluster_action_shows_the_transactional_ids_of_named_producers_only() {
     let mut broker = Broker::start_with(Options::with_acls());
-    broker.ask(
+    broker.request(
         3,
         &find_coordinator::FindCoordinatorRequest {
             key: text("id"),
@@ -147,7 +153,7 @@ fn cluster_action_shows_the_transactional_ids_of_named_producers_only() {
         transaction_timeout_ms: 1_000,
         ..Default::default()
     };
-    let producer = broker.ask(4, &init).producer_id;
+    let producer = broker.request(4, &init).producer_id;
     broker.grant("User:node", Operation::ClusterAction, Resource::CLUSTER);
     for (principal, producer_id_filters, shown) in
         [("User:node", vec![producer], 1), ("User:node", vec![], 0), (ALICE, vec![producer], 0)]
@@ -157,7 +163,7 @@ fn cluster_action_shows_the_transactional_ids_of_named_producers_only() {
             ..Default::default()
         };
         let connection = broker.connect_as(principal);
-        assert_eq!(broker.ask_on(connection, 0, &request).transaction_states.len(), shown);
+        assert_eq!(broker.request_on(connection, 0, &request).transaction_states.len(), shown);
     }
 }
 
@@ -174,7 +180,7 @@ fn the_audit_names_the_deciding_acl_and_counts_repeats() {
     );
     let (alice, node) = (broker.connect_as(ALICE), Arc::clone(&broker.node));
     let (denied, allowed) = (node.denied_accesses(), node.allowed_accesses());
-    broker.ask_on(alice, 12, &metadata::MetadataRequest { topics: None, ..Default::default() });
+    broker.request_on(alice, 12, &metadata::MetadataRequest { topics: None, ..Default::default() });
     assert_eq!(denied.take_due(0), [], "a filtered list is no denial");
 
     look_up(&mut broker, alice, "t");

@@ -48,7 +48,9 @@ fn request(
     IncrementalAlterConfigsRequest { resources, ..IncrementalAlterConfigsRequest::default() }
 }
 
-fn told(response: &incremental_alter_configs::IncrementalAlterConfigsResponse) -> Vec<Outcome> {
+fn results_of(
+    response: &incremental_alter_configs::IncrementalAlterConfigsResponse,
+) -> Vec<Outcome> {
     let responses = response.responses.iter();
     responses
         .map(|one| outcome(&one.resource_name, one.error_code, one.error_message.as_ref()))
@@ -73,8 +75,8 @@ fn configs_are_set_deleted_appended_to_and_subtracted_from() {
         (("retention.ms", SET, Some("5000")), None),
     ];
     for (change, expected) in steps {
-        let response = broker.ask(1, &request(vec![resource(TOPIC, "t", &[change])]));
-        assert_eq!(told(&response), [good("t")], "{change:?}");
+        let response = broker.request(1, &request(vec![resource(TOPIC, "t", &[change])]));
+        assert_eq!(results_of(&response), [good("t")], "{change:?}");
         let found = value(&broker, ConfigResourceKind::Topic, "t", "cleanup.policy");
         assert_eq!(found.as_deref(), expected, "{change:?}");
     }
@@ -86,7 +88,7 @@ fn configs_are_set_deleted_appended_to_and_subtracted_from() {
 fn every_kind_of_resource_can_be_altered() {
     let mut broker = Broker::start();
     create(&mut broker, "t", 1, &[]);
-    let response = broker.ask(
+    let response = broker.request(
         1,
         &request(vec![
             resource(TOPIC, "t", &[("retention.ms", SET, Some("1000"))]),
@@ -96,7 +98,7 @@ fn every_kind_of_resource_can_be_altered() {
             resource(GROUP, "g", &[("consumer.session.timeout.ms", SET, Some("46000"))]),
         ]),
     );
-    assert_eq!(told(&response), ["t", "", "1", "sub", "g"].map(good));
+    assert_eq!(results_of(&response), ["t", "", "1", "sub", "g"].map(good));
     use ConfigResourceKind as Kind;
     for (kind, name, config, expected) in [
         (Kind::Topic, "t", "retention.ms", "1000"),
@@ -193,8 +195,8 @@ fn every_failure_has_kafkas_code_and_message() {
     ];
     let expected: Vec<_> =
         cases.iter().map(|(one, code, text)| bad(&one.resource_name, *code, text)).collect();
-    let response = broker.ask(1, &request(cases.into_iter().map(|(one, _, _)| one).collect()));
-    assert_eq!(told(&response), expected);
+    let response = broker.request(1, &request(cases.into_iter().map(|(one, _, _)| one).collect()));
+    assert_eq!(results_of(&response), expected);
     assert_eq!(broker.image.config_resources().count(), 0);
 }
 
@@ -202,18 +204,18 @@ fn every_failure_has_kafkas_code_and_message() {
 fn an_unknown_logger_cannot_be_set() {
     let mut broker = Broker::start();
     let asked = request(vec![resource(LOGGER, "1", &[("kafka.log", SET, Some("DEBUG"))])]);
-    let response = broker.ask(1, &asked);
+    let response = broker.request(1, &asked);
     let expected = bad("1", ErrorCode::InvalidConfig, "Logger kafka.log does not exist!");
-    assert_eq!(told(&response), [expected]);
-    let response = broker.ask(1, &request(vec![resource(LOGGER, "1", &[])]));
-    assert_eq!(told(&response), [good("1")]);
+    assert_eq!(results_of(&response), [expected]);
+    let response = broker.request(1, &request(vec![resource(LOGGER, "1", &[])]));
+    assert_eq!(results_of(&response), [good("1")]);
 }
 
 #[test]
 fn a_resource_named_twice_is_not_altered_at_all() {
     let mut broker = Broker::start();
     create(&mut broker, "t", 1, &[]);
-    let response = broker.ask(
+    let response = broker.request(
         1,
         &request(vec![
             resource(TOPIC, "t", &[("retention.ms", SET, Some("1"))]),
@@ -222,7 +224,7 @@ fn a_resource_named_twice_is_not_altered_at_all() {
     );
     let text = "Each resource must appear at most once.";
     let refused = bad("t", ErrorCode::InvalidRequest, text);
-    assert_eq!(told(&response), [refused.clone(), refused]);
+    assert_eq!(results_of(&response), [refused.clone(), refused]);
     assert_eq!(value(&broker, ConfigResourceKind::Topic, "t", "retention.ms"), None);
 }
 
@@ -234,7 +236,7 @@ fn validating_only_changes_nothing() {
         validate_only: true,
         ..request(vec![resource(TOPIC, "t", &[("retention.ms", SET, Some("1"))])])
     };
-    assert_eq!(told(&broker.ask(0, &asked)), [good("t")]);
+    assert_eq!(results_of(&broker.request(0, &asked)), [good("t")]);
     assert_eq!(value(&broker, ConfigResourceKind::Topic, "t", "retention.ms"), None);
 }
 
@@ -248,26 +250,26 @@ fn the_request_times_out_as_configured_if_the_controller_does_not_reply() {
         resource(1, "x", &[]),
     ]);
     broker.send(1, &asked);
-    broker.pass(29_999);
-    assert!(broker.answer::<IncrementalAlterConfigsRequest>(1).is_none());
-    broker.pass(1);
-    let response = broker.answer::<IncrementalAlterConfigsRequest>(1).expect("an answer");
+    broker.advance_time(29_999);
+    assert!(broker.response::<IncrementalAlterConfigsRequest>(1).is_none());
+    broker.advance_time(1);
+    let response = broker.response::<IncrementalAlterConfigsRequest>(1).expect("an answer");
     let expected = [
         bare("t", ErrorCode::RequestTimedOut),
         bad("x", ErrorCode::InvalidRequest, "Unknown resource type 1"),
     ];
-    assert_eq!(told(&response), expected);
+    assert_eq!(results_of(&response), expected);
 }
 
 #[test]
 fn too_many_resources_are_rejected_with_a_bounded_response() {
     let mut broker = Broker::start();
     let wide = [("retention.ms", SET, Some("1")); 20_001];
-    let response = broker.ask(1, &request(vec![resource(TOPIC, "t", &wide)]));
+    let response = broker.request(1, &request(vec![resource(TOPIC, "t", &wide)]));
     let text = "Unable to perform excessively large batch operation.";
-    assert_eq!(told(&response), [bad("t", ErrorCode::PolicyViolation, text)]);
+    assert_eq!(results_of(&response), [bad("t", ErrorCode::PolicyViolation, text)]);
     let many = (0..50_000).map(|n| resource(TOPIC, &n.to_string(), &[])).collect();
-    let response = broker.ask(1, &request(many));
+    let response = broker.request(1, &request(many));
     assert_eq!(response.responses.len(), 20_000);
     let policy = ErrorCode::PolicyViolation.code();
     assert!(response.responses.iter().all(|one| one.error_code == policy));
@@ -301,7 +303,7 @@ fn replace(
         validate_only,
         ..AlterConfigsRequest::default()
     };
-    let response = broker.ask(2, &request);
+    let response = broker.request(2, &request);
     let responses = response.responses.iter();
     responses
         .map(|one| outcome(&one.resource_name, one.error_code, one.error_message.as_ref()))
@@ -364,13 +366,16 @@ fn a_new_producer_id_expiration_applies_to_old_partitions_and_after_a_restart() 
     create(&mut broker, "t", 1, &[]);
     let known_after_a_second = |broker: &mut Broker, id| {
         produce_as(broker, "t", 0, 1, ProducerId(id));
-        broker.pass(1_000);
+        broker.advance_time(1_000);
         assert!(broker.apply_retention().is_empty());
         producers(broker, &[("t", &[0])])[0].partitions[0].active_producers.len()
     };
     assert_eq!(known_after_a_second(&mut broker, 7), 1);
     let change = ("producer.id.expiration.ms", SET, Some("500"));
-    assert_eq!(told(&broker.ask(1, &request(vec![resource(BROKER, "", &[change])]))), [good("")]);
+    assert_eq!(
+        results_of(&broker.request(1, &request(vec![resource(BROKER, "", &[change])]))),
+        [good("")]
+    );
     assert_eq!(known_after_a_second(&mut broker, 8), 0);
     broker.kill_and_restart();
     assert_eq!(known_after_a_second(&mut broker, 9), 0);

@@ -38,13 +38,13 @@ fn describe(
         include_synonyms: true,
         ..DescribeConfigsRequest::default()
     };
-    broker.ask(4, &request).results
+    broker.request(4, &request).results
 }
 
 /// One config: value, source, and its synonyms as name, value, source.
-type Shown = (Option<String>, i8, Vec<(String, Option<String>, i8)>);
+type ConfigSummary = (Option<String>, i8, Vec<(String, Option<String>, i8)>);
 
-fn shown(results: &[DescribeConfigsResult], place: usize, name: &str) -> Shown {
+fn config_summary(results: &[DescribeConfigsResult], place: usize, name: &str) -> ConfigSummary {
     let configs = &results.get(place).expect("that many results").configs;
     let config = configs.iter().find(|config| &*config.name == name).expect(name);
     let value = |value: &Option<_>| value.as_ref().map(ToString::to_string);
@@ -103,10 +103,13 @@ fn a_value_is_described_with_its_source() {
     let mut topics = vec![synonym("retention.ms", "6000", 1)];
     topics.extend(behind.clone());
     assert_eq!(results[0].configs.len(), 1, "a name that does not exist is left out");
-    assert_eq!(shown(&results, 0, "retention.ms"), (some("6000"), 1, topics));
-    assert_eq!(shown(&results, 1, "log.retention.ms"), (some("77777"), 2, behind.to_vec()));
+    assert_eq!(config_summary(&results, 0, "retention.ms"), (some("6000"), 1, topics));
     assert_eq!(
-        shown(&results, 1, "num.io.threads"),
+        config_summary(&results, 1, "log.retention.ms"),
+        (some("77777"), 2, behind.to_vec())
+    );
+    assert_eq!(
+        config_summary(&results, 1, "num.io.threads"),
         (some("8"), 5, vec![synonym("num.io.threads", "8", 5)])
     );
     let read_only = |name| {
@@ -116,12 +119,12 @@ fn a_value_is_described_with_its_source() {
     assert_eq!((read_only("node.id"), read_only("num.io.threads")), (Some(true), Some(false)));
     assert_eq!(results[2].configs.len(), 1, "only what is set for all brokers");
     assert_eq!(
-        shown(&results, 2, "log.retention.ms"),
+        config_summary(&results, 2, "log.retention.ms"),
         (some("88888"), 3, vec![synonym("log.retention.ms", "88888", 3)])
     );
-    assert_eq!(shown(&results, 3, "interval.ms").0, some("1000"));
+    assert_eq!(config_summary(&results, 3, "interval.ms").0, some("1000"));
     assert_eq!(
-        shown(&results, 4, "consumer.session.timeout.ms"),
+        config_summary(&results, 4, "consumer.session.timeout.ms"),
         (
             some("46000"),
             8,
@@ -165,7 +168,7 @@ fn synonyms_and_documentation_are_included_only_on_request() {
             include_documentation: documentation,
             ..DescribeConfigsRequest::default()
         };
-        let results = broker.ask(4, &request).results;
+        let results = broker.request(4, &request).results;
         results[0].configs[0].clone()
     };
     let neither = ask(&mut broker, false, false);
@@ -175,7 +178,7 @@ fn synonyms_and_documentation_are_included_only_on_request() {
     assert!(ask(&mut broker, false, true).documentation.is_some_and(|doc| !doc.is_empty()));
 }
 
-fn told(results: &[DescribeConfigsResult]) -> Vec<Outcome> {
+fn results_of(results: &[DescribeConfigsResult]) -> Vec<Outcome> {
     results
         .iter()
         .map(|one| outcome(&one.resource_name, one.error_code, one.error_message.as_ref()))
@@ -215,7 +218,7 @@ fn unknown_resources_get_kafkas_code_and_message() {
         bad("", InvalidRequest, "Client metrics subscription name must not be empty"),
         bad("", InvalidRequest, "Group name must not be empty"),
     ];
-    assert_eq!(told(&results), expected);
+    assert_eq!(results_of(&results), expected);
 }
 
 #[test]
@@ -254,7 +257,7 @@ fn resources_are_listed_by_kind() {
             resource_types: kinds.to_vec(),
             ..ListConfigResourcesRequest::default()
         };
-        let response = broker.ask(version, &request);
+        let response = broker.request(version, &request);
         let found: Vec<_> = response
             .config_resources
             .iter()
@@ -279,7 +282,7 @@ fn a_successful_result_has_an_empty_error_message() {
     let mut broker = Broker::start();
     create(&mut broker, "t", 1, &[]);
     let results = describe(&mut broker, vec![resource(TOPIC, "t", None)]);
-    let told: Vec<_> = told(&results);
+    let told: Vec<_> = results_of(&results);
     assert_eq!(told, [("t".to_owned(), ErrorCode::None, some(""))]);
     assert_ne!(told, [good("t")], "an empty text, never null");
 }

@@ -35,13 +35,13 @@ fn described(
             .collect()
     });
     let request = DescribeLogDirsRequest { topics, ..DescribeLogDirsRequest::default() };
-    let response = broker.ask(version, &request);
+    let response = broker.request(version, &request);
     assert_eq!(response.error_code, 0);
     response.results
 }
 
 /// Topic, partition and size of each replica in a log directory.
-fn held(result: &DescribeLogDirsResult) -> Vec<(String, i32, i64)> {
+fn replicas_in(result: &DescribeLogDirsResult) -> Vec<(String, i32, i64)> {
     let topics = result.topics.iter();
     topics
         .flat_map(|topic| {
@@ -60,13 +60,16 @@ fn log_directories_report_their_partitions_and_disk_usage() {
     create(&mut broker, "a", 2, &[]);
     let bytes = produce(&mut broker, "b", 0, 3);
     let results = described(&mut broker, 5, None);
-    let [folder] = results.as_slice() else { panic!("one folder: {results:?}") };
-    assert_eq!((folder.error_code, &*folder.log_dir), (0, "/logs-0"));
+    let [log_dir] = results.as_slice() else { panic!("one folder: {results:?}") };
+    assert_eq!((log_dir.error_code, &*log_dir.log_dir), (0, "/logs-0"));
     let bytes = i64::try_from(bytes).expect("few");
     let expected = [("a", 0, 0), ("a", 1, 0), ("b", 0, bytes)];
-    assert_eq!(held(folder), expected.map(|(topic, index, size)| (topic.to_owned(), index, size)));
-    assert!(folder.total_bytes >= folder.usable_bytes && folder.usable_bytes >= 0);
-    assert!(!folder.is_cordoned);
+    assert_eq!(
+        replicas_in(log_dir),
+        expected.map(|(topic, index, size)| (topic.to_owned(), index, size))
+    );
+    assert!(log_dir.total_bytes >= log_dir.usable_bytes && log_dir.usable_bytes >= 0);
+    assert!(!log_dir.is_cordoned);
 }
 
 #[test]
@@ -75,9 +78,9 @@ fn only_requested_local_partitions_are_listed() {
     create(&mut broker, "a", 3, &[]);
     let asked: &[(&str, &[i32])] = &[("a", &[2, 0, 2, 9]), ("nope", &[0])];
     let results = described(&mut broker, 1, Some(asked));
-    let found: Vec<_> = held(&results[0]).into_iter().map(|(_, index, _)| index).collect();
+    let found: Vec<_> = replicas_in(&results[0]).into_iter().map(|(_, index, _)| index).collect();
     assert_eq!(found, [0, 2]);
-    assert_eq!(held(&described(&mut broker, 2, Some(&[]))[0]), [], "none is not all");
+    assert_eq!(replicas_in(&described(&mut broker, 2, Some(&[]))[0]), [], "none is not all");
 }
 
 #[test]
@@ -87,12 +90,15 @@ fn each_log_directory_is_described_separately() {
     let results = described(&mut broker, 5, None);
     let paths: Vec<_> = results.iter().map(|result| result.log_dir.to_string()).collect();
     assert_eq!(paths, ["/logs-0", "/logs-1"]);
-    let counts: Vec<_> = results.iter().map(|result| held(result).len()).collect();
+    let counts: Vec<_> = results.iter().map(|result| replicas_in(result).len()).collect();
     assert_eq!(counts, [2, 2], "spread evenly");
 }
 
 /// Requests moves, and returns the topic, partition and error code of each result.
-fn moved(broker: &mut Broker, wishes: &[(&str, &str, &[i32])]) -> Vec<(String, i32, ErrorCode)> {
+fn request_moves(
+    broker: &mut Broker,
+    wishes: &[(&str, &str, &[i32])],
+) -> Vec<(String, i32, ErrorCode)> {
     let dirs = wishes.iter().map(|(path, topic, partitions)| AlterReplicaLogDir {
         path: text(path),
         topics: vec![AlterReplicaLogDirTopic {
@@ -106,7 +112,7 @@ fn moved(broker: &mut Broker, wishes: &[(&str, &str, &[i32])]) -> Vec<(String, i
         dirs: dirs.collect(),
         ..AlterReplicaLogDirsRequest::default()
     };
-    let response = broker.ask(2, &request);
+    let response = broker.request(2, &request);
     let results = response.results.iter();
     results
         .flat_map(|topic| {
@@ -122,7 +128,7 @@ fn too_many_moves_are_rejected_with_a_bounded_response() {
     let mut broker = Broker::start();
     create(&mut broker, "a", 1, &[]);
     let many: Vec<i32> = (0..30_000).collect();
-    let outcomes = moved(&mut broker, &[("/logs-0", "a", &many), ("/logs-0", "b", &[0])]);
+    let outcomes = request_moves(&mut broker, &[("/logs-0", "a", &many), ("/logs-0", "b", &[0])]);
     assert_eq!(outcomes.len(), 20_000);
     assert!(outcomes.iter().all(|(_, _, error)| *error == ErrorCode::PolicyViolation));
 }
@@ -132,8 +138,11 @@ fn a_replica_can_move_to_any_log_directory_of_the_broker() {
     let mut broker = Broker::start_with(Options { folders: 2, ..Options::default() });
     create(&mut broker, "a", 1, &[]);
     let results = described(&mut broker, 5, None);
-    let (there, elsewhere) =
-        if held(&results[0]).is_empty() { ("/logs-1", "/logs-0") } else { ("/logs-0", "/logs-1") };
+    let (there, elsewhere) = if replicas_in(&results[0]).is_empty() {
+        ("/logs-1", "/logs-0")
+    } else {
+        ("/logs-0", "/logs-1")
+    };
     use ErrorCode::{LogDirNotFound, UnknownTopicOrPartition};
     let cases = [
         (there, "a", 0, ErrorCode::None),
@@ -146,27 +155,27 @@ fn a_replica_can_move_to_any_log_directory_of_the_broker() {
         (elsewhere, "a", 0, ErrorCode::None),
     ];
     for (path, topic, index, expected) in cases {
-        let outcome = moved(&mut broker, &[(path, topic, &[index])]);
+        let outcome = request_moves(&mut broker, &[(path, topic, &[index])]);
         assert_eq!(outcome, [(topic.to_owned(), index, expected)], "{path}");
     }
 }
 
 /// Sets the cordoned log directories, and returns the error code and message.
-fn cordon(broker: &mut Broker, folders: &str) -> (ErrorCode, Option<String>) {
+fn cordon(broker: &mut Broker, log_dirs: &str) -> (ErrorCode, Option<String>) {
     let request = IncrementalAlterConfigsRequest {
         resources: vec![AlterConfigsResource {
             resource_type: 4,
             resource_name: text("1"),
             configs: vec![AlterableConfig {
                 name: text("cordoned.log.dirs"),
-                value: Some(text(folders)),
+                value: Some(text(log_dirs)),
                 ..AlterableConfig::default()
             }],
             ..AlterConfigsResource::default()
         }],
         ..IncrementalAlterConfigsRequest::default()
     };
-    let response = broker.ask(1, &request);
+    let response = broker.request(1, &request);
     let one = &response.responses[0];
     (code(one.error_code), one.error_message.as_ref().map(ToString::to_string))
 }
@@ -192,7 +201,7 @@ fn try_create(broker: &mut Broker, name: &str, replicas: i16) -> (ErrorCode, Opt
         timeout_ms: 1_000,
         ..CreateTopicsRequest::default()
     };
-    let response = broker.ask(7, &request);
+    let response = broker.request(7, &request);
     let one = &response.topics[0];
     (code(one.error_code), one.error_message.as_ref().map(ToString::to_string))
 }
@@ -204,14 +213,14 @@ fn a_cordoned_log_directory_gets_no_new_replicas() {
     assert_eq!(cordon(&mut broker, "/logs-1").0, ErrorCode::None);
     create(&mut broker, "b", 3, &[]);
     let results = described(&mut broker, 5, None);
-    let counts: Vec<_> = results.iter().map(|result| held(result).len()).collect();
+    let counts: Vec<_> = results.iter().map(|result| replicas_in(result).len()).collect();
     assert_eq!(counts, [4, 1], "what it holds stays");
     assert_eq!(results.iter().map(|one| one.is_cordoned).collect::<Vec<_>>(), [false, true]);
-    let outcome = moved(&mut broker, &[("/logs-1", "b", &[0])]);
+    let outcome = request_moves(&mut broker, &[("/logs-1", "b", &[0])]);
     assert_eq!(outcome, [("b".to_owned(), 0, ErrorCode::InvalidReplicaAssignment)]);
 
     assert_eq!(cordon(&mut broker, "").0, ErrorCode::None);
-    let outcome = moved(&mut broker, &[("/logs-1", "b", &[0])]);
+    let outcome = request_moves(&mut broker, &[("/logs-1", "b", &[0])]);
     assert_eq!(outcome, [("b".to_owned(), 0, ErrorCode::None)]);
     assert!(described(&mut broker, 5, None).iter().all(|one| !one.is_cordoned));
 }
@@ -238,7 +247,7 @@ fn a_broker_whose_log_directories_are_all_cordoned_gets_no_new_replicas() {
             timeout_ms: 1_000,
             ..CreatePartitionsRequest::default()
         };
-        let response = broker.ask(2, &request);
+        let response = broker.request(2, &request);
         let one = &response.results[0];
         assert_eq!(code(one.error_code), ErrorCode::InvalidReplicationFactor);
         let words = "All brokers are currently fenced, or have all their log directories cordoned.";

@@ -45,8 +45,8 @@ pub fn reconnect(broker: &mut Broker, session_max_ms: u64) -> Arc<SaslListener> 
     listener
 }
 
-fn shake_hands(broker: &mut Broker, mechanism: Mechanism) -> ErrorCode {
-    code(broker.ask(1, &SaslHandshakeRequest { mechanism: text(mechanism.name()) }).error_code)
+fn handshake(broker: &mut Broker, mechanism: Mechanism) -> ErrorCode {
+    code(broker.request(1, &SaslHandshakeRequest { mechanism: text(mechanism.name()) }).error_code)
 }
 
 fn message(bytes: &[u8]) -> SaslAuthenticateRequest {
@@ -55,16 +55,16 @@ fn message(bytes: &[u8]) -> SaslAuthenticateRequest {
 
 /// Returns the session's lifetime. A rejection must be delayed, have the standard message, and close the connection.
 pub fn log_in(broker: &mut Broker, credentials: &Credentials) -> Result<i64, ErrorCode> {
-    assert_eq!(shake_hands(broker, credentials.mechanism()), ErrorCode::None);
+    assert_eq!(handshake(broker, credentials.mechanism()), ErrorCode::None);
     let mut client = ClientLogin::new(credentials, [1; 32]);
     let (mut answer, mut lifetime_ms) = (Vec::new(), 0);
     while let Some(next) = client.step(&answer).expect("a sound answer") {
         broker.send(2, &message(next.expose()));
-        let Some(response) = broker.answer::<SaslAuthenticateRequest>(2) else {
-            broker.pass(99);
-            assert!(broker.answer::<SaslAuthenticateRequest>(2).is_none());
-            broker.pass(1);
-            let response = broker.answer::<SaslAuthenticateRequest>(2).expect("the refusal");
+        let Some(response) = broker.response::<SaslAuthenticateRequest>(2) else {
+            broker.advance_time(99);
+            assert!(broker.response::<SaslAuthenticateRequest>(2).is_none());
+            broker.advance_time(1);
+            let response = broker.response::<SaslAuthenticateRequest>(2).expect("the refusal");
             assert_eq!(response.error_message, Some(credentials.mechanism().failure_text().into()));
             assert!(connection(broker).is_closing());
             return Err(code(response.error_code));
@@ -81,7 +81,7 @@ fn user(mechanism: Mechanism, name: &str) -> Credentials {
 
 fn is_served(broker: &mut Broker) -> bool {
     let sent = broker.try_send(12, &MetadataRequest::default());
-    assert_eq!(broker.answer::<MetadataRequest>(12).is_some(), sent.is_ok());
+    assert_eq!(broker.response::<MetadataRequest>(12).is_some(), sent.is_ok());
     sent.is_ok()
 }
 
@@ -114,7 +114,7 @@ fn alter(
         upsertions,
         ..Default::default()
     };
-    broker.ask(0, &request).results.iter().map(|result| result.error_code).collect()
+    broker.request(0, &request).results.iter().map(|result| result.error_code).collect()
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn no_other_api_is_answered_before_the_login() {
         client_software_version: "1".into(),
         ..Default::default()
     };
-    for api in broker.ask(3, &request).api_keys {
+    for api in broker.request(3, &request).api_keys {
         for (has_shaken_hands, allowed) in [
             (false, &[ApiKey::ApiVersions, ApiKey::SaslHandshake][..]),
             (true, &[ApiKey::SaslAuthenticate]),
@@ -135,7 +135,7 @@ fn no_other_api_is_answered_before_the_login() {
             }
             reconnect(&mut broker, 0);
             if has_shaken_hands {
-                shake_hands(&mut broker, Mechanism::Plain);
+                handshake(&mut broker, Mechanism::Plain);
             }
             assert!(broker.try_send_raw(api.api_key, api.max_version, &[0]).is_err());
             assert!(connection(&mut broker).pop_ready().is_none());
@@ -156,9 +156,9 @@ fn no_other_api_is_answered_before_the_login() {
 #[test]
 fn sasl_requests_are_illegal_without_a_sasl_listener_and_after_the_login() {
     let check = |broker: &mut Broker, principal: &str| {
-        assert_eq!(shake_hands(broker, Mechanism::Plain), ErrorCode::IllegalSaslState);
+        assert_eq!(handshake(broker, Mechanism::Plain), ErrorCode::IllegalSaslState);
         assert_eq!(
-            code(broker.ask(0, &message(b"\0bob\0secret")).error_code),
+            code(broker.request(0, &message(b"\0bob\0secret")).error_code),
             ErrorCode::IllegalSaslState
         );
         assert!(is_served(broker));
@@ -178,8 +178,8 @@ fn an_unknown_mechanism_gets_the_list_and_no_second_try() {
     for mechanism in ["GSSAPI", "PLAIN"] {
         broker.send(1, &SaslHandshakeRequest { mechanism: text(mechanism) });
     }
-    broker.pass(100);
-    let response = broker.answer::<SaslHandshakeRequest>(1).expect("the refusal");
+    broker.advance_time(100);
+    let response = broker.response::<SaslHandshakeRequest>(1).expect("the refusal");
     assert_eq!(code(response.error_code), ErrorCode::UnsupportedSaslMechanism);
     assert_eq!(response.mechanisms, ["PLAIN", "SCRAM-SHA-256"].map(text));
     assert!(connection(&mut broker).is_closing() && connection(&mut broker).pop_ready().is_none());
@@ -190,20 +190,21 @@ fn a_session_ends_unless_the_client_renews_it() {
     let (mut broker, alice) = (Broker::start(), user(Mechanism::Plain, "alice"));
     let listener = reconnect(&mut broker, 5_000);
     assert_eq!(log_in(&mut broker, &alice), Ok(5_000));
-    broker.pass(60_000);
+    broker.advance_time(60_000);
     assert_eq!(log_in(&mut broker, &alice), Ok(5_000), "an idle client renews late");
-    broker.pass(999);
+    broker.advance_time(999);
     assert_eq!(
-        shake_hands(&mut broker, Mechanism::Plain),
+        handshake(&mut broker, Mechanism::Plain),
         ErrorCode::IllegalSaslState,
         "once a second"
     );
-    broker.pass(4_001);
+    broker.advance_time(4_001);
     assert!(is_served(&mut broker));
-    broker.pass(1);
+    broker.advance_time(1);
     assert!(!is_served(&mut broker));
     assert_eq!(
-        [&listener.logins, &listener.renewals, &listener.expired].map(|count| count.load(Relaxed)),
+        [&listener.logins, &listener.reauthentications, &listener.expired]
+            .map(|count| count.load(Relaxed)),
         [1; 3]
     );
 }
@@ -216,7 +217,7 @@ fn reauthentication_cannot_change_the_principal_or_the_mechanism() {
         let listener = reconnect(&mut broker, 5_000);
         assert_eq!(log_in(&mut broker, &user(Mechanism::Plain, "alice")), Ok(5_000));
         assert_eq!(log_in(&mut broker, &other), FAILED);
-        assert_eq!(listener.failed_renewals.load(Relaxed), 1);
+        assert_eq!(listener.failed_reauthentications.load(Relaxed), 1);
     }
 }
 
@@ -253,7 +254,7 @@ fn a_bad_change_of_one_user_leaves_the_others_alone() {
     let upsertions =
         asked.map(|(name, mechanism, iterations)| upsertion(name, mechanism, iterations));
     assert_eq!(alter(&mut broker, &["a", "b"], upsertions.to_vec()), [93, 92, 91, 33, 93, 93, 0]);
-    let described = broker.ask(0, &DescribeUserScramCredentialsRequest::default()).results;
+    let described = broker.request(0, &DescribeUserScramCredentialsRequest::default()).results;
     let infos = described.iter().flat_map(|one| {
         one.credential_infos.iter().map(|info| (&*one.user, info.mechanism, info.iterations))
     });

@@ -76,7 +76,7 @@ fn create(broker: &mut Broker, name: &str, partitions: i32, configs: &[(&str, &s
         ..CreatableTopic::default()
     };
     let request = CreateTopicsRequest { topics: vec![topic], ..CreateTopicsRequest::default() };
-    let response = broker.ask(7, &request);
+    let response = broker.request(7, &request);
     let [created] = response.topics.as_slice() else { panic!("one answer: {response:?}") };
     assert_eq!(code(created.error_code), ErrorCode::None, "{:?}", created.error_message);
     created.topic_id

@@ -6,7 +6,7 @@ use headwater_metadata::command::{CommandError, NewTopic};
 use headwater_metadata::extension::{Extension, MirrorChange, MirrorState, SourceTopic};
 use headwater_node::authorizer::{Authorizer, Operation, Resource, Verdict};
 use headwater_node::internal::{
-    MirrorNote, MirrorPosition, MirrorProbe, MirrorProbed, MirrorProgress,
+    MirrorDiagnostic, MirrorPosition, MirrorProbe, MirrorProbeResult, MirrorProgress,
 };
 use headwater_node::{Outbox, RequestContext};
 use headwater_protocol::extension::mirror::{action, finding, state};
@@ -35,27 +35,27 @@ fn with_settings(action: i8, settings: &[(&str, &str)]) -> MirrorRequest {
 }
 
 fn error(broker: &mut Broker, request: &MirrorRequest) -> ErrorCode {
-    code(broker.ask(0, request).error_code)
+    code(broker.request(0, request).error_code)
 }
 
-fn source(id: &str) -> MirrorProbed {
-    MirrorProbed { source_cluster_id: id.to_owned(), ..Default::default() }
+fn source(id: &str) -> MirrorProbeResult {
+    MirrorProbeResult { source_cluster_id: id.to_owned(), ..Default::default() }
 }
 
 /// Sends a request, and answers its probe.
 fn probed(
     broker: &mut Broker,
     request: &MirrorRequest,
-    outcome: Result<MirrorProbed, CommandError>,
+    outcome: Result<MirrorProbeResult, CommandError>,
 ) -> (MirrorProbe, MirrorResponse) {
     broker.send(0, request);
-    assert!(broker.answer::<MirrorRequest>(0).is_none(), "it waits for the source");
+    assert!(broker.response::<MirrorRequest>(0).is_none(), "it waits for the source");
     let (node, mut out) = (Arc::clone(&broker.node), Outbox::new());
-    let probe = node.mirror_board().take_probes().pop().expect("a probe");
-    node.mirror_board().probed(probe.ticket, outcome, &mut out);
+    let probe = node.mirror_state().take_probes().pop().expect("a probe");
+    node.mirror_state().complete_probe(probe.ticket, outcome, &mut out);
     out.deliver_to(broker);
-    broker.pass(0);
-    (probe, broker.answer::<MirrorRequest>(0).expect("an answer"))
+    broker.advance_time(0);
+    (probe, broker.response::<MirrorRequest>(0).expect("an answer"))
 }
 
 /// Creates the mirror `m` with the topics `a` and `b`.
@@ -79,7 +79,7 @@ fn mirror(broker: &mut Broker) {
 
 /// The states of the mirror and of its topics.
 fn states(broker: &mut Broker) -> Vec<i8> {
-    let mirror = broker.ask(0, &request(action::DESCRIBE, &[])).mirrors.remove(0);
+    let mirror = broker.request(0, &request(action::DESCRIBE, &[])).mirrors.remove(0);
     [mirror.state].into_iter().chain(mirror.topics.iter().map(|topic| topic.state)).collect()
 }
 
@@ -104,10 +104,11 @@ fn a_mirror_is_paused_stopped_and_deleted() {
     }
     assert_eq!(error(broker, &request(action::DELETE, &[])), ErrorCode::None);
     assert_eq!(error(broker, &request(action::DESCRIBE, &[])), ErrorCode::ResourceNotFound);
-    let origins = broker.ask(0, &request(action::DESCRIBE_TOPICS, &["a", "a", "other"])).mirrors;
+    let origins =
+        broker.request(0, &request(action::DESCRIBE_TOPICS, &["a", "a", "other"])).mirrors;
     let [origin] = origins.as_slice() else { panic!("one topic: {origins:?}") };
     assert_eq!((&*origin.name, &*origin.source_cluster_id), ("", "old"));
-    assert_eq!(broker.ask(0, &request(action::DESCRIBE_TOPICS, &[])).mirrors.len(), 1);
+    assert_eq!(broker.request(0, &request(action::DESCRIBE_TOPICS, &[])).mirrors.len(), 1);
     assert_eq!(origin.topics[0].state, STOPPED);
 }
 
@@ -147,7 +148,7 @@ fn altered_settings_must_lead_to_the_same_cluster() {
 #[test]
 fn a_check_only_reports() {
     let broker = &mut Broker::start();
-    let found = MirrorProbed { topics: vec![("a".to_owned(), 3)], ..source("old") };
+    let found = MirrorProbeResult { topics: vec![("a".to_owned(), 3)], ..source("old") };
     let (probe, response) = probed(broker, &with_settings(action::CHECK, &SETTINGS), Ok(found));
     let checked = &response.mirrors[0];
     assert!(probe.is_thorough && checked.findings.is_empty());
@@ -169,12 +170,12 @@ fn waiting_probes_are_limited_in_number_and_time_out() {
         broker.send_on(connection, 0, &check);
     }
     assert_eq!(error(broker, &check), ErrorCode::ThrottlingQuotaExceeded);
-    broker.pass(1_001);
+    broker.advance_time(1_001);
     for connection in connections {
-        let response = broker.answer_on::<MirrorRequest>(connection, 0).expect("an answer");
+        let response = broker.response_on::<MirrorRequest>(connection, 0).expect("an answer");
         assert_eq!(code(response.error_code), ErrorCode::RequestTimedOut);
     }
-    assert!(broker.node.mirror_board().take_probes().is_empty());
+    assert!(broker.node.mirror_state().take_probes().is_empty());
     assert_eq!(probed(broker, &check, Ok(source("old"))).1.error_code, 0);
 }
 
@@ -195,16 +196,17 @@ fn a_description_has_progress_and_findings_and_no_secret() {
     };
     let (source_end, contact_ms) = (Some(EndOffset(7)), Some(at_ms));
     let progress = MirrorProgress { position, source_end, contact_ms, offsets_per_second: 2 };
-    let board = node.mirror_board();
+    let board = node.mirror_state();
     board.set_progress(TopicPartition { topic, partition: PartitionIndex(1) }, progress);
     let (subject, message) = ("alice".to_owned(), "missing".to_owned());
-    let note = MirrorNote { kind: finding::MISSING_USER, subject, message, is_blocker: false };
-    board.set_notes("m", vec![note], at_ms);
+    let note =
+        MirrorDiagnostic { kind: finding::MISSING_USER, subject, message, is_blocker: false };
+    board.set_diagnostics("m", vec![note], at_ms);
     board.set_source_problem("m", Some("refused".to_owned()));
-    broker.pass(40);
+    broker.advance_time(40);
 
     let all = MirrorRequest { action: action::DESCRIBE, ..Default::default() };
-    let described = broker.ask(0, &all).mirrors.remove(0);
+    let described = broker.request(0, &all).mirrors.remove(0);
     assert!(described.settings.iter().map(|one| &*one.value).eq(["old:9092", "[hidden]"]));
     let findings = described.findings.iter().map(|one| (&*one.kind, one.is_blocker));
     assert!(findings.eq([(finding::MISSING_USER, false), (finding::SOURCE, true)]));
@@ -232,12 +234,12 @@ fn each_action_needs_its_permission() {
     for action in action::CHECK..=action::RECOVER {
         assert_eq!(error(broker, &request(action, &[])), ErrorCode::ClusterAuthorizationFailed);
     }
-    assert!(broker.node.mirror_board().take_probes().is_empty());
+    assert!(broker.node.mirror_state().take_probes().is_empty());
     assert_eq!(states(broker), [MirrorState::Mirroring.code(); 3]);
 
     *denying.0.lock() = Some(Operation::Describe);
     let refused = error(broker, &request(action::DESCRIBE, &[]));
     assert_eq!(refused, ErrorCode::ClusterAuthorizationFailed);
-    let hidden = broker.ask(0, &request(action::DESCRIBE_TOPICS, &["a"]));
+    let hidden = broker.request(0, &request(action::DESCRIBE_TOPICS, &["a"]));
     assert_eq!((hidden.error_code, hidden.mirrors.len()), (0, 0));
 }

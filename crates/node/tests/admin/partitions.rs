@@ -59,7 +59,7 @@ fn topics_are_sorted_by_name_and_deduplicated() {
     let mut broker = Broker::start();
     create(&mut broker, "b", 1, &[]);
     let id = create(&mut broker, "a", 2, &[]);
-    let response = broker.ask(0, &request(&["b", "nope", "a", "bad name", "a"], 2000, None));
+    let response = broker.request(0, &request(&["b", "nope", "a", "bad name", "a"], 2000, None));
     use ErrorCode::{InvalidTopicException, UnknownTopicOrPartition};
     assert_eq!(
         page(&response),
@@ -108,7 +108,7 @@ fn pages_are_as_long_as_asked_and_end_where_the_next_begins() {
         (&[], 2000, Some(("bb", 0)), &[("c", Fine, &[0])], None),
     ];
     for (topics, limit, cursor, told, next) in cases {
-        let response = broker.ask(0, &request(topics, limit, cursor));
+        let response = broker.request(0, &request(topics, limit, cursor));
         assert_eq!(page(&response), expected(told, next), "{topics:?} {limit} {cursor:?}");
     }
 }
@@ -118,7 +118,7 @@ fn an_invalid_cursor_fails_every_topic() {
     let mut broker = Broker::start();
     create(&mut broker, "a", 1, &[]);
     for (topics, cursor) in [(&["b", "a"][..], ("aa", 1)), (&["a"][..], ("a", -1))] {
-        let response = broker.ask(0, &request(topics, 2000, Some(cursor)));
+        let response = broker.request(0, &request(topics, 2000, Some(cursor)));
         let refused: Vec<_> =
             topics.iter().map(|name| (*name, ErrorCode::InvalidRequest, &[][..])).collect();
         assert_eq!(page(&response), expected(&refused, None));
@@ -132,11 +132,11 @@ fn the_broker_also_limits_the_page_size() {
         ..Options::default()
     });
     create(&mut broker, "a", 5, &[]);
-    let response = broker.ask(0, &request(&[], 2000, None));
+    let response = broker.request(0, &request(&[], 2000, None));
     assert_eq!(page(&response).1, Some(("a".to_owned(), 3)));
     let unknown: Vec<String> = (0..100).map(|n| format!("x{n:03}")).collect();
     let unknown: Vec<&str> = unknown.iter().map(String::as_str).collect();
-    let response = broker.ask(0, &request(&unknown, 2000, None));
+    let response = broker.request(0, &request(&unknown, 2000, None));
     assert_eq!(response.topics.len(), 3, "errors take room, too");
     assert_eq!(page(&response).1, Some(("x003".to_owned(), 0)));
 }
@@ -160,7 +160,7 @@ fn end_of(
         }],
         ..OffsetForLeaderEpochRequest::default()
     };
-    let response = broker.ask(4, &request);
+    let response = broker.request(4, &request);
     let found = &response.topics[0].partitions[0];
     assert_eq!(found.partition, partition);
     (code(found.error_code), found.leader_epoch, found.end_offset)
@@ -207,7 +207,7 @@ fn reassign(
         }],
         ..AlterPartitionReassignmentsRequest::default()
     };
-    let response = broker.ask(1, &request);
+    let response = broker.request(1, &request);
     assert_eq!(response.error_code, 0);
     let one = &response.responses[0].partitions[0];
     (code(one.error_code), one.error_message.as_ref().map(ToString::to_string))

@@ -58,7 +58,7 @@ fn ask(status: QuorumStatus, topics: &[(&str, &[i32])]) -> DescribeQuorumRespons
     });
     let request =
         DescribeQuorumRequest { topics: topics.collect(), ..DescribeQuorumRequest::default() };
-    broker.ask(2, &request)
+    broker.request(2, &request)
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use crate::support::{Broker, ME, produce, produce_as};
 use crate::{bad, bare, code, create, outcome, text};
-use headwater_log::{Disk, Fate, FolderOptions, LogFolder, OperationKind, PendingEffect};
+use headwater_log::{Disk, Fate, LogDir, LogDirOptions, OperationKind, PendingEffect};
 use headwater_protocol::messages::delete_records::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
 };
@@ -38,7 +38,7 @@ fn delete(
     broker: &mut Broker,
     topics: &[(&str, &[(i32, i64)])],
 ) -> Vec<(String, i32, ErrorCode, i64)> {
-    let response = broker.ask(2, &request(topics));
+    let response = broker.request(2, &request(topics));
     let topics = response.topics.iter();
     topics
         .flat_map(|topic| {
@@ -95,9 +95,9 @@ fn deleted_records_stay_deleted_after_a_crash() {
     let fate = |effect: &PendingEffect| if is_root(effect) { Fate::Kept } else { Fate::Lost };
     let disk = broker.disk.crash(fate);
     let disk: Arc<dyn Disk> = Arc::new(disk);
-    let options = FolderOptions::new(ME, None, Uuid([100; 16]));
-    let folder = LogFolder::open(disk, Path::new("/logs-0"), options).expect("it is ours");
-    assert_eq!(folder.checkpoint("t", PartitionIndex(0)).log_start, Offset(4));
+    let options = LogDirOptions::new(ME, None, Uuid([100; 16]));
+    let log_dir = LogDir::open(disk, Path::new("/logs-0"), options).expect("it is ours");
+    assert_eq!(log_dir.checkpoint("t", PartitionIndex(0)).log_start, Offset(4));
 }
 
 #[test]
@@ -114,8 +114,7 @@ fn a_concurrent_older_checkpoint_does_not_overwrite_the_new_log_start() {
                 node.write_checkpoints().expect("written");
             }
         });
-        let written =
-            || node.folders()[0].log_folder().checkpoint("t", PartitionIndex(0)).log_start;
+        let written = || node.log_dirs()[0].storage().checkpoint("t", PartitionIndex(0)).log_start;
         let found = (1..=DELETIONS).find(|&offset| {
             delete(&mut broker, &[("t", &[(0, offset)])]);
             (0..20).any(|_| written() != Offset(offset))
@@ -168,7 +167,7 @@ pub(crate) fn producers(
         topics: topics.collect(),
         ..DescribeProducersRequest::default()
     };
-    broker.ask(0, &request).topics
+    broker.request(0, &request).topics
 }
 
 #[test]

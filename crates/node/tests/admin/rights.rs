@@ -41,7 +41,7 @@ fn creating_topics_adding_partitions_and_deleting_topics_need_permission() {
         ..Default::default()
     };
     let request = create_topics::CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-    let refused = &broker.ask(7, &request).topics[0];
+    let refused = &broker.request(7, &request).topics[0];
     assert_eq!(code(refused.error_code), ErrorCode::TopicAuthorizationFailed);
     assert_eq!(refused.error_message.as_deref(), Some("Authorization failed."));
 
@@ -55,7 +55,7 @@ fn creating_topics_adding_partitions_and_deleting_topics_need_permission() {
         timeout_ms: 1_000,
         ..Default::default()
     };
-    let refused = &broker.ask(3, &request).results[0];
+    let refused = &broker.request(3, &request).results[0];
     assert_eq!(code(refused.error_code), ErrorCode::TopicAuthorizationFailed);
 
     let delete = |name: Option<&str>, topic_id| delete_topics::DeleteTopicsRequest {
@@ -68,7 +68,7 @@ fn creating_topics_adding_partitions_and_deleting_topics_need_permission() {
         ..Default::default()
     };
     let mut told = |request: &delete_topics::DeleteTopicsRequest| {
-        let one = broker.ask(6, request).responses.remove(0);
+        let one = broker.request(6, request).responses.remove(0);
         (code(one.error_code), one.name.map(|name| name.to_string()))
     };
     let name = |name: &str| Some(name.to_owned());
@@ -93,7 +93,7 @@ fn a_new_topics_configs_are_returned_only_with_describe_configs_permission() {
         ..Default::default()
     };
     let request = create_topics::CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-    let created = &broker.ask(7, &request).topics[0];
+    let created = &broker.request(7, &request).topics[0];
     assert_eq!((created.error_code, created.num_partitions), (0, -1));
     assert_eq!(code(created.topic_config_error_code), ErrorCode::TopicAuthorizationFailed);
 }
@@ -123,7 +123,7 @@ fn each_config_resource_type_has_its_authorization_error() {
             resources: vec![resource],
             ..Default::default()
         };
-        let refused = &broker.ask(4, &request).results[0];
+        let refused = &broker.request(4, &request).results[0];
         assert_eq!((code(refused.error_code), refused.configs.len()), (expected, 0), "{name}");
         let resource = incremental_alter_configs::AlterConfigsResource {
             resource_type,
@@ -134,12 +134,12 @@ fn each_config_resource_type_has_its_authorization_error() {
             resources: vec![resource],
             ..Default::default()
         };
-        let refused = &broker.ask(1, &request).responses[0];
+        let refused = &broker.request(1, &request).responses[0];
         assert_eq!(code(refused.error_code), expected, "{name}");
         assert!(refused.error_message.as_ref().is_some_and(|text| text.ends_with(" failed.")));
     }
     let request = list_config_resources::ListConfigResourcesRequest::default();
-    let refused = broker.ask(1, &request);
+    let refused = broker.request(1, &request);
     assert_eq!(code(refused.error_code), ClusterAuthorizationFailed);
     assert_eq!(refused.config_resources, []);
 }
@@ -155,9 +155,9 @@ fn broker_and_cluster_apis_need_permission() {
         Operation::Delete,
     ];
     use ErrorCode::{ClusterAuthorizationFailed, TopicAuthorizationFailed};
-    let refused = broker.ask(5, &describe_log_dirs::DescribeLogDirsRequest::default());
+    let refused = broker.request(5, &describe_log_dirs::DescribeLogDirsRequest::default());
     assert_eq!((code(refused.error_code), refused.results.len()), (ClusterAuthorizationFailed, 0));
-    let refused = broker.ask(2, &describe_quorum::DescribeQuorumRequest::default());
+    let refused = broker.request(2, &describe_quorum::DescribeQuorumRequest::default());
     assert_eq!(code(refused.error_code), ClusterAuthorizationFailed);
 
     let topics = vec![alter_replica_log_dirs::AlterReplicaLogDirTopic {
@@ -174,7 +174,7 @@ fn broker_and_cluster_apis_need_permission() {
         dirs: vec![dir],
         ..Default::default()
     };
-    let refused = broker.ask(2, &request);
+    let refused = broker.request(2, &request);
     let error = refused.results[0].partitions[0].error_code;
     assert_eq!(code(error), ClusterAuthorizationFailed);
 
@@ -185,7 +185,7 @@ fn broker_and_cluster_apis_need_permission() {
     };
     let request =
         describe_producers::DescribeProducersRequest { topics: vec![topic], ..Default::default() };
-    let refused = broker.ask(0, &request);
+    let refused = broker.request(0, &request);
     assert_eq!(code(refused.topics[0].partitions[0].error_code), TopicAuthorizationFailed);
 
     let topic = offset_for_leader_epoch::OffsetForLeaderTopic {
@@ -197,7 +197,7 @@ fn broker_and_cluster_apis_need_permission() {
         topics: vec![topic],
         ..Default::default()
     };
-    let refused = broker.ask(4, &request);
+    let refused = broker.request(4, &request);
     assert_eq!(code(refused.topics[0].partitions[0].error_code), TopicAuthorizationFailed);
 
     let topic = delete_records::DeleteRecordsTopic {
@@ -207,7 +207,7 @@ fn broker_and_cluster_apis_need_permission() {
     };
     let request =
         delete_records::DeleteRecordsRequest { topics: vec![topic], ..Default::default() };
-    let refused = broker.ask(2, &request);
+    let refused = broker.request(2, &request);
     assert_eq!(code(refused.topics[0].partitions[0].error_code), TopicAuthorizationFailed);
 }
 
@@ -224,7 +224,7 @@ fn a_topic_that_may_not_be_seen_is_not_listed() {
             topics: topics.collect(),
             ..Default::default()
         };
-        broker.ask(0, &request).topics
+        broker.request(0, &request).topics
     };
     assert_eq!(ask(&mut broker, &[]), [], "hidden among all");
     for name in ["t", "nope"] {

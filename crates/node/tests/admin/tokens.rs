@@ -28,7 +28,7 @@ fn start() -> Broker {
 }
 
 /// Sets the connection's principal, as a client certificate would.
-fn by<'b>(broker: &'b mut Broker, user: &str) -> &'b mut Broker {
+fn set_principal<'b>(broker: &'b mut Broker, user: &str) -> &'b mut Broker {
     connection(broker).context.principal = format!("User:{user}").into();
     broker
 }
@@ -68,22 +68,24 @@ fn create(broker: &mut Broker, renewer_type: &str) -> Token {
         max_lifetime_ms: i64::MAX,
         ..Default::default()
     };
-    broker.ask(3, &request)
+    broker.request(3, &request)
 }
 
 /// Renews the token, and returns the time from its issue to its expiry.
 fn renew(broker: &mut Broker, token: &Token) -> Result<i64, ErrorCode> {
-    let response = broker
-        .ask(2, &RenewDelegationTokenRequest { hmac: token.hmac.clone(), ..Default::default() });
+    let response = broker.request(
+        2,
+        &RenewDelegationTokenRequest { hmac: token.hmac.clone(), ..Default::default() },
+    );
     match code(response.error_code) {
         ErrorCode::None => Ok(response.expiry_timestamp_ms - token.issue_timestamp_ms),
         error => Err(error),
     }
 }
 
-fn seen(broker: &mut Broker) -> usize {
+fn visible_tokens(broker: &mut Broker) -> usize {
     broker
-        .ask(1, &DescribeDelegationTokenRequest { owners: None, ..Default::default() })
+        .request(1, &DescribeDelegationTokenRequest { owners: None, ..Default::default() })
         .tokens
         .len()
 }
@@ -91,38 +93,42 @@ fn seen(broker: &mut Broker) -> usize {
 #[test]
 fn a_token_is_renewed_up_to_its_lifetime_and_removed_afterwards() {
     let broker = &mut start();
-    let token = create(by(broker, "alice"), "User");
+    let token = create(set_principal(broker, "alice"), "User");
     assert_eq!(token.expiry_timestamp_ms - token.issue_timestamp_ms, 1_000);
-    assert_eq!(renew(by(broker, "eve"), &token), Err(ErrorCode::DelegationTokenOwnerMismatch));
+    assert_eq!(
+        renew(set_principal(broker, "eve"), &token),
+        Err(ErrorCode::DelegationTokenOwnerMismatch)
+    );
     for expected in [Ok(1_400), Ok(1_500), Ok(1_500), Err(ErrorCode::DelegationTokenExpired)] {
-        broker.pass(400);
-        assert_eq!(renew(by(broker, "bob"), &token), expected);
+        broker.advance_time(400);
+        assert_eq!(renew(set_principal(broker, "bob"), &token), expected);
     }
     broker.tick();
-    assert_eq!(seen(broker), 0);
+    assert_eq!(visible_tokens(broker), 0);
     assert_eq!(renew(broker, &token), Err(ErrorCode::DelegationTokenNotFound));
 }
 
 #[test]
 fn the_owner_can_expire_a_token_at_once() {
     let broker = &mut start();
-    let hmac = by(broker, "alice").ask(1, &CreateDelegationTokenRequest::default()).hmac;
+    let hmac =
+        set_principal(broker, "alice").request(1, &CreateDelegationTokenRequest::default()).hmac;
     let request =
         ExpireDelegationTokenRequest { hmac, expiry_time_period_ms: -1, ..Default::default() };
     assert_eq!(
-        code(by(broker, "eve").ask(2, &request).error_code),
+        code(set_principal(broker, "eve").request(2, &request).error_code),
         ErrorCode::DelegationTokenOwnerMismatch
     );
-    assert_eq!(seen(by(broker, "alice")), 1);
-    assert_eq!(broker.ask(2, &request).error_code, 0);
-    assert_eq!(seen(broker), 0);
+    assert_eq!(visible_tokens(set_principal(broker, "alice")), 1);
+    assert_eq!(broker.request(2, &request).error_code, 0);
+    assert_eq!(visible_tokens(broker), 0);
 }
 
 #[test]
 fn the_tokens_of_other_users_need_permissions() {
     let broker = &mut start();
     assert_eq!(
-        code(create(by(broker, "spark"), "User").error_code),
+        code(create(set_principal(broker, "spark"), "User").error_code),
         ErrorCode::DelegationTokenAuthorizationFailed
     );
     allow(broker, "User:spark", Operation::CreateTokens, ResourceType::User, "User:alice");
@@ -134,15 +140,15 @@ fn the_tokens_of_other_users_need_permissions() {
     );
     allow(broker, "User:carol", Operation::DescribeTokens, ResourceType::User, "User:alice");
     allow(broker, "User:dave", Operation::Describe, ResourceType::DelegationToken, &token.token_id);
-    let counts =
-        ["alice", "bob", "spark", "carol", "dave", "eve"].map(|user| seen(by(broker, user)));
+    let counts = ["alice", "bob", "spark", "carol", "dave", "eve"]
+        .map(|user| visible_tokens(set_principal(broker, user)));
     assert_eq!(counts, [1, 1, 1, 1, 1, 0]);
 }
 
 #[test]
 fn a_token_logs_its_owner_in_and_gets_no_further_tokens() {
     let broker = &mut start();
-    let token = create(by(broker, "alice"), "User");
+    let token = create(set_principal(broker, "alice"), "User");
     let password = BASE64_STANDARD.encode(&token.hmac);
     let line =
         format!("{MODULE} username='{}' password='{password}' tokenauth=true;", token.token_id);
@@ -156,13 +162,13 @@ fn a_token_logs_its_owner_in_and_gets_no_further_tokens() {
         ErrorCode::DelegationTokenRequestNotAllowed
     );
     assert_eq!(renew(broker, &token), Err(ErrorCode::DelegationTokenRequestNotAllowed));
-    broker.pass(1_000);
+    broker.advance_time(1_000);
     assert_eq!(log_in(broker, &credentials), Err(ErrorCode::SaslAuthenticationFailed));
 }
 
 #[test]
 fn tokens_need_a_secret_key() {
-    let token = create(by(&mut Broker::start(), "alice"), "User");
+    let token = create(set_principal(&mut Broker::start(), "alice"), "User");
     assert_eq!(code(token.error_code), ErrorCode::DelegationTokenAuthDisabled);
 }
 
@@ -181,7 +187,10 @@ fn the_renewers_of_a_token_take_bounded_memory() {
         };
         let request =
             CreateDelegationTokenRequest { renewers: vec![renewer; count], ..Default::default() };
-        assert_eq!(code(by(&mut broker, "alice").ask(3, &request).error_code), expected);
+        assert_eq!(
+            code(set_principal(&mut broker, "alice").request(3, &request).error_code),
+            expected
+        );
     }
-    assert_eq!(seen(&mut broker), 1);
+    assert_eq!(visible_tokens(&mut broker), 1);
 }

@@ -44,7 +44,7 @@ fn request(topics: Vec<CreatableTopic>) -> CreateTopicsRequest {
     CreateTopicsRequest { topics, ..CreateTopicsRequest::default() }
 }
 
-fn told(topics: &[CreatableTopicResult]) -> Vec<Outcome> {
+fn results_of(topics: &[CreatableTopicResult]) -> Vec<Outcome> {
     topics
         .iter()
         .map(|one| outcome(&one.name, one.error_code, one.error_message.as_ref()))
@@ -74,7 +74,7 @@ fn every_failure_has_kafkas_code_and_message() {
         topic("twice", 2, 1),
         topic("fine", 1, 1),
     ]);
-    let response = broker.ask(7, &asked);
+    let response = broker.request(7, &asked);
     use ErrorCode::{
         InvalidConfig, InvalidPartitions, InvalidReplicaAssignment, InvalidReplicationFactor,
         InvalidRequest, InvalidTopicException, TopicAlreadyExists,
@@ -132,7 +132,7 @@ fn every_failure_has_kafkas_code_and_message() {
         bad("twice", InvalidRequest, "Duplicate topic name."),
         good("fine"),
     ];
-    assert_eq!(told(&response.topics), expected);
+    assert_eq!(results_of(&response.topics), expected);
     for refused in response.topics.iter().filter(|one| one.error_code != 0) {
         let nothing = (Uuid::ZERO, -1, -1, Some(Vec::new()));
         let said = (
@@ -152,7 +152,7 @@ fn a_new_topic_is_described_from_version_5_on() {
     let mut broker = Broker::start();
     let mut asked = with_config("orders", "retention.ms", Some("1000"));
     asked.num_partitions = 3;
-    let response = broker.ask(7, &request(vec![asked]));
+    let response = broker.request(7, &request(vec![asked]));
     let [created] = response.topics.as_slice() else { panic!("one answer") };
     assert_eq!((created.num_partitions, created.replication_factor), (3, 1));
     assert_eq!(Some(created.topic_id), broker.image.topic_id("orders"));
@@ -166,8 +166,8 @@ fn a_new_topic_is_described_from_version_5_on() {
     assert!(configs.iter().all(|config| !config.read_only && !config.is_sensitive));
     assert!(configs.is_sorted_by(|a, b| a.name < b.name));
 
-    let older = broker.ask(4, &request(vec![topic("older", 1, 1)]));
-    assert_eq!(told(&older.topics), [good("older")]);
+    let older = broker.request(4, &request(vec![topic("older", 1, 1)]));
+    assert_eq!(results_of(&older.topics), [good("older")]);
 }
 
 #[test]
@@ -176,7 +176,7 @@ fn minus_one_stands_for_the_brokers_defaults() {
         settings: vec![("num.partitions", "4")],
         ..Options::default()
     });
-    let response = broker.ask(7, &request(vec![topic("t", -1, -1)]));
+    let response = broker.request(7, &request(vec![topic("t", -1, -1)]));
     let [created] = response.topics.as_slice() else { panic!("one answer") };
     assert_eq!((created.num_partitions, created.replication_factor), (4, 1));
 }
@@ -188,7 +188,7 @@ fn validating_only_creates_nothing() {
         validate_only: true,
         ..request(vec![topic("t", 2, 1), topic("bad name", 1, 1)])
     };
-    let response = broker.ask(7, &asked);
+    let response = broker.request(7, &asked);
     let [fine, bad] = response.topics.as_slice() else { panic!("two answers") };
     assert_eq!((fine.error_code, fine.num_partitions), (0, 2));
     assert!(!fine.topic_id.is_zero() && fine.configs.as_ref().is_some_and(|all| !all.is_empty()));
@@ -200,18 +200,18 @@ fn validating_only_creates_nothing() {
 fn a_creation_times_out_if_the_controller_does_not_reply() {
     let mut broker = Broker::start();
     let at_once = CreateTopicsRequest { timeout_ms: 0, ..request(vec![topic("t", 1, 1)]) };
-    let response = broker.ask(7, &at_once);
-    assert_eq!(told(&response.topics), [bare("t", ErrorCode::RequestTimedOut)]);
+    let response = broker.request(7, &at_once);
+    assert_eq!(results_of(&response.topics), [bare("t", ErrorCode::RequestTimedOut)]);
     assert_eq!(broker.image.topic_count(), 0, "it was not even tried");
 
     broker.controller_answers = false;
     let asked = CreateTopicsRequest { timeout_ms: 500, ..request(vec![topic("t", 1, 1)]) };
     broker.send(7, &asked);
-    broker.pass(499);
-    assert!(broker.answer::<CreateTopicsRequest>(7).is_none(), "not yet");
-    broker.pass(1);
-    let response = broker.answer::<CreateTopicsRequest>(7).expect("the time is over");
-    assert_eq!(told(&response.topics), [bare("t", ErrorCode::RequestTimedOut)]);
+    broker.advance_time(499);
+    assert!(broker.response::<CreateTopicsRequest>(7).is_none(), "not yet");
+    broker.advance_time(1);
+    let response = broker.response::<CreateTopicsRequest>(7).expect("the time is over");
+    assert_eq!(results_of(&response.topics), [bare("t", ErrorCode::RequestTimedOut)]);
     assert_eq!(broker.worker.parked_count(), 0);
 }
 
@@ -219,15 +219,15 @@ fn a_creation_times_out_if_the_controller_does_not_reply() {
 fn an_oversized_request_is_rejected_with_a_bounded_response() {
     let mut broker = Broker::start();
     let wide = request(vec![topic("a", 6_000, 1), topic("b", 6_000, 1)]);
-    let response = broker.ask(7, &wide);
+    let response = broker.request(7, &wide);
     let text = "Excessively large number of partitions per request.";
     assert_eq!(
-        told(&response.topics),
+        results_of(&response.topics),
         [bad("a", ErrorCode::PolicyViolation, text), bad("b", ErrorCode::PolicyViolation, text)]
     );
 
     let many = request((0..100_000).map(|n| topic(&format!("t{n}"), 1, 1)).collect());
-    let response = broker.ask(7, &many);
+    let response = broker.request(7, &many);
     assert_eq!(response.topics.len(), 20_000);
     let refused = |one: &CreatableTopicResult| one.error_code == ErrorCode::PolicyViolation.code();
     assert!(response.topics.iter().all(refused));
@@ -251,7 +251,7 @@ fn more(name: &str, count: i32, assignments: Option<&[i32]>) -> CreatePartitions
     }
 }
 
-fn widen(
+fn add_partitions(
     broker: &mut Broker,
     topics: Vec<CreatePartitionsTopic>,
     timeout_ms: i32,
@@ -263,7 +263,7 @@ fn widen(
         validate_only,
         ..CreatePartitionsRequest::default()
     };
-    let response = broker.ask(3, &request);
+    let response = broker.request(3, &request);
     let told = response
         .results
         .iter()
@@ -277,7 +277,7 @@ fn the_partition_count_can_grow_but_never_shrink() {
     for name in ["a", "b", "c", "d", "e"] {
         create(&mut broker, name, 2, &[]);
     }
-    let outcomes = widen(
+    let outcomes = add_partitions(
         &mut broker,
         vec![
             more("a", 5, None),
@@ -319,9 +319,9 @@ fn the_partition_count_can_grow_but_never_shrink() {
     };
     assert_eq!(["a", "b", "e"].map(|name| width(&broker, name)), [5, 2, 3]);
 
-    assert_eq!(widen(&mut broker, vec![more("b", 9, None)], 1_000, true), [good("b")]);
+    assert_eq!(add_partitions(&mut broker, vec![more("b", 9, None)], 1_000, true), [good("b")]);
     assert_eq!(
-        widen(&mut broker, vec![more("b", 9, None)], 0, false),
+        add_partitions(&mut broker, vec![more("b", 9, None)], 0, false),
         [bare("b", RequestTimedOut)]
     );
     assert_eq!(width(&broker, "b"), 2, "only checked, then not in time");
@@ -342,7 +342,7 @@ fn delete(
 ) -> Vec<(Option<String>, Uuid, ErrorCode, Option<String>)> {
     let request =
         DeleteTopicsRequest { topics, timeout_ms: 1_000, ..DeleteTopicsRequest::default() };
-    let response = broker.ask(6, &request);
+    let response = broker.request(6, &request);
     response
         .responses
         .iter()
@@ -416,11 +416,11 @@ fn older_versions_use_the_topic_names_field() {
         timeout_ms: 1_000,
         ..DeleteTopicsRequest::default()
     };
-    let response = broker.ask(3, &request);
+    let response = broker.request(3, &request);
     let codes: Vec<_> = response.responses.iter().map(|one| crate::code(one.error_code)).collect();
     assert_eq!(codes, [ErrorCode::None, ErrorCode::UnknownTopicOrPartition]);
     let later = DeleteTopicsRequest { timeout_ms: 0, ..request };
-    let response = broker.ask(3, &later);
+    let response = broker.request(3, &later);
     assert!(response.responses.iter().all(|one| one.error_code == 7), "no time at all");
 }
 
@@ -437,7 +437,7 @@ fn nothing_is_deleted_if_topic_deletion_is_disabled() {
         ..DeleteTopicsRequest::default()
     };
     let code_at = |broker: &mut Broker, version| {
-        let response = broker.ask(version, &request);
+        let response = broker.request(version, &request);
         crate::code(response.responses.first().expect("one answer").error_code)
     };
     assert_eq!(code_at(&mut broker, 2), ErrorCode::InvalidRequest, "no better code there");
@@ -455,7 +455,7 @@ fn the_offsets_topic_has_its_own_defaults_when_a_client_creates_it() {
     ] {
         let settings = vec![("offsets.topic.num.partitions", "7")];
         let mut broker = Broker::start_with(Options { settings, ..Options::default() });
-        let created = broker.ask(7, &request(vec![asked])).topics.remove(0);
+        let created = broker.request(7, &request(vec![asked])).topics.remove(0);
         assert_eq!((created.error_code, created.num_partitions), (0, partitions));
         let configs = created.configs.unwrap();
         let value = |name: &str| configs.iter().find(|one| &*one.name == name)?.value.as_deref();

@@ -13,7 +13,7 @@ fn at_every_version<R: Request + 'static>(
     is_good: impl Fn(&R::Response) -> bool,
 ) {
     for version in <R as Request>::VERSIONS {
-        let response = broker.ask(version, &request(version));
+        let response = broker.request(version, &request(version));
         assert!(is_good(&response), "{} v{version}", <R as Message>::NAME);
     }
 }

@@ -1,10 +1,10 @@
 //! Long work on one partition holds up neither its own requests nor those of others.
 
-use super::moves::wish_for;
+use super::moves::request_move_of;
 use super::{batch, create, outcomes, produce_request};
 use crate::support::{Broker, Options};
 use headwater_log::{
-    Disk, DiskError, DiskFile, DiskTask, FolderEntry, LockError, LockGuard, MemoryDisk, OpenMode,
+    DirEntry, Disk, DiskError, DiskFile, DiskTask, LockError, LockGuard, MemoryDisk, OpenMode,
     QueueFull, Space,
 };
 use headwater_node::{Outbox, Partition};
@@ -74,11 +74,11 @@ impl Disk for SlowDisk {
     fn forget_shared(&self, path: &Path) {
         self.disk.forget_shared(path);
     }
-    fn list(&self, folder: &Path) -> Result<Vec<FolderEntry>, DiskError> {
-        self.disk.list(folder)
+    fn list(&self, log_dir: &Path) -> Result<Vec<DirEntry>, DiskError> {
+        self.disk.list(log_dir)
     }
-    fn create_folder(&self, folder: &Path) -> Result<(), DiskError> {
-        self.disk.create_folder(folder)
+    fn create_folder(&self, log_dir: &Path) -> Result<(), DiskError> {
+        self.disk.create_folder(log_dir)
     }
     fn rename(&self, from: &Path, to: &Path) -> Result<(), DiskError> {
         if to.to_string_lossy().ends_with("-delete") {
@@ -110,9 +110,9 @@ pub(super) fn small() -> Vec<ValidBatch> {
     vec![batch.finish().expect("a batch")]
 }
 
-fn broker(gate: Arc<Gate>, folders: u8) -> Broker {
+fn broker(gate: Arc<Gate>, log_dirs: u8) -> Broker {
     let wrap_disk = Box::new(|disk| Arc::new(SlowDisk { disk, gate }) as Arc<dyn Disk>);
-    Broker::start_with(Options { folders, wrap_disk, ..Options::default() })
+    Broker::start_with(Options { folders: log_dirs, wrap_disk, ..Options::default() })
 }
 
 #[test]
@@ -123,7 +123,7 @@ fn records_are_appended_and_committed_while_retention_syncs() {
     for number in 0..4 {
         let value = format!("{number} {}", "x".repeat(900_000));
         let request = produce_request(-1, vec![(0, batch(&broker, &[&value], None))]);
-        assert_eq!(outcomes(&broker.ask(9, &request)), [(0, ErrorCode::None, number)]);
+        assert_eq!(outcomes(&broker.request(9, &request)), [(0, ErrorCode::None, number)]);
     }
     let view = broker.node.view();
     let partitions: Vec<Arc<Partition>> = view.partitions.values().cloned().collect();
@@ -165,24 +165,24 @@ fn requests_wait_for_the_end_of_a_move_and_those_for_other_partitions_do_not() {
         request
     };
     let first = request(&broker, "moving");
-    assert_eq!(outcomes(&broker.ask(9, &first)), [(0, ErrorCode::None, 0)]);
+    assert_eq!(outcomes(&broker.request(9, &first)), [(0, ErrorCode::None, 0)]);
     broker.hold_tasks(true);
-    assert_eq!(wish_for(&mut broker, "/logs-1", "moving", 0), ErrorCode::None);
+    assert_eq!(request_move_of(&mut broker, "/logs-1", "moving", 0), ErrorCode::None);
     // The old log directory must sync this record, and the new one the later records.
     let view = broker.node.view();
     let moving = view.partitions.values().find(|one| &**one.name() == "moving").expect("held here");
     moving.append(small(), None, broker.now, &mut Outbox::new()).expect("appended");
-    broker.do_one_task_beside(|broker| {
+    broker.do_one_task_concurrently(|broker| {
         told.recv_timeout(IN_VAIN).expect("the move ends");
         let (moving, other) = (request(broker, "moving"), request(broker, "other"));
         broker.send(9, &moving);
-        assert!(broker.answer::<ProduceRequest>(9).is_none());
+        assert!(broker.response::<ProduceRequest>(9).is_none());
         let connection = broker.connect();
-        let response = broker.ask_on(connection, 9, &other);
+        let response = broker.request_on(connection, 9, &other);
         assert_eq!(outcomes(&response), [(0, ErrorCode::None, 0)]);
         let_go.send(()).expect("it waits");
     });
-    let response = broker.answer::<ProduceRequest>(9).expect("the move has ended");
+    let response = broker.response::<ProduceRequest>(9).expect("the move has ended");
     assert_eq!(outcomes(&response), [(0, ErrorCode::None, 2)]);
-    assert_eq!(moving.folder().path(), Path::new("/logs-1"));
+    assert_eq!(moving.log_dir().path(), Path::new("/logs-1"));
 }

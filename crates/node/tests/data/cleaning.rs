@@ -1,6 +1,6 @@
 //! Compacted topics: which records stay, when compaction runs, and what may happen meanwhile.
 
-use super::moves::wish_for;
+use super::moves::request_move_of;
 use super::{create, fetch_request, outcomes, partitions, produce_request, values};
 use crate::support::{Broker, Options};
 use headwater_log::{Disk, OpenMode, OperationKind};
@@ -8,7 +8,7 @@ use headwater_metadata::command::{
     Command, ConfigChange, ConfigOp, IncrementalAlterConfigs, ResourceChanges,
 };
 use headwater_metadata::image::{ConfigResource, ConfigResourceKind};
-use headwater_node::{CompactError, Fact, Partition};
+use headwater_node::{CompactError, NodeEvent, Partition};
 use headwater_protocol::messages::fetch::FetchRequest;
 use headwater_protocol::messages::produce::ProduceRequest;
 use headwater_protocol::records::{
@@ -51,7 +51,7 @@ fn fill(broker: &mut Broker, numbers: std::ops::Range<i64>) {
     for number in numbers {
         let key = (number % 10).to_string();
         let batch = keyed(broker, &[(Some(&key), &number.to_string())]);
-        let response = broker.ask(9, &produce_request(-1, vec![(0, batch)]));
+        let response = broker.request(9, &produce_request(-1, vec![(0, batch)]));
         assert_eq!(outcomes(&response), [(0, ErrorCode::None, number)]);
     }
 }
@@ -75,7 +75,7 @@ fn all(broker: &mut Broker) -> Vec<(i64, String)> {
     let (mut all, mut next) = (Vec::new(), 0);
     loop {
         let request = FetchRequest { max_wait_ms: 0, ..fetch_request(&[(0, next)]) };
-        let response = broker.ask(12, &request);
+        let response = broker.request(12, &request);
         let data = partitions(&response)[0];
         assert_eq!(data.error_code, 0);
         all.extend(values(data).into_iter().filter(|(offset, _)| *offset >= next));
@@ -95,13 +95,13 @@ fn partition(broker: &Broker) -> Arc<Partition> {
 /// Advances time until even throttled cleaners have finished.
 fn clean(broker: &mut Broker) {
     for _ in 0..30 {
-        broker.pass(60_000);
+        broker.advance_time(60_000);
         broker.tick();
     }
 }
 
 /// Asserts that only superseded values are gone, and returns how many of `count` records are left.
-fn left_of(broker: &mut Broker, count: i64) -> usize {
+fn count_retained(broker: &mut Broker, count: i64) -> usize {
     let found = all(broker);
     for (offset, value) in &found {
         assert_eq!(*value, offset.to_string(), "a record has moved");
@@ -115,20 +115,26 @@ fn left_of(broker: &mut Broker, count: i64) -> usize {
 #[test]
 fn the_newest_record_of_each_key_stays() {
     let mut broker = filled(vec![]);
-    assert_eq!(left_of(&mut broker, 60), 60);
+    assert_eq!(count_retained(&mut broker, 60), 60);
     clean(&mut broker);
-    assert!(left_of(&mut broker, 60) < 30);
+    assert!(count_retained(&mut broker, 60) < 30);
     let told = partition(&broker).compaction(broker.now).expect("it is compacted");
     assert!(told.clean_end > 40, "{told:?}");
     assert_eq!((told.dirty_bytes, told.last_ms.is_some()), (0, true));
-    assert!(broker.node.take_facts().iter().any(|fact| matches!(fact, Fact::LogCompacted { .. })));
-    let figures = broker.node.cleaning_figures();
-    assert!(figures.recopied < 0.7 && figures.buffer_use_max > 0.0, "{figures:?}");
+    assert!(
+        broker
+            .node
+            .take_events()
+            .iter()
+            .any(|event| matches!(event, NodeEvent::LogCompacted { .. }))
+    );
+    let metrics = broker.node.cleaner_metrics();
+    assert!(metrics.recopied < 0.7 && metrics.buffer_use_max > 0.0, "{metrics:?}");
     broker.kill_and_restart();
-    assert!(left_of(&mut broker, 60) < 30);
+    assert!(count_retained(&mut broker, 60) < 30);
     fill(&mut broker, 60..90);
     clean(&mut broker);
-    assert!(left_of(&mut broker, 90) < 30);
+    assert!(count_retained(&mut broker, 90) < 30);
 }
 
 #[test]
@@ -137,12 +143,12 @@ fn a_fetch_skips_emptied_segments_and_returns_a_record() {
     // Many segments that compaction empties completely.
     for number in 0..200 {
         let batch = keyed(&broker, &[(Some("k"), &format!("{number} {}", "x".repeat(400)))]);
-        let response = broker.ask(9, &produce_request(-1, vec![(0, batch)]));
+        let response = broker.request(9, &produce_request(-1, vec![(0, batch)]));
         assert_eq!(outcomes(&response), [(0, ErrorCode::None, number)]);
     }
     clean(&mut broker);
     let request = FetchRequest { max_wait_ms: 0, ..fetch_request(&[(0, 0)]) };
-    let response = broker.ask(12, &request);
+    let response = broker.request(12, &request);
     let found = values(partitions(&response)[0]);
     assert!(found.first().is_some_and(|(offset, _)| *offset > 190), "{}", found.len());
 }
@@ -152,10 +158,10 @@ fn a_log_that_is_clean_enough_is_left_alone() {
     let mut broker = filled(vec![]);
     alter(&mut broker, "min.cleanable.dirty.ratio", "1");
     clean(&mut broker);
-    assert_eq!(left_of(&mut broker, 60), 60);
+    assert_eq!(count_retained(&mut broker, 60), 60);
     alter(&mut broker, "max.compaction.lag.ms", "1000");
     clean(&mut broker);
-    assert!(left_of(&mut broker, 60) < 30, "it has waited for too long");
+    assert!(count_retained(&mut broker, 60) < 30, "it has waited for too long");
 }
 
 #[test]
@@ -164,19 +170,19 @@ fn cleaners_back_off_between_checks() {
     alter(&mut broker, "cleanup.policy", "delete");
     clean(&mut broker);
     alter(&mut broker, "cleanup.policy", "compact");
-    broker.pass(29_999);
+    broker.advance_time(29_999);
     broker.tick();
-    assert_eq!(left_of(&mut broker, 60), 60);
-    broker.pass(1);
+    assert_eq!(count_retained(&mut broker, 60), 60);
+    broker.advance_time(1);
     broker.tick();
-    assert!(left_of(&mut broker, 60) < 30);
+    assert!(count_retained(&mut broker, 60) < 30);
 }
 
 #[test]
 fn nothing_is_compacted_if_the_cleaner_is_disabled() {
     let mut broker = filled(vec![("log.cleaner.enable", "false")]);
     clean(&mut broker);
-    assert_eq!(left_of(&mut broker, 60), 60);
+    assert_eq!(count_retained(&mut broker, 60), 60);
     assert_eq!(broker.compact_now("t"), Err(CompactError::Disabled));
 }
 
@@ -185,15 +191,15 @@ fn cleaners_respect_the_io_throttle() {
     let mut broker = filled(vec![("log.cleaner.io.max.bytes.per.second", "100")]);
     broker.tick();
     for _ in 0..5 {
-        broker.pass(100);
+        broker.advance_time(100);
         broker.tick();
     }
-    assert_eq!(left_of(&mut broker, 60), 60, "there is more to read than that");
+    assert_eq!(count_retained(&mut broker, 60), 60, "there is more to read than that");
     for _ in 0..1_000 {
-        broker.pass(1_000);
+        broker.advance_time(1_000);
         broker.tick();
     }
-    assert!(left_of(&mut broker, 60) < 30);
+    assert!(count_retained(&mut broker, 60) < 30);
 }
 
 #[test]
@@ -211,11 +217,11 @@ fn a_requested_compaction_includes_the_active_segment() {
     create(&mut broker, "plain", 1, &[]);
     fill(&mut broker, 0..60);
     clean(&mut broker);
-    assert_eq!(left_of(&mut broker, 60), 60, "all of it is in the last segment");
+    assert_eq!(count_retained(&mut broker, 60), 60, "all of it is in the last segment");
     assert_eq!(broker.compact_now("t"), Ok(1));
-    broker.pass(500);
+    broker.advance_time(500);
     broker.tick();
-    assert_eq!(left_of(&mut broker, 60), 10);
+    assert_eq!(count_retained(&mut broker, 60), 10);
     assert_eq!(broker.compact_now("nope"), Err(CompactError::UnknownTopic));
     assert_eq!(broker.compact_now("plain"), Err(CompactError::NotCompacted));
 }
@@ -228,10 +234,10 @@ fn a_compaction_request_that_cannot_be_met_expires() {
     for _ in 0..3 {
         clean(&mut broker);
     }
-    assert_eq!(left_of(&mut broker, 60), 60, "nobody waits for it any more");
+    assert_eq!(count_retained(&mut broker, 60), 60, "nobody waits for it any more");
     assert_eq!(broker.compact_now("t"), Ok(1));
     clean(&mut broker);
-    assert_eq!(left_of(&mut broker, 60), 10);
+    assert_eq!(count_retained(&mut broker, 60), 10);
 }
 
 #[test]
@@ -239,16 +245,16 @@ fn a_compaction_request_covers_only_records_that_are_cleanable_soon() {
     const LAG_MS: u64 = 1_000_000;
     let mut broker = broker_with(vec![], PATIENT);
     fill(&mut broker, 0..60);
-    broker.pass(LAG_MS);
+    broker.advance_time(LAG_MS);
     fill(&mut broker, 60..120);
     assert_eq!(broker.compact_now("t"), Ok(1));
     clean(&mut broker);
-    let left = left_of(&mut broker, 120);
+    let left = count_retained(&mut broker, 120);
     assert!((60..90).contains(&left), "{left}");
     // The rest is old enough now, but the request has ended, because other logs may be waiting for a cleaner.
-    broker.pass(LAG_MS);
+    broker.advance_time(LAG_MS);
     clean(&mut broker);
-    assert_eq!(left_of(&mut broker, 120), left);
+    assert_eq!(count_retained(&mut broker, 120), left);
 }
 
 #[test]
@@ -262,11 +268,11 @@ fn concurrent_cleaners_each_choose_a_different_log() {
         for number in 0..20 {
             let batches = (0..CLEANERS as i32)
                 .map(|index| (index, keyed(&broker, &[(Some("k"), &number.to_string())])));
-            let response = broker.ask(9, &produce_request(-1, batches.collect()));
+            let response = broker.request(9, &produce_request(-1, batches.collect()));
             assert!(outcomes(&response).iter().all(|outcome| outcome.1 == ErrorCode::None));
         }
         broker.hold_tasks(true);
-        broker.pass(60_000);
+        broker.advance_time(60_000);
         broker.tick();
         broker.do_tasks_at_once();
         assert_eq!(broker.tasks_held(), CLEANERS, "one has rested with work left");
@@ -284,12 +290,12 @@ fn a_failed_directory_sync_in_a_compaction_fails_the_log_directory() {
     broker.disk.plan_failures(|plan| {
         plan.by_kind.insert(OperationKind::SyncFolder, std::io::ErrorKind::Other);
     });
-    broker.pass(500);
+    broker.advance_time(500);
     broker.tick();
     broker.disk.plan_failures(|plan| plan.by_kind.clear());
-    assert!(partition(&broker).folder().has_failed());
+    assert!(partition(&broker).log_dir().has_failed());
     broker.hold_disk(false);
-    let response = broker.answer::<ProduceRequest>(9).expect("it has ended");
+    let response = broker.response::<ProduceRequest>(9).expect("it has ended");
     assert_eq!(outcomes(&response)[0].1, ErrorCode::KafkaStorageError);
 }
 
@@ -306,7 +312,7 @@ fn a_log_that_lacks_disk_space_for_compaction_does_not_stop_the_others() {
                 (large, keyed(&broker, &[(Some("k"), "v"), (Some(&key), &value)])),
                 (small, keyed(&broker, &[(Some("k"), "v")])),
             ];
-            let response = broker.ask(9, &produce_request(-1, batches.into()));
+            let response = broker.request(9, &produce_request(-1, batches.into()));
             let codes = outcomes(&response).into_iter().map(|(_, code, _)| code);
             assert!(codes.eq([ErrorCode::None; 2]));
         }
@@ -318,7 +324,7 @@ fn a_log_that_lacks_disk_space_for_compaction_does_not_stop_the_others() {
         broker.disk.plan_failures(|plan| plan.capacity_bytes = Some(capacity));
         alter(&mut broker, "cleanup.policy", "compact");
         assert_eq!(broker.compact_now("t"), Ok(2));
-        broker.pass(1_000);
+        broker.advance_time(1_000);
         broker.tick();
         let is_done = |broker: &Broker, index: i32| {
             let view = broker.node.view();
@@ -327,15 +333,18 @@ fn a_log_that_lacks_disk_space_for_compaction_does_not_stop_the_others() {
             partition.compaction(broker.now).expect("it is compacted").last_ms.is_some()
         };
         assert_eq!((is_done(&broker, large), is_done(&broker, small)), (false, true));
-        let facts = broker.node.take_facts();
-        assert!(facts.iter().any(|fact| matches!(fact, Fact::FolderFull { .. })), "{facts:?}");
+        let events = broker.node.take_events();
+        assert!(
+            events.iter().any(|event| matches!(event, NodeEvent::FolderFull { .. })),
+            "{events:?}"
+        );
 
         // The cleaner retries only after the backoff.
         broker.disk.plan_failures(|plan| plan.capacity_bytes = None);
-        broker.pass(30_000);
+        broker.advance_time(30_000);
         broker.tick();
         assert!(!is_done(&broker, large));
-        broker.pass(30_000);
+        broker.advance_time(30_000);
         broker.tick();
         assert!(is_done(&broker, large));
     }
@@ -346,13 +355,13 @@ const ALONE: &[(&str, &str)] =
     &[("log.scrub.bytes.per.second", "0"), ("log.cleaner.io.max.bytes.per.second", "2000")];
 
 /// Pauses a cleaner in the middle of the log, runs `happens`, and resumes the cleaner.
-fn meanwhile(broker: &mut Broker, happens: impl FnOnce(&mut Broker)) {
+fn during_cleaning(broker: &mut Broker, happens: impl FnOnce(&mut Broker)) {
     broker.tick();
     broker.hold_tasks(true);
-    broker.pass(60_000);
+    broker.advance_time(60_000);
     broker.tick();
     broker.do_one_task();
-    assert_eq!((broker.tasks_held(), left_of(broker, 60)), (1, 60), "there is more to do");
+    assert_eq!((broker.tasks_held(), count_retained(broker, 60)), (1, 60), "there is more to do");
     happens(broker);
     broker.hold_tasks(false);
 }
@@ -360,13 +369,13 @@ fn meanwhile(broker: &mut Broker, happens: impl FnOnce(&mut Broker)) {
 #[test]
 fn a_topic_is_deleted_while_it_is_compacted() {
     let mut broker = filled(ALONE.to_vec());
-    meanwhile(&mut broker, |broker| broker.delete_topic("t"));
+    during_cleaning(&mut broker, |broker| broker.delete_topic("t"));
     clean(&mut broker);
     assert_eq!(uncleanable(&broker), 0, "its files are gone, which is no failure");
     create(&mut broker, "t", 1, EAGER);
     fill(&mut broker, 0..60);
     clean(&mut broker);
-    assert!(left_of(&mut broker, 60) < 30);
+    assert!(count_retained(&mut broker, 60) < 30);
 }
 
 #[test]
@@ -383,7 +392,7 @@ fn two_cleaners_do_not_write_the_same_files() {
                 create(&mut broker, "t", 1, EAGER);
                 fill(&mut broker, 0..60);
             }
-            broker.pass(60_000);
+            broker.advance_time(60_000);
             broker.tick();
             bits = bits.rotate_left(1);
             match broker.tasks_held() {
@@ -395,26 +404,26 @@ fn two_cleaners_do_not_write_the_same_files() {
         broker.hold_tasks(false);
         clean(&mut broker);
         assert_eq!(uncleanable(&broker), 0, "{seed}");
-        assert!(left_of(&mut broker, 60) < 30, "{seed}");
+        assert!(count_retained(&mut broker, 60) < 30, "{seed}");
     }
 }
 
 #[test]
 fn a_topic_gets_another_policy_while_it_is_compacted() {
     let mut broker = filled(ALONE.to_vec());
-    meanwhile(&mut broker, |broker| alter(broker, "cleanup.policy", "delete"));
+    during_cleaning(&mut broker, |broker| alter(broker, "cleanup.policy", "delete"));
     clean(&mut broker);
-    assert_eq!(left_of(&mut broker, 60), 60, "it is left alone");
+    assert_eq!(count_retained(&mut broker, 60), 60, "it is left alone");
     alter(&mut broker, "cleanup.policy", "compact,delete");
     clean(&mut broker);
-    assert!(left_of(&mut broker, 60) < 30);
+    assert!(count_retained(&mut broker, 60) < 30);
 }
 
 #[test]
 fn retention_does_not_wait_for_a_cancelled_compaction() {
     let mut broker = filled(ALONE.to_vec());
     alter(&mut broker, "retention.bytes", "1");
-    meanwhile(&mut broker, |broker| {
+    during_cleaning(&mut broker, |broker| {
         alter(broker, "cleanup.policy", "delete");
         assert!(broker.apply_retention().is_empty());
         let ends = partition(broker).status().ends.expect("it is open");
@@ -430,39 +439,45 @@ fn retention_is_deferred_during_compaction_and_applied_by_the_cleaner() {
     alter(&mut broker, "cleanup.policy", "compact,delete");
     alter(&mut broker, "retention.bytes", "1");
     let log_start = |broker: &Broker| partition(broker).status().ends.map(|ends| ends.log_start.0);
-    meanwhile(&mut broker, |broker| {
+    during_cleaning(&mut broker, |broker| {
         assert!(broker.apply_retention().is_empty());
         assert_eq!(log_start(broker), Some(0));
     });
     // Passes may follow each other so closely that housekeeping never runs in between.
     clean(&mut broker);
-    assert!(broker.node.take_facts().iter().any(|fact| matches!(fact, Fact::LogCompacted { .. })));
+    assert!(
+        broker
+            .node
+            .take_events()
+            .iter()
+            .any(|event| matches!(event, NodeEvent::LogCompacted { .. }))
+    );
     assert!(log_start(&broker) > Some(0));
 }
 
 #[test]
 fn a_replica_moves_to_another_log_directory_while_it_is_compacted() {
     let mut broker = filled(ALONE.to_vec());
-    let before = partition(&broker).folder().path().to_owned();
+    let before = partition(&broker).log_dir().path().to_owned();
     let other = ["/logs-0", "/logs-1"].into_iter().find(|path| Path::new(path) != before);
     let partition = partition(&broker);
-    meanwhile(&mut broker, |broker| {
-        wish_for(broker, other.expect("another folder"), "t", 0);
+    during_cleaning(&mut broker, |broker| {
+        request_move_of(broker, other.expect("another folder"), "t", 0);
         // The cleaner resumes after the move, with a result that is based on the old files.
-        while partition.folder().path() == before {
+        while partition.log_dir().path() == before {
             broker.do_newest_task();
         }
     });
-    assert_eq!(left_of(&mut broker, 60), 60, "what it made is of no use");
+    assert_eq!(count_retained(&mut broker, 60), 60, "what it made is of no use");
     clean(&mut broker);
-    assert!(left_of(&mut broker, 60) < 30);
+    assert!(count_retained(&mut broker, 60) < 30);
     let clean_end = |broker: &Broker| partition.compaction(broker.now).map(|told| told.clean_end);
     let told = clean_end(&broker);
     // A moved log keeps its compaction progress.
-    wish_for(&mut broker, &before.to_string_lossy(), "t", 0);
-    assert_eq!(partition.folder().path(), before);
+    request_move_of(&mut broker, &before.to_string_lossy(), "t", 0);
+    assert_eq!(partition.log_dir().path(), before);
     assert_eq!(clean_end(&broker), told);
-    assert!(left_of(&mut broker, 60) < 30);
+    assert!(count_retained(&mut broker, 60) < 30);
 }
 
 #[test]
@@ -471,8 +486,8 @@ fn a_damaged_log_does_not_stop_the_others() {
     let mut broker = broker_with(vec![], &[("internal.segment.bytes", "500"), header_only]);
     create(&mut broker, "other", 1, EAGER);
     // The checksum is valid, but the records are malformed. The cleaner is the first to parse them.
-    let lying = lying(&broker);
-    let response = broker.ask(9, &produce_request(-1, vec![(0, lying)]));
+    let lying = corrupt_batch(&broker);
+    let response = broker.request(9, &produce_request(-1, vec![(0, lying)]));
     assert_eq!(outcomes(&response), [(0, ErrorCode::None, 0)]);
     fill(&mut broker, 1..60);
     alter(&mut broker, "cleanup.policy", "compact");
@@ -494,17 +509,19 @@ fn a_damaged_log_does_not_stop_the_others() {
 fn damage_that_a_cleaner_meets_is_reported_as_damage() {
     let mut broker = filled(vec![("log.scrub.bytes.per.second", "0")]);
     let partition = super::follower::partition(&broker);
-    let segment = partition.folder().path().join("t-0/00000000000000000000.log");
+    let segment = partition.log_dir().path().join("t-0/00000000000000000000.log");
     assert!(broker.disk.flip_bit(&segment, 65 * 8));
     clean(&mut broker);
     assert!(partition.status().is_damaged);
-    assert!(broker.node.take_facts().iter().any(|fact| matches!(fact, Fact::LogDamaged { .. })));
+    assert!(
+        broker.node.take_events().iter().any(|event| matches!(event, NodeEvent::LogDamaged { .. }))
+    );
 }
 
 /// How many logs became uncleanable since the last call.
 fn uncleanable(broker: &Broker) -> usize {
-    let facts = broker.node.take_facts();
-    facts.iter().filter(|fact| matches!(fact, Fact::LogUncleanable { .. })).count()
+    let events = broker.node.take_events();
+    events.iter().filter(|event| matches!(event, NodeEvent::LogUncleanable { .. })).count()
 }
 
 #[test]
@@ -515,7 +532,7 @@ fn a_quarantined_log_does_not_stop_the_others() {
         create(&mut broker, "t", 2, &[("internal.segment.bytes", "500")]);
         for number in 0..20 {
             let batches = [0, 1].map(|index| (index, keyed(&broker, &[(Some("k"), "v")])));
-            let response = broker.ask(9, &produce_request(-1, batches.into()));
+            let response = broker.request(9, &produce_request(-1, batches.into()));
             let expected = [0, 1].map(|index| (index, ErrorCode::None, number));
             assert_eq!(outcomes(&response), expected);
         }
@@ -524,7 +541,7 @@ fn a_quarantined_log_does_not_stop_the_others() {
         file.write_at(&[b"damage"], 64).expect("written");
         // Let the scrubber find the damage.
         broker.tick();
-        broker.pass(500);
+        broker.advance_time(500);
         broker.tick();
         let held = |broker: &Broker, index: i32| {
             let view = broker.node.view();
@@ -540,7 +557,7 @@ fn a_quarantined_log_does_not_stop_the_others() {
 }
 
 /// A batch with a corrupt record and a valid checksum.
-fn lying(broker: &Broker) -> Records {
+fn corrupt_batch(broker: &Broker) -> Records {
     let bytes = keyed(broker, &[(Some("0"), "0")]).into_memory().expect("in memory");
     let mut bytes = bytes.to_vec();
     // The length of the first record.
@@ -563,7 +580,7 @@ fn records_without_a_key_are_rejected_with_one_error_each() {
             request.topic_data[0].topic_id = view.image.topic_id("t").expect("it is there");
             request.topic_data[0].name = Default::default();
         }
-        let response = broker.ask(version, &request);
+        let response = broker.request(version, &request);
         assert_eq!(outcomes(&response), [(0, ErrorCode::InvalidRecord, -1)], "version {version}");
         let refused = &response.responses[0].partition_responses[0];
         let indexes: Vec<i32> = refused.record_errors.iter().map(|one| one.batch_index).collect();

@@ -3,7 +3,7 @@
 use super::{batch, create, outcomes, produce_request};
 use crate::support::{Broker, Options};
 use headwater_log::{
-    Disk, DiskError, DiskFile, DiskTask, FolderEntry, LockError, LockGuard, MemoryDisk, OpenMode,
+    DirEntry, Disk, DiskError, DiskFile, DiskTask, LockError, LockGuard, MemoryDisk, OpenMode,
     QueueFull, Space,
 };
 use headwater_types::ErrorCode;
@@ -29,11 +29,11 @@ impl Disk for CountingDisk {
     fn forget_shared(&self, path: &Path) {
         self.disk.forget_shared(path);
     }
-    fn list(&self, folder: &Path) -> Result<Vec<FolderEntry>, DiskError> {
-        self.disk.list(folder)
+    fn list(&self, log_dir: &Path) -> Result<Vec<DirEntry>, DiskError> {
+        self.disk.list(log_dir)
     }
-    fn create_folder(&self, folder: &Path) -> Result<(), DiskError> {
-        self.disk.create_folder(folder)
+    fn create_folder(&self, log_dir: &Path) -> Result<(), DiskError> {
+        self.disk.create_folder(log_dir)
     }
     fn rename(&self, from: &Path, to: &Path) -> Result<(), DiskError> {
         self.disk.rename(from, to)
@@ -77,7 +77,7 @@ fn fewer_partitions_share_a_sync_where_handles_are_scarce() {
         create(&mut broker, "t", PARTITIONS, &[]);
         for partition in 0..PARTITIONS {
             let request = produce_request(-1, vec![(partition, batch(&broker, &["a"], None))]);
-            let outcome = outcomes(&broker.ask(9, &request));
+            let outcome = outcomes(&broker.request(9, &request));
             assert_eq!(outcome, [(partition, ErrorCode::None, 0)]);
         }
         disk.is_scarce.store(is_scarce, Ordering::Relaxed);

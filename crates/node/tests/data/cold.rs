@@ -26,11 +26,11 @@ fn producers_go_on_while_a_task_checks_cold_data_and_finds_its_damage() {
     let consumer = broker.connect();
     broker.send_on(consumer, 12, &fetch_request(&[(0, 0)]));
     produce(&mut broker, "t", 0, 1);
-    assert!(broker.answer_on::<FetchRequest>(consumer, 12).is_none());
+    assert!(broker.response_on::<FetchRequest>(consumer, 12).is_none());
     broker.do_one_task();
-    let response = broker.answer_on::<FetchRequest>(consumer, 12).expect("it was checked");
+    let response = broker.response_on::<FetchRequest>(consumer, 12).expect("it was checked");
     assert_eq!(values(partitions(&response)[0]).len(), 5_000, "the batch before the damage");
-    let response = broker.ask(12, &fetch_request(&[(0, 5_000)]));
+    let response = broker.request(12, &fetch_request(&[(0, 5_000)]));
     assert_eq!(partitions(&response)[0].error_code, ErrorCode::CorruptMessage.code());
 }
 
@@ -46,7 +46,7 @@ fn producers_go_on_while_tasks_check_each_segment_that_a_search_by_time_passes()
     broker.send_on(consumer, 7, &request);
     let mut tasks = 0;
     let response = loop {
-        if let Some(response) = broker.answer_on::<ListOffsetsRequest>(consumer, 7) {
+        if let Some(response) = broker.response_on::<ListOffsetsRequest>(consumer, 7) {
             break response;
         }
         broker.do_one_task();
@@ -65,7 +65,7 @@ fn a_consumer_learns_that_cold_data_cannot_be_read() {
     restart(&mut broker);
     broker.fail_reads(true);
     broker.hold_tasks(false);
-    let response = broker.ask(12, &fetch_request(&[(0, 0)]));
+    let response = broker.request(12, &fetch_request(&[(0, 0)]));
     assert_eq!(partitions(&response)[0].error_code, ErrorCode::KafkaStorageError.code());
 }
 
@@ -76,12 +76,12 @@ fn a_followers_waiting_fetch_gets_cold_data_once_it_is_checked() {
     fetched(&mut broker, 3, all(1));
     restart(&mut broker);
     let first = FetchRequest { session_epoch: 0, ..fetch(&broker, 2, all(0)) };
-    let response = broker.ask(18, &first);
+    let response = broker.request(18, &first);
     assert!(response.responses.is_empty());
     let session_id = response.session_id;
     broker.send(18, &FetchRequest { session_id, session_epoch: 1, topics: Vec::new(), ..first });
     broker.do_one_task();
-    let response = broker.answer::<FetchRequest>(18).expect("it was checked");
+    let response = broker.response::<FetchRequest>(18).expect("it was checked");
     assert_eq!(values(partitions(&response)[0]).len(), 1);
 }
 
@@ -95,17 +95,18 @@ fn a_fetch_that_misses_the_page_cache_waits_for_one_task_and_gets_the_same_recor
     }
     let consumer = broker.connect();
     let requests = [0, 1].map(|offset| fetch_request(&[(0, offset)]));
-    let cached = requests.each_ref().map(|request| values(partitions(&broker.ask(12, request))[0]));
+    let cached =
+        requests.each_ref().map(|request| values(partitions(&broker.request(12, request))[0]));
     broker.hold_tasks(true);
     let mut misses = 0;
     for (seed, which) in (0..400).zip([0, 1].into_iter().cycle()) {
         buggify::arm(seed);
         broker.send_on(consumer, 12, &requests[which]);
         buggify::disarm();
-        let response = broker.answer_on::<FetchRequest>(consumer, 12).unwrap_or_else(|| {
+        let response = broker.response_on::<FetchRequest>(consumer, 12).unwrap_or_else(|| {
             misses += 1;
             broker.do_one_task();
-            broker.answer_on::<FetchRequest>(consumer, 12).expect("it was loaded")
+            broker.response_on::<FetchRequest>(consumer, 12).expect("it was loaded")
         });
         // Another point of `buggify` may shorten the read.
         let read = values(partitions(&response)[0]);

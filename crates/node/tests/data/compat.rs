@@ -4,8 +4,8 @@ use super::follower::{LEADER, follower, take};
 use crate::support::Broker;
 use headwater_metadata::command::Command;
 use headwater_node::{
-    Ask, Asker, Due, Effect, Outbox, PeerConnection, PeerResponse, Pool, Shell, Task, Ticket, Wake,
-    internal,
+    Ask, Effect, Outbox, PeerConnection, PeerResponse, Pool, Requester, Shell, Task, Ticket, Timer,
+    Wake, internal,
 };
 use headwater_protocol::header::encode_request;
 use headwater_protocol::messages::alter_client_quotas::{
@@ -36,8 +36,9 @@ impl Shell for Recorder {
         self.0.push(Effect::Wake(ticket, wake));
     }
 
-    fn submit(&mut self, command: Command, asker: Option<Asker>) {
-        let reply_to = if let Some(Asker::Request(ticket)) = asker { Some(ticket) } else { None };
+    fn submit(&mut self, command: Command, asker: Option<Requester>) {
+        let reply_to =
+            if let Some(Requester::Request(ticket)) = asker { Some(ticket) } else { None };
         self.0.push(Effect::Command { reply_to, command });
     }
 
@@ -45,8 +46,8 @@ impl Shell for Recorder {
         self.0.push(Effect::Task { pool: pool.unwrap_or(Pool::Background), task });
     }
 
-    fn schedule(&mut self, due: Due, at_ms: Option<u64>) {
-        self.0.push(Effect::Schedule { due, at_ms });
+    fn schedule(&mut self, due: Timer, at_ms: Option<u64>) {
+        self.0.push(Effect::Schedule { due: due, at_ms });
     }
 
     fn ask(&mut self, ask: Box<Ask>) {
@@ -94,12 +95,12 @@ fn a_newer_command_and_its_reply_pass_through_the_released_types() {
         };
 
         let reply = broker.command(command);
-        broker.node.decided(Asker::Request(reply_to.unwrap()), Ok(reply), &mut out);
+        broker.node.decided(Requester::Request(reply_to.unwrap()), Ok(reply), &mut out);
         let Some(Effect::Wake(ticket, wake)) = take_effects(&mut out).pop() else {
             panic!("no wake")
         };
         broker.worker.resume(&broker.node, ticket, wake, broker.now, &mut out);
-        let response = broker.answer_on::<AlterClientQuotasRequest>(client, 1).unwrap();
+        let response = broker.response_on::<AlterClientQuotasRequest>(client, 1).unwrap();
         assert_eq!(response.entries[0].error_code, 0);
     }
 }

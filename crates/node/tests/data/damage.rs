@@ -5,7 +5,7 @@ use super::{
 };
 use crate::support::{Broker, produce};
 use headwater_log::{Disk, DiskTask, OpenMode};
-use headwater_node::Fact;
+use headwater_node::NodeEvent;
 use headwater_protocol::messages::fetch::FetchRequest;
 use headwater_types::{ErrorCode, Offset};
 use std::path::Path;
@@ -30,18 +30,18 @@ fn empty_the_journal(broker: &mut Broker) {
 /// Error, values and high watermark of a fetch, which must be answered at once.
 fn fetched(broker: &mut Broker, partition: i32, offset: i64) -> (i16, usize, i64) {
     broker.send(12, &fetch_request(&[(partition, offset)]));
-    let response = broker.answer::<FetchRequest>(12).expect("it neither waits nor turns");
+    let response = broker.response::<FetchRequest>(12).expect("it neither waits nor turns");
     let data = partitions(&response)[0];
     (data.error_code, values(data).len(), data.high_watermark)
 }
 
-fn told(broker: &mut Broker) -> Vec<(i32, Offset, String)> {
-    broker.pass(500);
+fn damage_reports(broker: &mut Broker) -> Vec<(i32, Offset, String)> {
+    broker.advance_time(500);
     broker.tick();
-    let facts = broker.node.take_facts().into_iter();
-    facts
-        .filter_map(|fact| match fact {
-            Fact::LogDamaged { replica, damage } => {
+    let events = broker.node.take_events().into_iter();
+    events
+        .filter_map(|event| match event {
+            NodeEvent::LogDamaged { replica, damage } => {
                 let file = damage.file.display().to_string();
                 Some((replica.partition.0, damage.offset, file))
             }
@@ -70,10 +70,10 @@ fn only_the_damaged_records_become_unavailable() {
     assert_eq!(fetched(&mut broker, 0, 0), (0, 3, 9));
     assert_eq!(fetched(&mut broker, 1, 0), (0, 3, 3));
     let batches = vec![(0, batch(&broker, &["a"], None)), (1, batch(&broker, &["a"], None))];
-    let response = broker.ask(9, &produce_request(-1, batches));
+    let response = broker.request(9, &produce_request(-1, batches));
     assert_eq!(outcomes(&response), [(0, ErrorCode::None, 9), (1, ErrorCode::None, 3)]);
-    assert_eq!(told(&mut broker), [(0, Offset(3), LOG.to_owned())]);
-    assert!(told(&mut broker).is_empty(), "it is told once");
+    assert_eq!(damage_reports(&mut broker), [(0, Offset(3), LOG.to_owned())]);
+    assert!(damage_reports(&mut broker).is_empty(), "it is told once");
     let view = broker.node.view();
     let damaged = view.partitions.values().filter(|one| one.status().is_damaged);
     assert_eq!(damaged.map(|one| one.id().partition.0).collect::<Vec<_>>(), [0]);
@@ -120,10 +120,10 @@ fn a_partition_whose_directory_is_gone_is_reported_and_rejects_writes() {
         broker.kill_and_restart();
         // The loss is reported even though no client has requested the partition.
         assert!(broker.apply_retention().is_empty());
-        assert_eq!(told(&mut broker), [(0, Offset(0), LOG.to_owned())], "{stopped}");
+        assert_eq!(damage_reports(&mut broker), [(0, Offset(0), LOG.to_owned())], "{stopped}");
         assert_eq!(fetched(&mut broker, 0, 0).0, ErrorCode::CorruptMessage.code());
         let batches = vec![(0, batch(&broker, &["a"], None)), (1, batch(&broker, &["a"], None))];
-        let response = broker.ask(9, &produce_request(-1, batches));
+        let response = broker.request(9, &produce_request(-1, batches));
         let expected = [(0, ErrorCode::KafkaStorageError, -1), (1, ErrorCode::None, 3)];
         assert_eq!(outcomes(&response), expected);
         // Deleting the topic accepts the loss of its records.
@@ -137,7 +137,7 @@ fn a_partition_whose_directory_is_gone_is_reported_and_rejects_writes() {
 
 fn produce_offset(broker: &mut Broker) -> (i32, ErrorCode, i64) {
     let batches = vec![(0, batch(broker, &["a"], None))];
-    outcomes(&broker.ask(9, &produce_request(-1, batches)))[0]
+    outcomes(&broker.request(9, &produce_request(-1, batches)))[0]
 }
 
 #[test]
@@ -145,19 +145,19 @@ fn the_scrubber_finds_damage_in_unread_data() {
     let mut broker = broker_with_topic(&[("segment.ms", "100")]);
     let batch_bytes = produce(&mut broker, "t", 0, 3);
     produce(&mut broker, "t", 0, 3);
-    broker.pass(1_000);
+    broker.advance_time(1_000);
     produce(&mut broker, "t", 0, 3);
     damage(&broker, batch_bytes);
     assert_eq!(broker.node.scrubbed_bytes(), 0);
     // The first tick only records the time.
     broker.tick();
-    broker.pass(500);
+    broker.advance_time(500);
     broker.tick();
     assert!(broker.node.scrubbed_bytes() >= batch_bytes as u64);
-    assert_eq!(told(&mut broker), [(0, Offset(3), LOG.to_owned())]);
+    assert_eq!(damage_reports(&mut broker), [(0, Offset(3), LOG.to_owned())]);
     assert_eq!(fetched(&mut broker, 0, 3).0, ErrorCode::CorruptMessage.code());
     let after = broker.node.scrubbed_bytes();
-    broker.pass(60_000);
+    broker.advance_time(60_000);
     broker.tick();
     assert_eq!(broker.node.scrubbed_bytes(), after, "a round is over and rests");
 }

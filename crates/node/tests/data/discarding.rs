@@ -2,7 +2,8 @@
 
 use super::damage::damage;
 use super::follower::{
-    LEADER, answer, asked, ends, follower, follower_with, partition, placed, quiet, records, take,
+    LEADER, empty_response, ends, follower, follower_with, leader_batch, partition, records,
+    requested_partition, respond, take,
 };
 use super::leader::{all, fetched, in_sync, leader, send_record};
 use super::{batch, fetch_request, outcomes, partitions, produce_request, values};
@@ -18,9 +19,9 @@ use headwater_metadata::limits::RECOVERY_EPOCH_JUMP;
 use headwater_metadata::record::{Kind, MetadataRecord};
 use headwater_node::internal::PeerConnection;
 use headwater_node::replica_fetch::{
-    removed_markers, set_damaged, set_refuses_cut, set_removed_markers,
+    removed_markers, set_damaged, set_refuses_truncation, set_removed_markers,
 };
-use headwater_node::{DiscardReason, Fact, Outbox};
+use headwater_node::{DiscardReason, NodeEvent, Outbox};
 use headwater_protocol::messages::fetch::{EpochEndOffset, PartitionData};
 use headwater_protocol::messages::offset_for_leader_epoch::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
@@ -34,24 +35,24 @@ use std::sync::Arc;
 
 fn ticks(broker: &mut Broker) {
     for _ in 0..4 {
-        broker.pass(2_000);
+        broker.advance_time(2_000);
         broker.tick();
     }
 }
 
 /// The name suffixes of the partition's directories: `0` for the replica, `delete` or `damaged`.
-fn folders(broker: &Broker) -> Vec<String> {
+fn dir_suffixes(broker: &Broker) -> Vec<String> {
     let entries = broker.disk.list(Path::new("/logs-0")).expect("there").into_iter();
     let names = entries.filter(|entry| entry.name.starts_with("t-0"));
     names.map(|entry| entry.name.rsplit('-').next().expect("a part").to_owned()).collect()
 }
 
 fn discards(broker: &Broker) -> Vec<DiscardReason> {
-    let reason = |fact| match fact {
-        Fact::LogDiscarded { reason, .. } => Some(reason),
+    let reason = |event| match event {
+        NodeEvent::LogDiscarded { reason, .. } => Some(reason),
         _ => None,
     };
-    broker.node.take_facts().into_iter().filter_map(reason).collect()
+    broker.node.take_events().into_iter().filter_map(reason).collect()
 }
 
 fn image(broker: &Broker) -> PartitionImage {
@@ -89,13 +90,13 @@ pub(super) fn send(broker: &mut Broker, data: PartitionData) {
     broker.asks.reverse();
     let ask = take(broker, PeerConnection::Records);
     broker.asks.clear();
-    answer(broker, &ask, data);
+    respond(broker, &ask, data);
 }
 
 /// The leader sends committed records.
 fn copy(broker: &mut Broker, offsets: std::ops::Range<i64>) {
     for offset in offsets {
-        let data = records(placed(broker, "a", offset, 0), offset + 1);
+        let data = records(leader_batch(broker, "a", offset, 0), offset + 1);
         send(broker, data);
     }
 }
@@ -109,7 +110,7 @@ fn a_replica_that_is_assigned_away_is_removed_and_can_come_back() {
         broker.command(reassignment(&[LEADER]));
         ticks(&mut broker);
         assert_eq!(
-            (folders(&broker), broker.node.view().partitions.size()),
+            (dir_suffixes(&broker), broker.node.view().partitions.size()),
             (vec!["delete".into()], 0)
         );
         assert_eq!(discards(&broker), [DiscardReason::Reassigned]);
@@ -163,14 +164,14 @@ fn a_replica_that_recovered_metadata_does_not_assign_is_kept_and_listed() {
     broker.commit(reassignment(&[LEADER])).expect("decided");
     restart_with_recovered_metadata(&mut broker);
     for _ in 0..2 {
-        broker.node.keep_house(broker.now, &mut Outbox::new());
+        broker.node.run_housekeeping(broker.now, &mut Outbox::new());
     }
-    assert_eq!(folders(&broker), ["0"]);
-    assert!(matches!(broker.node.take_facts()[..], [Fact::StrayReplica { .. }]));
+    assert_eq!(dir_suffixes(&broker), ["0"]);
+    assert!(matches!(broker.node.take_events()[..], [NodeEvent::StrayReplica { .. }]));
 }
 
 /// Has the controller delete topic `t`. The node does not learn of that.
-fn delete_unheard(broker: &mut Broker) {
+fn delete_without_notifying(broker: &mut Broker) {
     let topics = vec![TopicRef::Name("t".to_owned())];
     broker.commit(Command::DeleteTopics(DeleteTopics { topics })).expect("decided");
 }
@@ -185,13 +186,13 @@ fn reload_image(broker: &mut Broker, keeps: impl Fn(&MetadataRecord) -> bool) {
 }
 
 /// Runs housekeeping until the delay for removing deleted directories has passed.
-fn keep_house_for_long(broker: &mut Broker) {
+fn run_housekeeping_past_delay(broker: &mut Broker) {
     for _ in 0..3 {
         ticks(broker);
         let mut out = Outbox::new();
-        broker.node.keep_house(broker.now, &mut out);
+        broker.node.run_housekeeping(broker.now, &mut out);
         out.deliver_to(broker);
-        broker.pass(60_000);
+        broker.advance_time(60_000);
     }
 }
 
@@ -201,15 +202,15 @@ fn a_topic_that_the_metadata_lacks_is_kept_and_listed() {
     copy(&mut broker, 0..3);
     let whole = broker.image.clone();
     // The node starts with an image without the topic, and never sees a record that deletes it.
-    delete_unheard(&mut broker);
+    delete_without_notifying(&mut broker);
     reload_image(&mut broker, |record| !matches!(record.kind, Some(Kind::RemoveTopic(_))));
     broker.kill_and_restart();
-    keep_house_for_long(&mut broker);
-    assert_eq!(folders(&broker), ["0"]);
-    let facts = broker.node.take_facts();
+    run_housekeeping_past_delay(&mut broker);
+    assert_eq!(dir_suffixes(&broker), ["0"]);
+    let events = broker.node.take_events();
     assert!(
-        matches!(&facts[..], [Fact::StrayReplica { replica }] if &*replica.topic == "t"),
-        "{facts:?}"
+        matches!(&events[..], [NodeEvent::StrayReplica { replica }] if &*replica.topic == "t"),
+        "{events:?}"
     );
     broker.image = whole;
     broker.kill_and_restart();
@@ -225,13 +226,13 @@ fn a_removal_that_fails_is_reported_and_the_next_start_repeats_it() {
         plan.by_kind.insert(OperationKind::Rename, std::io::ErrorKind::PermissionDenied);
     });
     broker.delete_topic("t");
-    let facts = broker.node.take_facts();
-    let is_told = |fact: &Fact| matches!(fact, Fact::RemovalFailed { problem, .. } if problem.contains("denied"));
-    assert!(facts.iter().any(is_told), "{facts:?}");
+    let events = broker.node.take_events();
+    let is_reported = |event: &NodeEvent| matches!(event, NodeEvent::RemovalFailed { problem, .. } if problem.contains("denied"));
+    assert!(events.iter().any(is_reported), "{events:?}");
     broker.disk.plan_failures(|plan| plan.by_kind.clear());
     broker.kill_and_restart();
-    keep_house_for_long(&mut broker);
-    assert_eq!(folders(&broker), [""; 0]);
+    run_housekeeping_past_delay(&mut broker);
+    assert_eq!(dir_suffixes(&broker), [""; 0]);
 }
 
 #[test]
@@ -241,24 +242,24 @@ fn a_topic_that_was_deleted_while_its_broker_was_down_is_removed() {
     // The node starts with its own copy of the metadata, and then catches up with the quorum.
     let own = broker.image.clone();
     broker.kill_and_restart();
-    delete_unheard(&mut broker);
-    assert_eq!(folders(&broker), ["0"]);
+    delete_without_notifying(&mut broker);
+    assert_eq!(dir_suffixes(&broker), ["0"]);
     let mut out = Outbox::new();
     broker.node.apply_image(Arc::new(broker.image.clone()), &delta(&own, &broker.image), &mut out);
     out.deliver_to(&mut broker);
-    keep_house_for_long(&mut broker);
-    assert_eq!(folders(&broker), [""; 0]);
+    run_housekeeping_past_delay(&mut broker);
+    assert_eq!(dir_suffixes(&broker), [""; 0]);
 }
 
 #[test]
 fn a_deletion_that_a_crash_has_interrupted_is_finished() {
     let mut broker = follower();
     copy(&mut broker, 0..3);
-    delete_unheard(&mut broker);
+    delete_without_notifying(&mut broker);
     reload_image(&mut broker, |_| true);
     broker.kill_and_restart();
-    keep_house_for_long(&mut broker);
-    assert_eq!(folders(&broker), [""; 0]);
+    run_housekeeping_past_delay(&mut broker);
+    assert_eq!(dir_suffixes(&broker), [""; 0]);
     assert_eq!(discards(&broker), [DiscardReason::TopicDeleted]);
 }
 
@@ -282,7 +283,7 @@ fn damaged_leader_of(batches: i64) -> Broker {
 }
 
 fn error_of_consumer(broker: &mut Broker) -> i16 {
-    partitions(&broker.ask(12, &fetch_request(&[(0, 1)])))[0].error_code
+    partitions(&broker.request(12, &fetch_request(&[(0, 1)])))[0].error_code
 }
 
 #[test]
@@ -294,11 +295,11 @@ fn a_damaged_leader_hands_over_and_copies_its_log_anew() {
     assert_eq!(discards(&broker), [DiscardReason::Damaged]);
     copy(&mut broker, 0..3);
     broker.kill_and_restart();
-    broker.node.keep_house(broker.now, &mut Outbox::new());
-    assert_eq!(folders(&broker), ["0", "damaged"], "the copy is not in sync yet");
+    broker.node.run_housekeeping(broker.now, &mut Outbox::new());
+    assert_eq!(dir_suffixes(&broker), ["0", "damaged"], "the copy is not in sync yet");
     set_in_sync(&mut broker, &[LEADER, ME]);
-    broker.node.keep_house(broker.now, &mut Outbox::new());
-    assert_eq!(folders(&broker), ["0"]);
+    broker.node.run_housekeeping(broker.now, &mut Outbox::new());
+    assert_eq!(dir_suffixes(&broker), ["0"]);
     assert_eq!((ends(&broker).0, partition(&broker).status().is_damaged), (3, false));
 }
 
@@ -311,10 +312,10 @@ fn a_damaged_leader_leaves_sequences_and_transactions_to_its_successor() {
     for (producer, isolation_level, error) in [(None, 0, served), (Some((7, 0, 0)), 1, not_leader)]
     {
         let write = produce_request(1, vec![(0, batch(&broker, &["a"], producer))]);
-        assert_eq!(outcomes(&broker.ask(9, &write))[0].1, error);
+        assert_eq!(outcomes(&broker.request(9, &write))[0].1, error);
         let mut read = fetch_request(&[(0, 0)]);
         read.isolation_level = isolation_level;
-        assert_eq!(partitions(&broker.ask(12, &read))[0].error_code, error.code());
+        assert_eq!(partitions(&broker.request(12, &read))[0].error_code, error.code());
     }
 }
 
@@ -337,7 +338,7 @@ fn a_leader_that_may_have_lost_an_epoch_makes_no_follower_or_consumer_truncate()
         {
             let asked = &mut request.topics[0].partitions[0];
             (asked.current_leader_epoch, asked.last_fetched_epoch) = (2, 1);
-            let response = broker.ask(version, &request);
+            let response = broker.request(version, &request);
             let data = partitions(&response)[0];
             let expected = (if cut < 0 { error } else { 0 }, cut);
             assert_eq!((data.error_code, data.diverging_epoch.end_offset), expected);
@@ -352,7 +353,8 @@ fn a_leader_that_may_have_lost_an_epoch_makes_no_follower_or_consumer_truncate()
             partitions: vec![asked],
             ..Default::default()
         }];
-        let response = broker.ask(4, &OffsetForLeaderEpochRequest { topics, ..Default::default() });
+        let response =
+            broker.request(4, &OffsetForLeaderEpochRequest { topics, ..Default::default() });
         let told = &response.topics[0].partitions[0];
         assert_eq!((told.error_code == storage_error, told.end_offset), (cut < 0, cut));
     }
@@ -370,11 +372,11 @@ fn a_leader_that_lacks_committed_records_hands_over_to_a_replica_in_sync() {
             broker.command(Command::FenceBroker(LEADER));
         }
         let mut request = super::leader::fetch(&broker, LEADER.0, all(5));
-        set_refuses_cut(&mut request.topics[0].partitions[0]);
+        set_refuses_truncation(&mut request.topics[0].partitions[0]);
         if is_damaged {
             set_damaged(&mut request.topics[0].partitions[0]);
         }
-        assert_eq!(partitions(&broker.ask(18, &request))[0].diverging_epoch.end_offset, 1);
+        assert_eq!(partitions(&broker.request(18, &request))[0].diverging_epoch.end_offset, 1);
         ticks(&mut broker);
         assert_eq!(image(&broker).leader, Some(expected));
         assert_eq!(image(&broker).isr.contains(&ME), expected == ME);
@@ -389,10 +391,10 @@ fn damaged_files_outlive_an_unclean_election_but_not_their_topic() {
     for replica in [2, 3] {
         broker.command(Command::FenceBroker(BrokerId(replica)));
     }
-    broker.node.keep_house(broker.now, &mut Outbox::new());
-    assert_eq!((image(&broker).leader, folders(&broker)), (Some(ME), vec!["damaged".into()]));
+    broker.node.run_housekeeping(broker.now, &mut Outbox::new());
+    assert_eq!((image(&broker).leader, dir_suffixes(&broker)), (Some(ME), vec!["damaged".into()]));
     broker.delete_topic("t");
-    assert_eq!(folders(&broker), [""; 0]);
+    assert_eq!(dir_suffixes(&broker), [""; 0]);
 }
 
 #[test]
@@ -421,7 +423,7 @@ fn a_leader_whose_disk_stays_full_hands_over() {
             fetched(&mut broker, 3, all(1));
             send_record(&mut broker, "b");
             broker.tick();
-            broker.pass(1_000);
+            broker.advance_time(1_000);
         }
         assert_eq!(image(&broker).leader, Some(expected));
     }
@@ -434,15 +436,16 @@ fn a_follower_whose_disk_stays_full_leaves_the_in_sync_set() {
     full.fill_disk(true);
     for _ in 0..3 {
         copy(&mut full, 1..2);
-        full.pass(1_000);
+        full.advance_time(1_000);
     }
     let mut broker = leader(&[]);
     send_record(&mut broker, "a");
     send_record(&mut broker, "b");
     fetched(&mut broker, 2, all(2));
     let mut request = super::leader::fetch(&broker, 3, all(1));
-    request.topics[0].partitions[0] = asked(&take(&mut full, PeerConnection::Records)).clone();
-    broker.ask(18, &request);
+    request.topics[0].partitions[0] =
+        requested_partition(&take(&mut full, PeerConnection::Records)).clone();
+    broker.request(18, &request);
     broker.tick();
     broker.tick();
     assert_eq!(image(&broker).isr, [ME, LEADER]);
@@ -463,7 +466,7 @@ fn an_unreadable_log_directory_fails_and_gets_no_new_replica() {
         super::create_on(&mut broker, name, &[ME.0], &[]);
     }
     let view = broker.node.view();
-    assert_eq!(view.partitions.values().filter(|one| one.folder().has_failed()).count(), 1);
+    assert_eq!(view.partitions.values().filter(|one| one.log_dir().has_failed()).count(), 1);
 }
 
 /// The leader has 100 records, and compaction has removed the one at `offset`.
@@ -497,67 +500,67 @@ fn truncating_committed_records_of_a_compacted_log_discards_it() {
     copy(&mut broker, 0..3);
     set_in_sync(&mut broker, &[LEADER]);
     let diverging_epoch = EpochEndOffset { epoch: 0, end_offset: 2, ..EpochEndOffset::default() };
-    send(&mut broker, PartitionData { diverging_epoch, ..quiet() });
+    send(&mut broker, PartitionData { diverging_epoch, ..empty_response() });
     assert_eq!(ends(&broker), (3, 3), "the next leader must not find the cut harmless");
     ticks(&mut broker);
     assert_eq!(discards(&broker), [DiscardReason::CannotBeCut]);
-    assert_eq!(kept(&broker), [(2, 1)]);
-    assert_eq!(asked(&take(&mut broker, PeerConnection::Records)).fetch_offset, 0);
+    assert_eq!(truncation_backups(&broker), [(2, 1)]);
+    assert_eq!(requested_partition(&take(&mut broker, PeerConnection::Records)).fetch_offset, 0);
 }
 
 /// The first offset of each reported truncation, and the number of batches in its saved copy after a power cut.
-fn kept(broker: &Broker) -> Vec<(i64, usize)> {
+fn truncation_backups(broker: &Broker) -> Vec<(i64, usize)> {
     let disk = broker.disk.crash(|_| Fate::Lost);
     let count = |file: &Path| LogDump::open(&disk, file).expect("a segment").flatten().count();
-    let cuts = broker.node.take_cuts().into_iter();
-    cuts.map(|cut| (cut.first.0, cut.kept.map_or(0, |kept| count(&kept.file)))).collect()
+    let truncations = broker.node.take_truncations().into_iter();
+    truncations.map(|cut| (cut.first.0, cut.kept.map_or(0, |kept| count(&kept.file)))).collect()
 }
 
 /// A follower outside the in-sync set, with four records. It knows that two are committed.
-fn left_behind() -> Broker {
+fn lagging_follower() -> Broker {
     let mut broker = follower();
     for offset in 0..4 {
-        let data = records(placed(&broker, "a", offset, 0), 2);
+        let data = records(leader_batch(&broker, "a", offset, 0), 2);
         send(&mut broker, data);
     }
     set_in_sync(&mut broker, &[LEADER]);
     broker
 }
 
-fn cut_to(broker: &mut Broker, end_offset: i64) {
+fn truncate_to(broker: &mut Broker, end_offset: i64) {
     let diverging_epoch = EpochEndOffset { epoch: 0, end_offset, ..EpochEndOffset::default() };
-    send(broker, PartitionData { diverging_epoch, ..quiet() });
+    send(broker, PartitionData { diverging_epoch, ..empty_response() });
     assert_eq!(ends(broker).0, end_offset);
 }
 
 #[test]
 fn truncated_committed_records_stay_readable_for_seven_days() {
-    let mut broker = left_behind();
-    cut_to(&mut broker, 3);
-    assert_eq!(kept(&broker), [], "an ordinary failover keeps nothing");
-    cut_to(&mut broker, 1);
-    assert_eq!(kept(&broker), [(1, 2)]);
+    let mut broker = lagging_follower();
+    truncate_to(&mut broker, 3);
+    assert_eq!(truncation_backups(&broker), [], "an ordinary failover keeps nothing");
+    truncate_to(&mut broker, 1);
+    assert_eq!(truncation_backups(&broker), [(1, 2)]);
     for (days, left) in [(6, &["0", "cut"][..]), (1, &["0"])] {
-        broker.pass(days * 24 * 3_600_000);
+        broker.advance_time(days * 24 * 3_600_000);
         ticks(&mut broker);
-        keep_house_for_long(&mut broker);
-        assert_eq!(folders(&broker), left);
+        run_housekeeping_past_delay(&mut broker);
+        assert_eq!(dir_suffixes(&broker), left);
     }
 }
 
 #[test]
 fn after_a_quorum_recovery_truncated_records_are_saved_even_above_the_high_watermark() {
-    let mut broker = left_behind();
+    let mut broker = lagging_follower();
     restart_with_recovered_metadata(&mut broker);
-    cut_to(&mut broker, 3);
-    assert_eq!(kept(&broker), [(3, 1)]);
+    truncate_to(&mut broker, 3);
+    assert_eq!(truncation_backups(&broker), [(3, 1)]);
 }
 
 #[test]
 fn a_leader_without_its_first_segment_hands_over_and_keeps_its_start() {
     let mut broker = leader(&[("segment.ms", "1")]);
     for end in 1..=3 {
-        broker.pass(10);
+        broker.advance_time(10);
         send_record(&mut broker, "a");
         for replica in [2, 3] {
             fetched(&mut broker, replica, all(end));
@@ -571,8 +574,8 @@ fn a_leader_without_its_first_segment_hands_over_and_keeps_its_start() {
         .run(&DiskTask::Unlink("/logs-0/t-0/00000000000000000000.log".into()))
         .expect("removed");
     broker.kill_and_restart();
-    let answer = broker.ask(12, &fetch_request(&[(0, 0)]));
-    assert_eq!(partitions(&answer)[0].error_code, ErrorCode::NotLeaderOrFollower.code());
+    let response = broker.request(12, &fetch_request(&[(0, 0)]));
+    assert_eq!(partitions(&response)[0].error_code, ErrorCode::NotLeaderOrFollower.code());
     ticks(&mut broker);
     assert_eq!((image(&broker).leader, in_sync(&broker)), (Some(LEADER), vec![2, 3]));
     assert_eq!(discards(&broker), [DiscardReason::Damaged]);
@@ -589,7 +592,7 @@ fn a_leader_keeps_tombstones_for_a_follower_that_catches_up() {
         let record = NewRecord { key: Some(key.as_bytes()), ..NewRecord::default() };
         tombstone.push(record).expect("small");
         let tombstone = Records::in_memory(tombstone.finish().expect("a batch").into_bytes());
-        broker.ask(9, &produce_request(1, vec![(0, tombstone)]));
+        broker.request(9, &produce_request(1, vec![(0, tombstone)]));
         end += 1;
         fetched(broker, 2, all(end));
         broker.compact_now("t").expect("compacted");
@@ -600,7 +603,7 @@ fn a_leader_keeps_tombstones_for_a_follower_that_catches_up() {
         let data = round(&mut broker);
         assert_eq!((values(&data)[0].0, removed_markers(&data)), (0, RemovedMarkers::default()));
     }
-    broker.pass(600_000);
+    broker.advance_time(600_000);
     let data = round(&mut broker);
     assert_eq!((values(&data)[0].0, removed_markers(&data).end), (3, EndOffset(3)));
 }

@@ -1,6 +1,8 @@
 //! Crash handling depends on the durability that a replica actually had.
 
-use super::follower::{answer, asked, ends, follower_with, placed, quiet, records, take};
+use super::follower::{
+    empty_response, ends, follower_with, leader_batch, records, requested_partition, respond, take,
+};
 use super::leader::{all, fetch, fetched, leader, send_record};
 use super::partitions;
 use crate::support::Broker;
@@ -79,7 +81,7 @@ fn the_higher_durability_of_leader_and_follower_applies() {
         if follower_syncs {
             replica_fetch::set_syncs(named);
         }
-        let response = broker.ask(18, &request);
+        let response = broker.request(18, &request);
         let data = partitions(&response)[0];
         assert_eq!((data.high_watermark, replica_fetch::wants_sync(data)), expected);
     }
@@ -89,17 +91,17 @@ fn the_higher_durability_of_leader_and_follower_applies() {
 fn a_follower_syncs_for_a_leader_with_a_higher_durability() {
     let mut broker = follower_with(Vec::new(), REPLICATED);
     let first = take(&mut broker, PeerConnection::Records);
-    assert!(replica_fetch::syncs(asked(&first)), "the topic is not listed yet");
+    assert!(replica_fetch::syncs(requested_partition(&first)), "the topic is not listed yet");
     ticks(&mut broker);
-    let data = records(placed(&broker, "a", 0, 0), 0);
-    answer(&mut broker, &first, data);
+    let data = records(leader_batch(&broker, "a", 0, 0), 0);
+    respond(&mut broker, &first, data);
     let second = take(&mut broker, PeerConnection::Records);
-    assert!(!replica_fetch::syncs(asked(&second)) && broker.asks.is_empty());
-    let mut data = quiet();
+    assert!(!replica_fetch::syncs(requested_partition(&second)) && broker.asks.is_empty());
+    let mut data = empty_response();
     replica_fetch::set_wants_sync(&mut data);
-    answer(&mut broker, &second, data);
+    respond(&mut broker, &second, data);
     let report = take(&mut broker, PeerConnection::Reports);
-    assert_eq!(replica_fetch::durable_end(asked(&report)), Some(EndOffset(1)));
+    assert_eq!(replica_fetch::durable_end(requested_partition(&report)), Some(EndOffset(1)));
 }
 
 #[test]

@@ -13,11 +13,11 @@ const V: i16 = 12;
 fn a_fetch_waits_for_records_and_is_woken_by_them() {
     let mut broker = broker_with_topic(&[]);
     broker.send(V, &fetch_request(&[(0, 0), (1, 0)]));
-    assert!(broker.answer::<FetchRequest>(V).is_none(), "it waits");
+    assert!(broker.response::<FetchRequest>(V).is_none(), "it waits");
     let other = broker.connect();
     let request = produce_request(-1, vec![(1, batch(&broker, &["a"], None))]);
-    broker.ask_on(other, 9, &request);
-    let response = broker.answer::<FetchRequest>(V).expect("woken");
+    broker.request_on(other, 9, &request);
+    let response = broker.response::<FetchRequest>(V).expect("woken");
     let parts = partitions(&response);
     assert!(values(parts[0]).is_empty());
     assert_eq!(values(parts[1]), [(0, "a".to_owned())]);
@@ -30,19 +30,19 @@ fn a_fetch_that_was_woken_several_times_gets_the_same_as_a_new_one() {
     let value = "a".repeat(1_000);
     for order in [[0, 1, 0], [1, 1, 0], [1, 1, 1]] {
         let ends =
-            broker.ask(V, &FetchRequest { max_wait_ms: 0, ..fetch_request(&[(0, 0), (1, 0)]) });
+            broker.request(V, &FetchRequest { max_wait_ms: 0, ..fetch_request(&[(0, 0), (1, 0)]) });
         let ends =
             partitions(&ends).into_iter().map(|one| (one.partition_index, one.high_watermark));
         let request = FetchRequest { min_bytes: 3_000, ..fetch_request(&ends.collect::<Vec<_>>()) };
         broker.send(V, &request);
         let other = broker.connect();
         for partition in order {
-            assert!(broker.answer::<FetchRequest>(V).is_none(), "it waits");
+            assert!(broker.response::<FetchRequest>(V).is_none(), "it waits");
             let records = batch(&broker, &[&value], None);
-            broker.ask_on(other, 9, &produce_request(-1, vec![(partition, records)]));
+            broker.request_on(other, 9, &produce_request(-1, vec![(partition, records)]));
         }
-        let woken = broker.answer::<FetchRequest>(V).expect("it has enough");
-        assert_eq!(woken, broker.ask(V, &request));
+        let woken = broker.response::<FetchRequest>(V).expect("it has enough");
+        assert_eq!(woken, broker.request(V, &request));
     }
 }
 
@@ -50,10 +50,10 @@ fn a_fetch_that_was_woken_several_times_gets_the_same_as_a_new_one() {
 fn a_fetch_without_records_returns_after_its_max_wait() {
     let mut broker = broker_with_topic(&[]);
     broker.send(V, &fetch_request(&[(0, 0)]));
-    broker.pass(499);
-    assert!(broker.answer::<FetchRequest>(V).is_none());
-    broker.pass(1);
-    let response = broker.answer::<FetchRequest>(V).expect("its time is up");
+    broker.advance_time(499);
+    assert!(broker.response::<FetchRequest>(V).is_none());
+    broker.advance_time(1);
+    let response = broker.response::<FetchRequest>(V).expect("its time is up");
     assert!(values(partitions(&response)[0]).is_empty());
     assert_eq!(partitions(&response)[0].error_code, 0);
     assert_eq!(broker.worker.parked_count(), 0, "its place is free again");
@@ -67,11 +67,11 @@ fn min_bytes_is_waited_for() {
     broker.send(V, &request);
     let other = broker.connect();
     let one = produce_request(-1, vec![(0, batch(&broker, &["a"], None))]);
-    broker.ask_on(other, 9, &one);
-    assert!(broker.answer::<FetchRequest>(V).is_none(), "half of it");
+    broker.request_on(other, 9, &one);
+    assert!(broker.response::<FetchRequest>(V).is_none(), "half of it");
     let two = produce_request(-1, vec![(1, batch(&broker, &["b"], None))]);
-    broker.ask_on(other, 9, &two);
-    let response = broker.answer::<FetchRequest>(V).expect("enough");
+    broker.request_on(other, 9, &two);
+    let response = broker.response::<FetchRequest>(V).expect("enough");
     assert_eq!(values(partitions(&response)[0]).len() + values(partitions(&response)[1]).len(), 2);
 }
 
@@ -79,12 +79,12 @@ fn min_bytes_is_waited_for() {
 fn the_first_batch_comes_whole_however_small_the_limits() {
     let mut broker = broker_with_topic(&[]);
     let records = vec![(0, batch(&broker, &["a", "b"], None)), (1, batch(&broker, &["c"], None))];
-    broker.ask(9, &produce_request(-1, records));
+    broker.request(9, &produce_request(-1, records));
     let mut request = FetchRequest { max_bytes: 1, ..fetch_request(&[(0, 1), (1, 0)]) };
     for partition in &mut request.topics[0].partitions {
         partition.partition_max_bytes = 1;
     }
-    let response = broker.ask(V, &request);
+    let response = broker.request(V, &request);
     let parts = partitions(&response);
     assert_eq!(values(parts[0]).len(), 2, "from the batch's own begin");
     assert!(values(parts[1]).is_empty(), "the others keep to the limit");
@@ -93,11 +93,11 @@ fn the_first_batch_comes_whole_however_small_the_limits() {
 #[test]
 fn offsets_outside_the_log_are_out_of_range_but_the_log_end_is_not() {
     let mut broker = broker_with_topic(&[]);
-    broker.ask(9, &produce_request(-1, vec![(0, batch(&broker, &["a"], None))]));
+    broker.request(9, &produce_request(-1, vec![(0, batch(&broker, &["a"], None))]));
     for (offset, expected) in
         [(0, ErrorCode::None), (2, ErrorCode::OffsetOutOfRange), (-1, ErrorCode::OffsetOutOfRange)]
     {
-        let response = broker.ask(V, &fetch_request(&[(0, offset)]));
+        let response = broker.request(V, &fetch_request(&[(0, offset)]));
         let data = partitions(&response)[0];
         assert_eq!(data.error_code, expected.code(), "at {offset}");
         if expected != ErrorCode::None {
@@ -105,7 +105,7 @@ fn offsets_outside_the_log_are_out_of_range_but_the_log_end_is_not() {
         }
     }
     let at_end = FetchRequest { max_wait_ms: 0, ..fetch_request(&[(0, 1)]) };
-    assert_eq!(partitions(&broker.ask(V, &at_end))[0].error_code, 0);
+    assert_eq!(partitions(&broker.request(V, &at_end))[0].error_code, 0);
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn the_fetch_epoch_is_checked_against_the_leader_epoch() {
     {
         let mut request = FetchRequest { max_wait_ms: 0, ..fetch_request(&[(0, 0)]) };
         request.topics[0].partitions[0].current_leader_epoch = epoch;
-        let response = broker.ask(V, &request);
+        let response = broker.request(V, &request);
         assert_eq!(partitions(&response)[0].error_code, expected.code(), "epoch {epoch}");
     }
 }
@@ -126,15 +126,15 @@ fn unknown_topics_are_reported_by_name_and_by_id() {
     let mut broker = broker_with_topic(&[]);
     let mut request = fetch_request(&[(0, 0), (9, 0)]);
     broker.send(V, &request);
-    assert!(broker.answer::<FetchRequest>(V).is_none(), "the other one is waited for");
-    broker.pass(500);
-    let response = broker.answer::<FetchRequest>(V).expect("its time is up");
+    assert!(broker.response::<FetchRequest>(V).is_none(), "the other one is waited for");
+    broker.advance_time(500);
+    let response = broker.response::<FetchRequest>(V).expect("its time is up");
     assert_eq!(partitions(&response)[1].error_code, ErrorCode::UnknownTopicOrPartition.code());
-    let response = broker.ask(V, &fetch_request(&[(9, 0)]));
+    let response = broker.request(V, &fetch_request(&[(9, 0)]));
     assert_eq!(partitions(&response)[0].error_code, ErrorCode::UnknownTopicOrPartition.code());
     request.topics[0].topic = "".into();
     request.topics[0].topic_id.0[3] = 9;
-    let response = broker.ask(13, &request);
+    let response = broker.request(13, &request);
     assert_eq!(partitions(&response)[0].error_code, ErrorCode::UnknownTopicId.code());
 }
 
@@ -142,9 +142,9 @@ fn unknown_topics_are_reported_by_name_and_by_id() {
 fn aborted_transactions_are_null_for_read_uncommitted() {
     let mut broker = broker_with_topic(&[]);
     let mut request = FetchRequest { max_wait_ms: 0, ..fetch_request(&[(0, 0)]) };
-    assert_eq!(partitions(&broker.ask(V, &request))[0].aborted_transactions, None);
+    assert_eq!(partitions(&broker.request(V, &request))[0].aborted_transactions, None);
     request.isolation_level = 1;
-    assert_eq!(partitions(&broker.ask(V, &request))[0].aborted_transactions, Some(Vec::new()));
+    assert_eq!(partitions(&broker.request(V, &request))[0].aborted_transactions, Some(Vec::new()));
 }
 
 #[test]
@@ -156,18 +156,18 @@ fn a_closed_connection_leaves_nothing_behind() {
     broker.disconnect(other);
     assert_eq!(broker.worker.parked_count(), 0);
     let request = produce_request(-1, vec![(0, batch(&broker, &["a"], None))]);
-    assert_eq!(broker.ask(9, &request).responses.len(), 1, "nobody is woken in vain");
+    assert_eq!(broker.request(9, &request).responses.len(), 1, "nobody is woken in vain");
 }
 
 #[test]
 fn log_append_time_comes_from_the_brokers_clock() {
     let mut broker = broker_with_topic(&[("message.timestamp.type", "LogAppendTime")]);
     let records = batch(&broker, &["a"], None);
-    broker.pass(5_000);
-    let response = broker.ask(9, &produce_request(-1, vec![(0, records)]));
+    broker.advance_time(5_000);
+    let response = broker.request(9, &produce_request(-1, vec![(0, records)]));
     let appended = response.responses[0].partition_responses[0].log_append_time_ms;
     assert_eq!(appended, broker.now.wall_ms);
-    let read = broker.ask(V, &fetch_request(&[(0, 0)]));
+    let read = broker.request(V, &fetch_request(&[(0, 0)]));
     assert_eq!(values(partitions(&read)[0]).len(), 1, "with a CRC that fits");
 }
 
@@ -177,8 +177,8 @@ fn offsets_are_found_by_timestamp_and_by_special_value() {
     create(&mut broker, "empty", 1, &[]);
     let start = broker.now.wall_ms;
     for value in ["a", "b", "c"] {
-        broker.ask(9, &produce_request(-1, vec![(0, batch(&broker, &[value], None))]));
-        broker.pass(1_000);
+        broker.request(9, &produce_request(-1, vec![(0, batch(&broker, &[value], None))]));
+        broker.advance_time(1_000);
     }
     let mut offset = |topic: &str, timestamp: i64, version: i16| {
         let request = ListOffsetsRequest {
@@ -193,7 +193,7 @@ fn offsets_are_found_by_timestamp_and_by_special_value() {
             }],
             ..ListOffsetsRequest::default()
         };
-        let response = broker.ask(version, &request);
+        let response = broker.request(version, &request);
         let one = &response.topics[0].partitions[0];
         (ErrorCode::from_code(one.error_code).expect("known"), one.offset, one.timestamp)
     };
@@ -214,11 +214,11 @@ fn a_partition_named_very_often_is_answered_once() {
     let mut broker = broker_with_topic(&[]);
     let often: Vec<_> = std::iter::repeat_n((0, 0), 100_000).collect();
     let request = FetchRequest { max_wait_ms: 0, ..fetch_request(&often) };
-    assert_eq!(partitions(&broker.ask(V, &request)).len(), 1);
+    assert_eq!(partitions(&broker.request(V, &request)).len(), 1);
     // If such a fetch waits, it is woken and removed like any other.
     broker.send(V, &fetch_request(&[(0, 0), (0, 0)]));
-    broker.pass(500);
-    assert!(broker.answer::<FetchRequest>(V).is_some());
+    broker.advance_time(500);
+    assert!(broker.response::<FetchRequest>(V).is_some());
     assert_eq!(broker.worker.parked_count(), 0);
 }
 

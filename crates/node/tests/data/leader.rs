@@ -47,7 +47,7 @@ fn leader_on(options: Options, configs: &[(&str, &str)]) -> Broker {
 
 /// A follower's position in the log.
 #[derive(Clone, Copy)]
-pub(super) struct Holds {
+pub(super) struct FollowerPosition {
     log_start: i64,
     log_end: i64,
     durable_end: i64,
@@ -56,12 +56,17 @@ pub(super) struct Holds {
 }
 
 /// A follower that has synced all records before `end`.
-pub(super) fn all(end: i64) -> Holds {
-    Holds { log_start: 0, log_end: end, durable_end: end, epoch: if end > 0 { 0 } else { -1 } }
+pub(super) fn all(end: i64) -> FollowerPosition {
+    FollowerPosition {
+        log_start: 0,
+        log_end: end,
+        durable_end: end,
+        epoch: if end > 0 { 0 } else { -1 },
+    }
 }
 
 /// A follower's fetch that waits for an update.
-pub(super) fn fetch(broker: &Broker, replica: i32, holds: Holds) -> FetchRequest {
+pub(super) fn fetch(broker: &Broker, replica: i32, holds: FollowerPosition) -> FetchRequest {
     let mut partition = FetchPartition {
         current_leader_epoch: 0,
         fetch_offset: holds.log_end,
@@ -89,9 +94,9 @@ pub(super) fn fetch(broker: &Broker, replica: i32, holds: Holds) -> FetchRequest
 }
 
 /// A follower fetches and does not wait.
-pub(super) fn fetched(broker: &mut Broker, replica: i32, holds: Holds) -> PartitionData {
+pub(super) fn fetched(broker: &mut Broker, replica: i32, holds: FollowerPosition) -> PartitionData {
     let request = FetchRequest { max_wait_ms: 0, ..fetch(broker, replica, holds) };
-    let response = broker.ask(V, &request);
+    let response = broker.request(V, &request);
     partitions(&response)[0].clone()
 }
 
@@ -103,8 +108,8 @@ pub(super) fn send_record(broker: &mut Broker, value: &str) -> ConnectionId {
     producer
 }
 
-fn answer_to(broker: &mut Broker, producer: ConnectionId) -> Option<(ErrorCode, i64)> {
-    let response = broker.answer_on::<ProduceRequest>(producer, BY_NAME)?;
+fn response_to(broker: &mut Broker, producer: ConnectionId) -> Option<(ErrorCode, i64)> {
+    let response = broker.response_on::<ProduceRequest>(producer, BY_NAME)?;
     let (_, error, offset) = outcomes(&response)[0];
     Some((error, offset))
 }
@@ -117,13 +122,13 @@ fn records_are_committed_once_all_followers_have_synced_them() {
     assert_eq!(values(&data), [(0, "a".to_owned())], "followers get what is not committed yet");
     assert_eq!((data.high_watermark, data.log_start_offset), (0, 0));
     fetched(&mut broker, 2, all(1));
-    fetched(&mut broker, 3, Holds { durable_end: 0, ..all(1) });
-    assert_eq!(answer_to(&mut broker, producer), None, "broker 3 has not synced it");
+    fetched(&mut broker, 3, FollowerPosition { durable_end: 0, ..all(1) });
+    assert_eq!(response_to(&mut broker, producer), None, "broker 3 has not synced it");
     // A position report, which reads no records.
     let report = FetchRequest { max_wait_ms: 0, max_bytes: 0, ..fetch(&broker, 3, all(1)) };
-    let response = broker.ask(V, &report);
+    let response = broker.request(V, &report);
     assert_eq!(partitions(&response)[0].high_watermark, 1);
-    assert_eq!(answer_to(&mut broker, producer), Some((ErrorCode::None, 0)));
+    assert_eq!(response_to(&mut broker, producer), Some((ErrorCode::None, 0)));
 }
 
 #[test]
@@ -131,7 +136,7 @@ fn a_position_report_returns_no_records() {
     let mut broker = leader(&[]);
     send_record(&mut broker, "a");
     let report = FetchRequest { max_wait_ms: 0, max_bytes: 0, ..fetch(&broker, 2, all(0)) };
-    let response = broker.ask(V, &report);
+    let response = broker.request(V, &report);
     assert_eq!(values(partitions(&response)[0]), []);
 }
 
@@ -140,10 +145,10 @@ fn an_append_wakes_the_fetch_of_a_follower() {
     let mut broker = leader(&[]);
     let request = fetch(&broker, 2, all(0));
     broker.send(V, &request);
-    assert!(broker.answer::<FetchRequest>(V).is_none());
+    assert!(broker.response::<FetchRequest>(V).is_none());
     broker.hold_disk(true);
     send_record(&mut broker, "a");
-    let response = broker.answer::<FetchRequest>(V).expect("it need not be synced");
+    let response = broker.response::<FetchRequest>(V).expect("it need not be synced");
     assert_eq!(values(partitions(&response)[0]), [(0, "a".to_owned())]);
 }
 
@@ -152,19 +157,19 @@ fn a_parked_fetch_does_not_undo_a_newer_position_report() {
     let mut broker = leader(&[]);
     let producer = send_record(&mut broker, "a");
     fetched(&mut broker, 3, all(1));
-    let parked = fetch(&broker, 2, Holds { durable_end: 0, ..all(1) });
+    let parked = fetch(&broker, 2, FollowerPosition { durable_end: 0, ..all(1) });
     broker.send(V, &parked);
     let reports = broker.connect();
     let report = FetchRequest { max_wait_ms: 0, max_bytes: 0, ..fetch(&broker, 2, all(1)) };
-    broker.ask_on(reports, V, &report);
-    assert_eq!(answer_to(&mut broker, producer), Some((ErrorCode::None, 0)));
+    broker.request_on(reports, V, &report);
+    assert_eq!(response_to(&mut broker, producer), Some((ErrorCode::None, 0)));
     // The parked fetch is answered, and its older position does not undo the report.
     let producer = send_record(&mut broker, "b");
-    assert!(broker.answer::<FetchRequest>(V).is_some());
+    assert!(broker.response::<FetchRequest>(V).is_some());
     for replica in [2, 3] {
         fetched(&mut broker, replica, all(2));
     }
-    assert_eq!(answer_to(&mut broker, producer), Some((ErrorCode::None, 1)));
+    assert_eq!(response_to(&mut broker, producer), Some((ErrorCode::None, 1)));
 }
 
 pub(super) fn in_sync(broker: &Broker) -> Vec<i32> {
@@ -174,9 +179,9 @@ pub(super) fn in_sync(broker: &Broker) -> Vec<i32> {
 }
 
 /// Advances time by `seconds`, while these followers fetch with all records before `end`.
-pub(super) fn pass(broker: &mut Broker, seconds: usize, followers: &[i32], end: i64) {
+pub(super) fn advance_time(broker: &mut Broker, seconds: usize, followers: &[i32], end: i64) {
     for _ in 0..seconds {
-        broker.pass(1_000);
+        broker.advance_time(1_000);
         for replica in followers {
             fetched(broker, *replica, all(end));
         }
@@ -187,17 +192,17 @@ pub(super) fn pass(broker: &mut Broker, seconds: usize, followers: &[i32], end: 
 #[test]
 fn a_silent_follower_leaves_the_isr_and_rejoins_when_it_is_back() {
     let mut broker = leader(&[]);
-    pass(&mut broker, 2, &[2, 3], 0);
+    advance_time(&mut broker, 2, &[2, 3], 0);
     let producer = send_record(&mut broker, "a");
-    pass(&mut broker, 9, &[2], 1);
+    advance_time(&mut broker, 9, &[2], 1);
     assert_eq!(in_sync(&broker), [1, 2, 3]);
-    assert_eq!(answer_to(&mut broker, producer), Some((ErrorCode::RequestTimedOut, -1)));
-    pass(&mut broker, 1, &[2], 1);
+    assert_eq!(response_to(&mut broker, producer), Some((ErrorCode::RequestTimedOut, -1)));
+    advance_time(&mut broker, 1, &[2], 1);
     assert_eq!(in_sync(&broker), [1, 2]);
     let producer = send_record(&mut broker, "b");
     fetched(&mut broker, 2, all(2));
-    assert_eq!(answer_to(&mut broker, producer), Some((ErrorCode::None, 1)));
-    pass(&mut broker, 1, &[2, 3], 2);
+    assert_eq!(response_to(&mut broker, producer), Some((ErrorCode::None, 1)));
+    advance_time(&mut broker, 1, &[2, 3], 2);
     assert_eq!(in_sync(&broker), [1, 2, 3]);
 }
 
@@ -208,15 +213,15 @@ fn a_silent_follower_of_an_idle_partition_leaves_too() {
     let mut sessions = [2, 3].map(|replica| {
         let request = fetch(&broker, replica, all(0));
         let request = FetchRequest { max_wait_ms: 0, session_epoch: 0, ..request };
-        let session_id = broker.ask(V, &request).session_id;
+        let session_id = broker.request(V, &request).session_id;
         FetchRequest { session_id, topics: Vec::new(), ..request }
     });
     for (seconds, followers, expected) in [(30, 2, [1, 2, 3].as_slice()), (13, 1, &[1, 2])] {
         for _ in 0..seconds {
-            broker.pass(1_000);
+            broker.advance_time(1_000);
             for request in &mut sessions[..followers] {
                 request.session_epoch += 1;
-                assert_eq!(broker.ask(V, request).error_code, ErrorCode::None.code());
+                assert_eq!(broker.request(V, request).error_code, ErrorCode::None.code());
             }
             broker.tick();
         }
@@ -227,30 +232,30 @@ fn a_silent_follower_of_an_idle_partition_leaves_too() {
 #[test]
 fn a_leader_that_was_paused_for_a_while_does_not_shrink_the_isr() {
     let mut broker = leader(&[]);
-    pass(&mut broker, 2, &[2, 3], 0);
-    broker.pass(60_000);
+    advance_time(&mut broker, 2, &[2, 3], 0);
+    broker.advance_time(60_000);
     broker.tick();
-    pass(&mut broker, 2, &[2, 3], 0);
+    advance_time(&mut broker, 2, &[2, 3], 0);
     assert_eq!(in_sync(&broker), [1, 2, 3]);
 }
 
 #[test]
 fn after_a_lost_controller_response_the_leader_counts_the_proposed_isr() {
     let mut broker = leader(&[]);
-    pass(&mut broker, 12, &[2], 0);
+    advance_time(&mut broker, 12, &[2], 0);
     assert_eq!(in_sync(&broker), [1, 2]);
     broker.controller_answers = false;
-    pass(&mut broker, 3, &[2, 3], 0);
+    advance_time(&mut broker, 3, &[2, 3], 0);
     assert_eq!(broker.in_sync_asked.len(), 1, "one command at a time");
     let producer = send_record(&mut broker, "a");
     fetched(&mut broker, 2, all(1));
-    assert_eq!(answer_to(&mut broker, producer), None, "broker 3 may be in sync by now");
+    assert_eq!(response_to(&mut broker, producer), None, "broker 3 may be in sync by now");
     let asked = broker.in_sync_asked.remove(0);
-    broker.in_sync_answered(&asked, Err(CommandError::bare(ErrorCode::RequestTimedOut)));
-    assert_eq!(answer_to(&mut broker, producer), None);
+    broker.deliver_isr_response(&asked, Err(CommandError::bare(ErrorCode::RequestTimedOut)));
+    assert_eq!(response_to(&mut broker, producer), None);
     broker.controller_answers = true;
     fetched(&mut broker, 3, all(1));
-    assert_eq!(answer_to(&mut broker, producer), Some((ErrorCode::None, 0)));
+    assert_eq!(response_to(&mut broker, producer), Some((ErrorCode::None, 0)));
     broker.tick();
     assert_eq!(in_sync(&broker), [1, 2, 3]);
 }
@@ -258,36 +263,36 @@ fn after_a_lost_controller_response_the_leader_counts_the_proposed_isr() {
 #[test]
 fn an_empty_leader_that_changes_its_log_directory_still_waits_for_a_joining_follower() {
     let mut broker = leader_on(Options { folders: 2, ..Options::default() }, &[]);
-    pass(&mut broker, 12, &[2], 0);
+    advance_time(&mut broker, 12, &[2], 0);
     broker.controller_answers = false;
-    pass(&mut broker, 3, &[2, 3], 0);
-    for folder in ["/logs-0", "/logs-1"] {
-        assert_eq!(super::moves::wish_for(&mut broker, folder, "t", 0), ErrorCode::None);
+    advance_time(&mut broker, 3, &[2, 3], 0);
+    for log_dir in ["/logs-0", "/logs-1"] {
+        assert_eq!(super::moves::request_move_of(&mut broker, log_dir, "t", 0), ErrorCode::None);
     }
     let producer = send_record(&mut broker, "a");
     fetched(&mut broker, 2, all(1));
-    assert_eq!(answer_to(&mut broker, producer), None, "broker 3 may be in sync by now");
+    assert_eq!(response_to(&mut broker, producer), None, "broker 3 may be in sync by now");
     fetched(&mut broker, 3, all(1));
-    assert_eq!(answer_to(&mut broker, producer), Some((ErrorCode::None, 0)));
+    assert_eq!(response_to(&mut broker, producer), Some((ErrorCode::None, 0)));
     assert!(broker.disk.files().iter().any(|(path, _)| path.starts_with("/logs-1/t-0")));
 }
 
 #[test]
 fn with_too_few_in_sync_nothing_is_committed() {
     let mut broker = leader(&[("min.insync.replicas", "2")]);
-    pass(&mut broker, 1, &[2, 3], 0);
-    pass(&mut broker, 12, &[], 0);
+    advance_time(&mut broker, 1, &[2, 3], 0);
+    advance_time(&mut broker, 12, &[], 0);
     assert_eq!(in_sync(&broker), [1]);
     let producer = send_record(&mut broker, "a");
-    assert_eq!(answer_to(&mut broker, producer), Some((ErrorCode::NotEnoughReplicas, -1)));
+    assert_eq!(response_to(&mut broker, producer), Some((ErrorCode::NotEnoughReplicas, -1)));
     let request = produce_request(1, vec![(0, batch(&broker, &["b"], None))]);
-    assert_eq!(outcomes(&broker.ask(BY_NAME, &request)), [(0, ErrorCode::None, 0)]);
+    assert_eq!(outcomes(&broker.request(BY_NAME, &request)), [(0, ErrorCode::None, 0)]);
     let consumer = FetchRequest { max_wait_ms: 0, ..fetch_request(&[(0, 0)]) };
-    let response = broker.ask(BY_NAME, &consumer);
+    let response = broker.request(BY_NAME, &consumer);
     assert_eq!(partitions(&response)[0].high_watermark, 0);
-    pass(&mut broker, 1, &[2], 1);
+    advance_time(&mut broker, 1, &[2], 1);
     assert_eq!(in_sync(&broker), [1, 2]);
-    let response = broker.ask(BY_NAME, &consumer);
+    let response = broker.request(BY_NAME, &consumer);
     assert_eq!(partitions(&response)[0].high_watermark, 1);
 }
 
@@ -297,19 +302,19 @@ fn the_batches_after_a_rejected_one_get_its_error() {
     let errors = |broker: &mut Broker, acks, sequences: &[i32]| -> Vec<ErrorCode> {
         let send = |sequence: &i32| {
             let records = batch(broker, &["a"], Some((7, 0, *sequence)));
-            outcomes(&broker.ask(BY_NAME, &produce_request(acks, vec![(0, records)])))[0].1
+            outcomes(&broker.request(BY_NAME, &produce_request(acks, vec![(0, records)])))[0].1
         };
         sequences.iter().map(send).collect()
     };
     send_record(&mut broker, "opens the log");
-    pass(&mut broker, 1, &[2, 3], 1);
-    pass(&mut broker, 12, &[], 1);
+    advance_time(&mut broker, 1, &[2, 3], 1);
+    advance_time(&mut broker, 12, &[], 1);
     assert_eq!(errors(&mut broker, -1, &[0]), [ErrorCode::NotEnoughReplicas]);
     let expected = [ErrorCode::NotEnoughReplicas, ErrorCode::None];
     assert_eq!(errors(&mut broker, 1, &[1, 0]), expected, "the first batch is not overtaken");
     for (seconds, explained) in [(1, 4), (21, 0)] {
         assert_eq!(errors(&mut broker, -1, &[1]), [ErrorCode::NotEnoughReplicas]);
-        pass(&mut broker, seconds, &[], 1);
+        advance_time(&mut broker, seconds, &[], 1);
         let mut expected = vec![ErrorCode::NotEnoughReplicas; explained];
         expected.resize(5, ErrorCode::OutOfOrderSequenceNumber);
         assert_eq!(errors(&mut broker, 1, &[2, 3, 4, 5, 2]), expected);
@@ -329,7 +334,7 @@ fn clients_learn_who_leads_now() {
     depose(&mut broker);
     let id = broker.image.topic_named("t").expect("created").id;
     let request = produce_request(1, vec![(0, batch(&broker, &["a"], None))]);
-    let response = broker.ask(10, &request);
+    let response = broker.request(10, &request);
     let data = &response.responses[0].partition_responses[0];
     assert_eq!(data.error_code, ErrorCode::NotLeaderOrFollower.code());
     let hint = (data.current_leader.leader_id, data.current_leader.leader_epoch);
@@ -339,13 +344,13 @@ fn clients_learn_who_leads_now() {
     let mut request = fetch_request(&[(0, 0)]);
     request.topics[0].topic = "".into();
     request.topics[0].topic_id = id;
-    let response = broker.ask(V, &request);
+    let response = broker.request(V, &request);
     let data = partitions(&response)[0];
     assert_eq!(data.error_code, ErrorCode::NotLeaderOrFollower.code());
     assert_eq!((data.current_leader.leader_id, data.current_leader.leader_epoch), (2, 1));
     let named: Vec<_> = response.node_endpoints.iter().map(|node| node.node_id).collect();
     assert_eq!(named, [2]);
-    let response = broker.ask(13, &request);
+    let response = broker.request(13, &request);
     assert_eq!(partitions(&response)[0].current_leader.leader_id, -1, "too old for a hint");
 }
 
@@ -353,11 +358,11 @@ fn clients_learn_who_leads_now() {
 fn a_new_leader_reports_no_end_offset_until_its_high_watermark_catches_up() {
     let mut broker = leader(&[]);
     let request = produce_request(1, vec![(0, batch(&broker, &["a"], None))]);
-    broker.ask(BY_NAME, &request);
+    broker.request(BY_NAME, &request);
     broker.kill_and_restart();
     for (version, error) in [(7, ErrorCode::OffsetNotAvailable), (4, ErrorCode::LeaderNotAvailable)]
     {
-        let response = broker.ask(version, &latest(0));
+        let response = broker.request(version, &latest(0));
         assert_eq!(response.topics[0].partitions[0].error_code, error.code());
     }
     for replica in [2, 3] {
@@ -380,21 +385,21 @@ fn a_client_that_poses_as_a_replica_is_rejected_and_does_not_count() {
     let mut of_another_run = sound.clone();
     of_another_run.replica_state.replica_epoch += 1;
     for request in [without_incarnation, of_this_broker, of_another_run] {
-        let response = broker.ask(V, &request);
+        let response = broker.request(V, &request);
         let data = partitions(&response)[0];
         assert_eq!(data.error_code, ErrorCode::UnknownLeaderEpoch.code(), "{request:?}");
     }
     // Up to version 14 a fetch names its sender by an id alone.
     let mut old = FetchRequest { replica_id: 2, ..fetch_request(&[(0, 1)]) };
-    let response = broker.ask(BY_NAME, &old);
+    let response = broker.request(BY_NAME, &old);
     let code = partitions(&response)[0].error_code;
     assert_eq!(code, ErrorCode::NotLeaderOrFollower.code());
     old.topics[0].partitions[0].current_leader_epoch = 0;
-    let response = broker.ask(BY_NAME, &old);
+    let response = broker.request(BY_NAME, &old);
     assert_eq!(partitions(&response)[0].error_code, ErrorCode::UnknownLeaderEpoch.code());
-    assert_eq!(answer_to(&mut broker, producer), None);
-    broker.ask(V, &FetchRequest { max_wait_ms: 0, ..sound });
-    assert_eq!(answer_to(&mut broker, producer), Some((ErrorCode::None, 0)));
+    assert_eq!(response_to(&mut broker, producer), None);
+    broker.request(V, &FetchRequest { max_wait_ms: 0, ..sound });
+    assert_eq!(response_to(&mut broker, producer), Some((ErrorCode::None, 0)));
 }
 
 #[test]
@@ -441,7 +446,7 @@ pub(super) fn delete_before(offset: i64) -> DeleteRecordsRequest {
 
 /// The error code and the low watermark, if the client was answered.
 pub(super) fn deleted(broker: &mut Broker, client: ConnectionId) -> Option<(i16, i64)> {
-    let response = broker.answer_on::<DeleteRecordsRequest>(client, 2)?;
+    let response = broker.response_on::<DeleteRecordsRequest>(client, 2)?;
     let result = &response.topics[0].partitions[0];
     Some((result.error_code, result.low_watermark))
 }
@@ -449,15 +454,15 @@ pub(super) fn deleted(broker: &mut Broker, client: ConnectionId) -> Option<(i16,
 #[test]
 fn records_count_as_deleted_once_all_live_replicas_have_deleted_them() {
     let (mut broker, client) = deleting(&[]);
-    fetched(&mut broker, 2, Holds { log_start: 2, ..all(2) });
+    fetched(&mut broker, 2, FollowerPosition { log_start: 2, ..all(2) });
     assert_eq!(deleted(&mut broker, client), None, "broker 3 would serve them if it led");
     broker.command(Command::FenceBroker(BrokerId(3)));
     broker.tick();
     assert_eq!(deleted(&mut broker, client), Some((0, 2)));
     broker.command(Command::UnfenceBroker(BrokerId(3)));
-    pass(&mut broker, 3, &[2, 3], 2);
+    advance_time(&mut broker, 3, &[2, 3], 2);
     assert_eq!(in_sync(&broker), [1, 2], "broker 3 still has them");
-    fetched(&mut broker, 3, Holds { log_start: 2, ..all(2) });
+    fetched(&mut broker, 3, FollowerPosition { log_start: 2, ..all(2) });
     broker.tick();
     assert_eq!(in_sync(&broker), [1, 2, 3]);
 }
@@ -466,8 +471,8 @@ fn records_count_as_deleted_once_all_live_replicas_have_deleted_them() {
 fn a_deletion_waits_for_a_dead_replica_that_may_be_elected() {
     let (mut broker, client) = deleting(&[("min.insync.replicas", "3")]);
     broker.command(Command::FenceBroker(BrokerId(3)));
-    fetched(&mut broker, 2, Holds { log_start: 2, ..all(2) });
-    broker.pass(1_000);
+    fetched(&mut broker, 2, FollowerPosition { log_start: 2, ..all(2) });
+    broker.advance_time(1_000);
     assert_eq!(deleted(&mut broker, client), Some((ErrorCode::RequestTimedOut.code(), -1)));
 }
 
@@ -475,16 +480,16 @@ fn a_deletion_waits_for_a_dead_replica_that_may_be_elected() {
 fn a_session_keeps_an_idle_follower_in_sync_and_delivers_each_update_once() {
     let mut broker = leader(&[]);
     let first = FetchRequest { session_epoch: 0, max_wait_ms: 0, ..fetch(&broker, 2, all(0)) };
-    let session_id = broker.ask(V, &first).session_id;
+    let session_id = broker.request(V, &first).session_id;
     let mut next = FetchRequest { session_id, topics: Vec::new(), ..first };
     let mut news_after = |broker: &mut Broker, seconds| {
         let mut news = Vec::new();
         for _ in 0..seconds {
             next.session_epoch += 1;
-            let response = broker.ask(V, &next);
+            let response = broker.request(V, &next);
             assert_eq!((response.error_code, response.session_id), (0, session_id));
             news.extend(partitions(&response).into_iter().map(values));
-            pass(broker, 1, &[], 0);
+            advance_time(broker, 1, &[], 0);
         }
         news
     };
@@ -493,7 +498,7 @@ fn a_session_keeps_an_idle_follower_in_sync_and_delivers_each_update_once() {
     send_record(&mut broker, "a");
     assert_eq!(news_after(&mut broker, 12), [[(0, "a".to_owned())]]);
     assert_eq!(in_sync(&broker), [1], "broker 2 has not named the partition again");
-    let repeated = broker.ask(V, &next);
+    let repeated = broker.request(V, &next);
     assert_eq!(repeated.error_code, ErrorCode::InvalidFetchSessionEpoch.code());
 }
 
@@ -502,9 +507,9 @@ fn an_empty_follower_log_that_starts_beyond_the_leaders_end_does_not_count() {
     let mut broker = leader(&[]);
     let producer = send_record(&mut broker, "a");
     fetched(&mut broker, 3, all(1));
-    let data = fetched(&mut broker, 2, Holds { epoch: -1, ..all(5) });
+    let data = fetched(&mut broker, 2, FollowerPosition { epoch: -1, ..all(5) });
     assert_eq!(data.error_code, ErrorCode::OffsetOutOfRange.code());
-    assert_eq!(answer_to(&mut broker, producer), None);
+    assert_eq!(response_to(&mut broker, producer), None);
 }
 
 #[test]
@@ -521,7 +526,7 @@ fn a_follower_in_another_epoch_gets_an_epoch_error() {
     for (epoch, error) in [(-1, ErrorCode::FencedLeaderEpoch), (1, ErrorCode::UnknownLeaderEpoch)] {
         let mut request = fetch(&broker, 2, all(0));
         request.topics[0].partitions[0].current_leader_epoch = epoch;
-        let response = broker.ask(V, &request);
+        let response = broker.request(V, &request);
         assert_eq!(partitions(&response)[0].error_code, error.code(), "epoch {epoch}");
     }
 }
@@ -535,12 +540,12 @@ fn the_report_of_a_follower_in_another_epoch_does_not_count() {
     for epoch in [1, -1] {
         let mut request = FetchRequest { max_wait_ms: 0, ..fetch(&broker, 2, all(1)) };
         request.topics[0].partitions[0].current_leader_epoch = epoch;
-        broker.ask(V, &request);
+        broker.request(V, &request);
         assert_eq!(fetched(&mut broker, 3, all(1)).high_watermark, 0, "epoch {epoch}");
-        assert_eq!(answer_to(&mut broker, producer), None, "epoch {epoch}");
+        assert_eq!(response_to(&mut broker, producer), None, "epoch {epoch}");
     }
     fetched(&mut broker, 2, all(1));
-    assert_eq!(answer_to(&mut broker, producer), Some((ErrorCode::None, 0)));
+    assert_eq!(response_to(&mut broker, producer), Some((ErrorCode::None, 0)));
 }
 
 #[test]
@@ -548,8 +553,8 @@ fn a_consumer_whose_last_record_is_of_an_unknown_epoch_is_out_of_range() {
     let mut request = fetch_request(&[(0, 0)]);
     request.topics[0].partitions[0].last_fetched_epoch = 7;
     let mut broker = leader(&[]);
-    pass(&mut broker, 1, &[2, 3], 0);
-    let response = broker.ask(12, &request);
+    advance_time(&mut broker, 1, &[2, 3], 0);
+    let response = broker.request(12, &request);
     assert_eq!(partitions(&response)[0].error_code, ErrorCode::OffsetOutOfRange.code());
 }
 
@@ -567,10 +572,10 @@ fn errors_beyond_the_log(broker: &mut Broker) -> [i16; 4] {
     };
     let epoch_end = OffsetForLeaderEpochRequest { topics: vec![topic], ..Default::default() };
     [
-        partitions(&broker.ask(BY_NAME, &beyond))[0].error_code,
-        partitions(&broker.ask(12, &later))[0].error_code,
-        broker.ask(4, &epoch_end).topics[0].partitions[0].error_code,
-        broker.ask(2, &delete_before(5)).topics[0].partitions[0].error_code,
+        partitions(&broker.request(BY_NAME, &beyond))[0].error_code,
+        partitions(&broker.request(12, &later))[0].error_code,
+        broker.request(4, &epoch_end).topics[0].partitions[0].error_code,
+        broker.request(2, &delete_before(5)).topics[0].partitions[0].error_code,
     ]
 }
 
@@ -579,11 +584,11 @@ fn a_leader_that_may_be_replaced_returns_not_leader_instead_of_out_of_range() {
     let (wrong, ask_again) = (ErrorCode::OffsetOutOfRange.code(), ErrorCode::NotLeaderOrFollower);
     let sure = [wrong, wrong, ErrorCode::None.code(), wrong];
     let mut broker = leader(&[]);
-    pass(&mut broker, 1, &[2, 3], 0);
+    advance_time(&mut broker, 1, &[2, 3], 0);
     assert_eq!(errors_beyond_the_log(&mut broker), sure);
-    pass(&mut broker, 2, &[2], 0);
+    advance_time(&mut broker, 2, &[2], 0);
     assert_eq!(errors_beyond_the_log(&mut broker), [ask_again.code(); 4], "broker 3 may lead");
-    pass(&mut broker, 9, &[2], 0);
+    advance_time(&mut broker, 9, &[2], 0);
     assert_eq!(in_sync(&broker), [1, 2]);
     assert_eq!(errors_beyond_the_log(&mut broker), sure, "broker 3 cannot be elected");
 }

@@ -3,7 +3,7 @@
 use super::{batch, broker_with_topic, create, outcomes, produce_request};
 use crate::support::{Broker, produce};
 use headwater_log::{Disk, OpenMode, OperationKind};
-use headwater_node::Fact;
+use headwater_node::NodeEvent;
 use headwater_protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
@@ -29,7 +29,7 @@ fn produce_to(broker: &mut Broker, topic: &str) {
 
 /// The error with which the next produce is answered.
 fn produced(broker: &mut Broker) -> Option<ErrorCode> {
-    let response: ProduceResponse = broker.answer::<ProduceRequest>(9)?;
+    let response: ProduceResponse = broker.response::<ProduceRequest>(9)?;
     Some(outcomes(&response)[0].1)
 }
 
@@ -40,9 +40,9 @@ fn a_dropped_broker_frees_its_unsynced_partitions() {
     // One sync is in flight, and a produce waits for the next.
     produce_to(&mut broker, "t");
     produce_to(&mut broker, "t");
-    let folder = Arc::downgrade(&broker.node.folders()[0]);
+    let log_dir = Arc::downgrade(&broker.node.log_dirs()[0]);
     drop(broker);
-    assert!(folder.upgrade().is_none());
+    assert!(log_dir.upgrade().is_none());
 }
 
 #[test]
@@ -57,7 +57,7 @@ fn a_topic_deleted_during_a_sync_does_not_fail_its_log_directory() {
     broker.hold_disk(false);
     assert_eq!(produced(&mut broker), Some(ErrorCode::UnknownTopicOrPartition));
     assert_eq!(produced(&mut broker), Some(ErrorCode::None));
-    assert!(broker.node.folders()[0].failure().is_none());
+    assert!(broker.node.log_dirs()[0].failure().is_none());
     produce(&mut broker, "u", 0, 1);
     let left = names(&broker, "t-0");
     assert!(left.len() == 1 && left[0].ends_with("-delete"), "{left:?}");
@@ -75,7 +75,7 @@ fn a_sync_tolerates_the_missing_directory_of_a_deleted_topic() {
     broker.hold_disk(false);
     assert_eq!(produced(&mut broker), Some(ErrorCode::UnknownTopicOrPartition));
     assert_eq!(produced(&mut broker), Some(ErrorCode::None));
-    assert!(broker.node.folders()[0].failure().is_none());
+    assert!(broker.node.log_dirs()[0].failure().is_none());
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn a_failed_sync_also_fails_the_produces_that_wait_for_the_next_one() {
     broker.hold_disk(false);
     assert_eq!(produced(&mut broker), Some(ErrorCode::KafkaStorageError));
     assert_eq!(produced(&mut broker), Some(ErrorCode::KafkaStorageError));
-    assert!(broker.node.folders()[0].failure().is_some());
+    assert!(broker.node.log_dirs()[0].failure().is_some());
 }
 
 #[test]
@@ -186,16 +186,16 @@ fn retention_does_not_open_logs_that_were_never_written() {
 fn segments_that_retention_removes_are_reported() {
     let mut broker = broker_with_topic(&[("retention.ms", "1000")]);
     produce(&mut broker, "t", 0, 1);
-    broker.node.take_facts();
+    broker.node.take_events();
     assert!(broker.apply_retention().is_empty());
-    assert_eq!(broker.node.take_facts(), [], "nothing is old yet");
-    broker.pass(1_001);
+    assert_eq!(broker.node.take_events(), [], "nothing is old yet");
+    broker.advance_time(1_001);
     assert!(broker.apply_retention().is_empty());
-    let facts = broker.node.take_facts();
-    let [Fact::SegmentsRemoved { replica, count: 1, bytes }] = &facts[..] else {
-        panic!("{facts:?}")
+    let events = broker.node.take_events();
+    let [NodeEvent::SegmentsRemoved { replica, count: 1, bytes }] = &events[..] else {
+        panic!("{events:?}")
     };
-    assert!(&*replica.topic == "t" && *bytes > 0, "{facts:?}");
+    assert!(&*replica.topic == "t" && *bytes > 0, "{events:?}");
 }
 
 #[test]
@@ -217,14 +217,14 @@ fn the_largest_timestamp_is_not_returned_before_it_is_committed() {
         };
         broker.send(7, &request);
         // Longer than the request waits for a sync.
-        broker.pass(10_000);
-        broker.answer::<ListOffsetsRequest>(7).expect("an answer").topics[0].partitions[0].offset
+        broker.advance_time(10_000);
+        broker.response::<ListOffsetsRequest>(7).expect("an answer").topics[0].partitions[0].offset
     };
     broker.hold_disk(true);
     let mut request = produce_request(1, vec![(0, batch(&broker, &["a"], None))]);
     request.topic_data[0].name = "t".into();
     broker.send(9, &request);
-    assert!(broker.answer::<ProduceRequest>(9).is_some());
+    assert!(broker.response::<ProduceRequest>(9).is_some());
     assert_eq!(ask(&mut broker), -1);
     broker.hold_disk(false);
     assert_eq!(ask(&mut broker), 0);
@@ -236,7 +236,7 @@ fn a_deleted_topics_directory_stays_until_the_delete_delay_ends() {
     produce(&mut broker, "t", 0, 1);
     broker.delete_topic("t");
     let round = |broker: &mut Broker, ms: u64| {
-        broker.pass(ms);
+        broker.advance_time(ms);
         assert!(broker.apply_retention().is_empty());
         broker.node.remove_deleted().expect("removed");
         names(broker, "t-0").len()
@@ -251,7 +251,7 @@ fn only_responses_to_consumers_count_as_fetches() {
     let broker = broker_with_topic(&[]);
     let view = broker.node.view();
     let partition = view.partitions.values().next().expect("a partition");
-    partition.ends(LeaderEpoch::NONE, broker.now).expect("led here");
+    partition.offsets(LeaderEpoch::NONE, broker.now).expect("led here");
     partition.count_answered(7, false);
     partition.count_answered(0, true);
     let counters = partition.status().counters;
@@ -275,21 +275,23 @@ fn a_full_log_directory_and_its_recovery_are_each_reported_once() {
         produce_to(&mut broker, "t");
         assert_eq!(produced(&mut broker), Some(ErrorCode::KafkaStorageError));
     }
-    let facts = broker.node.take_facts();
-    let [Fact::FolderFull { folder, problem }] = &facts[..] else { panic!("{facts:?}") };
-    assert_eq!(folder, Path::new("/logs-0"));
+    let events = broker.node.take_events();
+    let [NodeEvent::FolderFull { folder: log_dir, problem }] = &events[..] else {
+        panic!("{events:?}")
+    };
+    assert_eq!(log_dir, Path::new("/logs-0"));
     assert!(problem.contains("t-0"), "{problem}");
 
     fill(&mut broker, false);
     // One successful append proves nothing, because it may have used the last free space.
     produce(&mut broker, "t", 0, 1);
-    assert!(broker.node.take_facts().is_empty());
-    broker.pass(10_000);
+    assert!(broker.node.take_events().is_empty());
+    broker.advance_time(10_000);
     produce(&mut broker, "t", 0, 2);
-    let room = Fact::FolderHasRoom { folder: "/logs-0".into() };
-    assert_eq!(broker.node.take_facts(), [room]);
+    let room = NodeEvent::FolderHasRoom { folder: "/logs-0".into() };
+    assert_eq!(broker.node.take_events(), [room]);
     produce(&mut broker, "t", 0, 1);
-    assert!(broker.node.take_facts().is_empty());
+    assert!(broker.node.take_events().is_empty());
 }
 
 #[test]

@@ -118,7 +118,7 @@ fn create_topic(broker: &mut Broker, topic: CreatableTopic) {
         timeout_ms: 1_000,
         ..CreateTopicsRequest::default()
     };
-    let response = broker.ask(5, &request);
+    let response = broker.request(5, &request);
     assert_eq!(response.topics[0].error_code, 0, "{response:?}");
 }
 
@@ -237,7 +237,7 @@ fn latest(partition_index: i32) -> ListOffsetsRequest {
 
 /// The error code and offset in the response to `latest`.
 fn end(broker: &mut Broker) -> Option<(i16, i64)> {
-    let response = broker.answer::<ListOffsetsRequest>(7)?;
+    let response = broker.response::<ListOffsetsRequest>(7)?;
     let one = &response.topics[0].partitions[0];
     Some((one.error_code, one.offset))
 }

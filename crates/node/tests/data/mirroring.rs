@@ -11,7 +11,7 @@ use headwater_metadata::command::{Command, NewTopic};
 use headwater_metadata::extension::{
     Extension, MirrorChange, MirrorSettings, MirrorState, SourceTopic,
 };
-use headwater_node::internal::{MirrorError, MirrorFetched, MirrorPosition};
+use headwater_node::internal::{MirrorError, MirrorFetchData, MirrorPosition};
 use headwater_node::{Outbox, Partition};
 use headwater_protocol::messages::delete_records::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
@@ -79,7 +79,7 @@ fn replicated() -> Broker {
     let mut broker = Broker::start();
     broker.register(BrokerId(2), vec![Uuid([200; 16])]);
     create_on(&mut broker, "t", &[ME.0, 2], &[("min.insync.replicas", "2")]);
-    partition(&broker).ends(LeaderEpoch::NONE, broker.now).expect("it leads");
+    partition(&broker).offsets(LeaderEpoch::NONE, broker.now).expect("it leads");
     create_mirror(&mut broker);
     let reverse = [(MirrorSettings::REVERSE.to_owned(), "true".to_owned())];
     change(&mut broker, MirrorChange::Alter(MirrorSettings(reverse.into())));
@@ -127,8 +127,8 @@ fn by(producer: i64, epoch: i16) -> BatchOptions {
     }
 }
 
-pub(super) fn answer(batches: &[Bytes]) -> MirrorFetched {
-    MirrorFetched {
+pub(super) fn answer(batches: &[Bytes]) -> MirrorFetchData {
+    MirrorFetchData {
         records: Bytes::from(batches.concat()),
         source_start: Offset(-1),
         source_end: EndOffset(-1),
@@ -137,15 +137,15 @@ pub(super) fn answer(batches: &[Bytes]) -> MirrorFetched {
 }
 
 /// Applies a response from the source, and returns the log end.
-pub(super) fn copy(broker: &mut Broker, fetched: MirrorFetched) -> Result<i64, MirrorError> {
+pub(super) fn copy(broker: &mut Broker, fetched: MirrorFetchData) -> Result<i64, MirrorError> {
     let (at, mut out) = (position(broker), Outbox::new());
     let outcome = partition(broker).append_mirrored(&at, fetched, broker.now, &mut out);
     out.deliver_to(broker);
-    broker.pass(0);
+    broker.advance_time(0);
     outcome.map(|next| next.log_end.0)
 }
 
-fn failure(broker: &mut Broker, fetched: MirrorFetched) -> String {
+fn failure(broker: &mut Broker, fetched: MirrorFetchData) -> String {
     match copy(broker, fetched) {
         Err(MirrorError::Failed(reason)) => reason,
         other => format!("no failure: {other:?}"),
@@ -153,7 +153,7 @@ fn failure(broker: &mut Broker, fetched: MirrorFetched) -> String {
 }
 
 fn stored(broker: &mut Broker, from: i64) -> Bytes {
-    let response = broker.ask(12, &fetch_request(&[(0, from)]));
+    let response = broker.request(12, &fetch_request(&[(0, from)]));
     partitions(&response)[0].records.clone().and_then(Records::into_memory).unwrap_or_default()
 }
 
@@ -168,7 +168,7 @@ fn outline(broker: &mut Broker) -> Vec<(i64, i64, i32, i32)> {
 
 fn write(broker: &mut Broker, producer: Option<(i64, i16, i32)>) -> (ErrorCode, i64) {
     let request = produce_request(-1, vec![(0, batch(broker, &["w"], producer))]);
-    let (_, error, offset) = outcomes(&broker.ask(9, &request))[0];
+    let (_, error, offset) = outcomes(&broker.request(9, &request))[0];
     (error, offset)
 }
 
@@ -230,9 +230,9 @@ fn a_newer_batch_waits_for_a_higher_leader_epoch() {
 fn placeholders_fill_the_gaps() {
     let mut broker = mirroring(&[]);
     assert_eq!(copy(&mut broker, answer(&[plain(2, 3, "a"), plain(6, 5, "b")])), Ok(7));
-    let behind = MirrorFetched { source_end: EndOffset(10), ..answer(&[]) };
+    let behind = MirrorFetchData { source_end: EndOffset(10), ..answer(&[]) };
     assert_eq!(copy(&mut broker, behind.clone()), Ok(7));
-    assert_eq!(copy(&mut broker, MirrorFetched { fills_gap: true, ..behind }), Ok(10));
+    assert_eq!(copy(&mut broker, MirrorFetchData { fills_gap: true, ..behind }), Ok(10));
     let expected = [(0, 1, 3, 0), (2, 2, 3, 1), (3, 5, 3, 0), (6, 6, 5, 1), (7, 9, 5, 0)];
     assert_eq!(outline(&mut broker), expected);
     let gaps = [3, 6, 7, 9].map(|from| partition(&broker).is_mirror_gap(EndOffset(from)));
@@ -270,7 +270,7 @@ fn each_old_message_becomes_one_batch() {
     let batches = [old_message(0, b'a'), plain(1, 4, "b"), old_message(2, b'c')];
     assert_eq!(copy(&mut broker, answer(&batches)), Ok(3));
     assert_eq!(outline(&mut broker), [(0, 0, -1, 1), (1, 1, 4, 1), (2, 2, 4, 1)]);
-    let response = broker.ask(12, &fetch_request(&[(0, 2)]));
+    let response = broker.request(12, &fetch_request(&[(0, 2)]));
     assert_eq!(values(partitions(&response)[0]), [(2, "c".to_owned())]);
     let last = ReceivedBatches::parse_fetched(stored(&mut broker, 2)).batches[0].header().unwrap();
     assert_eq!(last.attributes.timestamp_type(), TimestampType::LogAppendTime);
@@ -280,8 +280,10 @@ fn each_old_message_becomes_one_batch() {
 #[test]
 fn the_copy_follows_the_start_of_the_source_until_records_expire_unread() {
     let mut broker = mirroring(&[]);
-    let starting =
-        |start, batches: &[Bytes]| MirrorFetched { source_start: Offset(start), ..answer(batches) };
+    let starting = |start, batches: &[Bytes]| MirrorFetchData {
+        source_start: Offset(start),
+        ..answer(batches)
+    };
     assert_eq!(copy(&mut broker, starting(11, &[])), Ok(11));
     assert_eq!(copy(&mut broker, starting(11, &[plain(10, 3, "abcd")])), Ok(14));
     let at = position(&mut broker);
@@ -297,13 +299,13 @@ fn the_copy_follows_the_start_of_the_source_until_records_expire_unread() {
 fn a_copy_that_may_have_missed_tombstones_fails() {
     let mut broker = mirroring(&[("cleanup.policy", "compact"), ("delete.retention.ms", "100000")]);
     assert_eq!(copy(&mut broker, answer(&[plain(0, 3, "a")])), Ok(1));
-    broker.pass(90_000);
-    let complete = MirrorFetched { source_end: EndOffset(3), ..answer(&[plain(2, 3, "b")]) };
+    broker.advance_time(90_000);
+    let complete = MirrorFetchData { source_end: EndOffset(3), ..answer(&[plain(2, 3, "b")]) };
     assert_eq!(copy(&mut broker, complete), Ok(3));
-    broker.pass(90_000);
+    broker.advance_time(90_000);
     assert_eq!(copy(&mut broker, answer(&[plain(4, 3, "c")])), Ok(5));
     change(&mut broker, MirrorChange::RaiseEpochs(vec![(ID, LeaderEpoch(250))]));
-    broker.pass(20_000);
+    broker.advance_time(20_000);
     assert_eq!(copy(&mut broker, answer(&[plain(5, 3, "d")])), Ok(6), "nothing is missing");
     let reason = failure(&mut broker, answer(&[plain(7, 3, "e")]));
     assert!(reason.contains("may have missed tombstones"), "{reason}");
@@ -319,7 +321,7 @@ fn a_follower_that_is_ahead_of_the_leader_must_truncate() {
             FetchRequest { max_wait_ms: 0, ..leader::fetch(&broker, 2, leader::all(5)) };
         let asked = &mut request.topics[0].partitions[0];
         (asked.current_leader_epoch, asked.last_fetched_epoch) = (leader_epoch.0, epoch);
-        let response = broker.ask(18, &request);
+        let response = broker.request(18, &request);
         let diverging = &partitions(&response)[0].diverging_epoch;
         assert_eq!((diverging.epoch, diverging.end_offset), (3, 2));
     }
@@ -329,7 +331,7 @@ fn a_follower_that_is_ahead_of_the_leader_must_truncate() {
 fn consumers_see_only_the_epochs_of_the_source() {
     let mut broker = mirroring(&[]);
     let end = |broker: &mut Broker| {
-        let response = broker.ask(7, &latest(0));
+        let response = broker.request(7, &latest(0));
         let found = &response.topics[0].partitions[0];
         (found.offset, found.leader_epoch)
     };
@@ -344,12 +346,12 @@ fn consumers_see_only_the_epochs_of_the_source() {
     let topic =
         OffsetForLeaderTopic { topic: "t".into(), partitions: vec![asked], ..Default::default() };
     let request = OffsetForLeaderEpochRequest { topics: vec![topic], ..Default::default() };
-    let response = broker.ask(4, &request);
+    let response = broker.request(4, &request);
     let found = &response.topics[0].partitions[0];
     assert_eq!((found.leader_epoch, found.end_offset), (7, 2));
 }
 
-fn open_transaction() -> MirrorFetched {
+fn open_transaction() -> MirrorFetchData {
     let options = BatchOptions { transactional: true, ..by(9, 4) };
     answer(&[plain(0, 3, "a"), built(1, 3, "b", options)])
 }
@@ -366,7 +368,7 @@ fn clients_can_neither_delete_records_nor_write_markers() {
     let partitions = vec![DeleteRecordsPartition { offset: 1, ..Default::default() }];
     let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions, ..Default::default() }];
     let request = DeleteRecordsRequest { topics, timeout_ms: 1_000, ..Default::default() };
-    let response = broker.ask(2, &request);
+    let response = broker.request(2, &request);
     assert_eq!(response.topics[0].partitions[0].error_code, ErrorCode::PolicyViolation.code());
     assert_eq!(marker(&mut broker, (9, 4), 1, 0), ErrorCode::PolicyViolation);
     assert_eq!(position(&mut broker), before);
@@ -390,7 +392,7 @@ fn a_forced_stop_aborts_open_transactions_once() {
 fn a_forced_stop_aborts_transactions_even_below_min_insync_replicas() {
     let mut broker = replicated();
     copy(&mut broker, open_transaction()).unwrap();
-    leader::pass(&mut broker, 60, &[], 0);
+    leader::advance_time(&mut broker, 60, &[], 0);
     assert_eq!((leader::in_sync(&broker), partition(&broker).min_in_sync()), (vec![ME.0], 2));
     force_stop(&mut broker);
     broker.tick();
@@ -403,7 +405,7 @@ fn a_local_producer_with_a_colliding_id_can_write_but_source_retries_are_dedupli
     let mut broker = Broker::start();
     let init = |broker: &mut Broker| {
         let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
-        broker.ask(4, &request).producer_id
+        broker.request(4, &request).producer_id
     };
     let early = init(&mut broker);
     create_mirror(&mut broker);

@@ -1,7 +1,7 @@
 //! Consumers read from a replica in their rack.
 
 use super::discarding::{send, set_in_sync};
-use super::follower::{LEADER, follower_with, placed, quiet, records};
+use super::follower::{LEADER, empty_response, follower_with, leader_batch, records};
 use super::leader::{all, fetch, fetched, leader_with, send_record};
 use super::{fetch_request, partitions, values};
 use crate::support::Broker;
@@ -20,7 +20,7 @@ pub(super) fn request(rack: &str, offset: i64) -> FetchRequest {
 
 /// The error code, the preferred replica and the number of records.
 fn read(broker: &mut Broker, rack: &str, offset: i64) -> (i16, i32, usize) {
-    let response = broker.ask(12, &request(rack, offset));
+    let response = broker.request(12, &request(rack, offset));
     let data = partitions(&response)[0];
     (data.error_code, data.preferred_read_replica, values(data).len())
 }
@@ -32,7 +32,7 @@ fn a_leader_redirects_a_consumer_to_an_in_sync_follower_in_its_rack() {
     let follower = broker.connect();
     broker.send_on(follower, 18, &fetch(&broker, 2, all(1)));
     fetched(&mut broker, 3, all(1));
-    let told = broker.answer_on::<FetchRequest>(follower, 18).expect("its consumers wait");
+    let told = broker.response_on::<FetchRequest>(follower, 18).expect("its consumers wait");
     assert_eq!(partitions(&told)[0].high_watermark, 1);
     assert_eq!(read(&mut broker, "rack-3", 0), (0, 3, 0));
     assert_eq!(read(&mut broker, "rack-3", 2), (ErrorCode::OffsetOutOfRange.code(), -1, 0));
@@ -48,17 +48,17 @@ fn a_leader_redirects_a_consumer_to_an_in_sync_follower_in_its_rack() {
 #[test]
 fn a_follower_serves_committed_records_while_it_is_in_sync() {
     let mut broker = follower_with(Vec::new(), &[]);
-    let data = records(placed(&broker, "a", 0, 0), 0);
+    let data = records(leader_batch(&broker, "a", 0, 0), 0);
     send(&mut broker, data);
     broker.send(12, &request("rack-1", 0));
-    assert!(broker.answer::<FetchRequest>(12).is_none(), "the record is not committed");
-    send(&mut broker, PartitionData { high_watermark: 1, ..quiet() });
-    let response = broker.answer::<FetchRequest>(12).expect("now it is");
+    assert!(broker.response::<FetchRequest>(12).is_none(), "the record is not committed");
+    send(&mut broker, PartitionData { high_watermark: 1, ..empty_response() });
+    let response = broker.response::<FetchRequest>(12).expect("now it is");
     assert_eq!(values(partitions(&response)[0]), [(0, "a".to_owned())]);
     let sent_back = (ErrorCode::NotLeaderOrFollower.code(), -1, 0);
     assert_eq!(read(&mut broker, "rack-1", 2), sent_back);
     assert_eq!(read(&mut broker, "", 0), (0, -1, 1), "it needs neither a selector nor a rack");
-    let of_old_client = broker.ask(10, &request("", 0));
+    let of_old_client = broker.request(10, &request("", 0));
     assert_eq!(partitions(&of_old_client)[0].error_code, sent_back.0);
     set_in_sync(&mut broker, &[LEADER]);
     assert_eq!(read(&mut broker, "rack-1", 0), sent_back);

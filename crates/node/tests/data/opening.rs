@@ -6,7 +6,7 @@ use super::{
 };
 use crate::support::{Broker, produce};
 use headwater_log::{Disk, OpenMode, OperationKind};
-use headwater_node::Fact;
+use headwater_node::NodeEvent;
 use headwater_protocol::messages::fetch::FetchRequest;
 use headwater_protocol::messages::produce::ProduceRequest;
 use headwater_types::ErrorCode;
@@ -33,9 +33,9 @@ fn requests_for_a_log_that_is_being_opened_wait_for_one_opening() {
     broker.send(7, &latest(0));
     broker.send(7, &latest(0));
     assert_eq!(broker.tasks_held(), 1);
-    assert!(broker.answer::<FetchRequest>(12).is_none());
+    assert!(broker.response::<FetchRequest>(12).is_none());
     broker.do_one_task();
-    let fetched = broker.answer::<FetchRequest>(12).expect("opened");
+    let fetched = broker.response::<FetchRequest>(12).expect("opened");
     assert_eq!(values(partitions(&fetched)[0]).len(), 3);
     assert_eq!(end(&mut broker), Some((0, 3)));
     assert_eq!(end(&mut broker), Some((0, 3)));
@@ -52,7 +52,7 @@ fn requests_for_other_partitions_go_on() {
     let third = broker.connect();
     let mut request = produce_request(-1, vec![(0, batch(&broker, &["a"], None))]);
     request.topic_data[0].name = "new".into();
-    let response = broker.ask_on(third, 9, &request);
+    let response = broker.request_on(third, 9, &request);
     assert_eq!(outcomes(&response), [(0, ErrorCode::None, 0)], "a new topic has no files to open");
     broker.do_one_task();
     assert_eq!(end(&mut broker), Some((0, 3)), "though the other one is not open yet");
@@ -72,9 +72,9 @@ fn pipelined_produces_are_not_overtaken() {
     broker.send(9, &second);
     assert_eq!(broker.waiting_frames(), 1, "it does not overtake the first");
     broker.hold_tasks(false);
-    let response = broker.answer::<ProduceRequest>(9).expect("opened and synced");
+    let response = broker.response::<ProduceRequest>(9).expect("opened and synced");
     assert_eq!(outcomes(&response), [(0, ErrorCode::None, 3), (1, ErrorCode::None, 3)]);
-    let response = broker.answer::<ProduceRequest>(9).expect("synced");
+    let response = broker.response::<ProduceRequest>(9).expect("synced");
     assert_eq!(outcomes(&response), [(1, ErrorCode::None, 4)]);
 }
 
@@ -92,14 +92,14 @@ fn a_produce_with_acks_0_also_waits_for_the_log_to_open() {
 fn a_request_that_waits_too_long_for_its_log_gets_a_retriable_error() {
     let mut broker = killed();
     broker.send(9, &produce_request(-1, vec![(0, batch(&broker, &["a"], None))]));
-    broker.pass(TOO_LONG_MS - 1);
-    assert!(broker.answer::<ProduceRequest>(9).is_none());
-    broker.pass(1);
-    let response = broker.answer::<ProduceRequest>(9).expect("told");
+    broker.advance_time(TOO_LONG_MS - 1);
+    assert!(broker.response::<ProduceRequest>(9).is_none());
+    broker.advance_time(1);
+    let response = broker.response::<ProduceRequest>(9).expect("told");
     assert_eq!(outcomes(&response), [(0, ErrorCode::NotLeaderOrFollower, -1)]);
     broker.send(12, &fetch_request(&[(0, 0)]));
-    broker.pass(TOO_LONG_MS);
-    let fetched = broker.answer::<FetchRequest>(12).expect("told");
+    broker.advance_time(TOO_LONG_MS);
+    let fetched = broker.response::<FetchRequest>(12).expect("told");
     assert_eq!(partitions(&fetched)[0].error_code, ErrorCode::NotLeaderOrFollower.code());
     broker.hold_tasks(false);
     broker.send(7, &latest(0));
@@ -136,11 +136,13 @@ fn a_client_that_disconnects_while_it_waits_leaves_no_parked_request() {
 #[test]
 fn a_log_recovery_is_reported() {
     let mut broker = killed();
-    assert!(broker.node.take_facts().is_empty());
+    assert!(broker.node.take_events().is_empty());
     broker.hold_tasks(false);
     broker.send(7, &latest(0));
-    let facts = broker.node.take_facts();
-    let [Fact::LogRecovered { replica, recovered }] = &facts[..] else { panic!("{facts:?}") };
+    let events = broker.node.take_events();
+    let [NodeEvent::LogRecovered { replica, recovered }] = &events[..] else {
+        panic!("{events:?}")
+    };
     assert_eq!((&*replica.topic, replica.partition.0), ("t", 0));
     assert!(recovered.walked_bytes > 0);
     assert_eq!(recovered.cut_bytes, 0);
@@ -154,7 +156,7 @@ fn a_clean_stop_needs_no_recovery() {
     broker.kill_and_restart();
     broker.send(7, &latest(0));
     assert_eq!(end(&mut broker), Some((0, 3)));
-    assert!(broker.node.take_facts().is_empty());
+    assert!(broker.node.take_events().is_empty());
 }
 
 #[test]
@@ -166,8 +168,8 @@ fn a_log_that_cannot_be_opened_is_reported() {
     broker.hold_tasks(false);
     broker.send(7, &latest(0));
     assert_eq!(end(&mut broker), Some((ErrorCode::KafkaStorageError.code(), -1)));
-    let facts = broker.node.take_facts();
-    assert!(matches!(&facts[..], [Fact::LogUnusable { .. }]), "{facts:?}");
+    let events = broker.node.take_events();
+    assert!(matches!(&events[..], [NodeEvent::LogUnusable { .. }]), "{events:?}");
 }
 
 #[test]
@@ -181,15 +183,15 @@ fn damage_is_reported_once() {
     file.write_at(&[&[9]], 16).expect("written");
     broker.kill_and_restart();
     broker.send(12, &fetch_request(&[(0, 0)]));
-    let fetched = broker.answer::<FetchRequest>(12).expect("told at once");
+    let fetched = broker.response::<FetchRequest>(12).expect("told at once");
     assert_eq!(partitions(&fetched)[0].error_code, ErrorCode::CorruptMessage.code());
     broker.send(12, &fetch_request(&[(0, 0)]));
-    let facts = broker.node.take_facts();
-    let told = facts.iter().filter_map(|fact| match fact {
-        Fact::LogDamaged { replica, damage } => Some((&*replica.topic, damage.offset.0)),
+    let events = broker.node.take_events();
+    let told = events.iter().filter_map(|event| match event {
+        NodeEvent::LogDamaged { replica, damage } => Some((&*replica.topic, damage.offset.0)),
         _ => None,
     });
-    assert_eq!(told.collect::<Vec<_>>(), [("t", 0)], "{facts:?}");
+    assert_eq!(told.collect::<Vec<_>>(), [("t", 0)], "{events:?}");
 }
 
 #[test]
@@ -216,8 +218,8 @@ fn opening_a_log_is_retried_after_the_disk_was_full() {
     broker.hold_tasks(false);
     broker.send(7, &latest(0));
     assert_eq!(end(&mut broker), Some((ErrorCode::NotLeaderOrFollower.code(), -1)));
-    let facts = broker.node.take_facts();
-    assert!(matches!(&facts[..], [Fact::FolderFull { .. }]), "{facts:?}");
+    let events = broker.node.take_events();
+    assert!(matches!(&events[..], [NodeEvent::FolderFull { .. }]), "{events:?}");
     broker.disk.plan_failures(|plan| plan.by_kind.clear());
     broker.send(7, &latest(0));
     assert_eq!(end(&mut broker), Some((0, 3)));

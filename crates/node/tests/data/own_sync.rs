@@ -21,7 +21,7 @@ fn written(broker: &mut Broker, partitions: &[i32]) {
     let batches = partitions.iter().map(|&index| (index, batch(broker, &["a", "b", "c"], None)));
     let request = produce_request(1, batches.collect());
     broker.send(9, &request);
-    assert!(broker.answer::<ProduceRequest>(9).is_some(), "answered at append");
+    assert!(broker.response::<ProduceRequest>(9).is_some(), "answered at append");
 }
 
 fn offsets_request(timestamp: i64, partitions: &[i32], timeout_ms: i32) -> ListOffsetsRequest {
@@ -47,7 +47,7 @@ fn offsets_request(timestamp: i64, partitions: &[i32], timeout_ms: i32) -> ListO
 
 /// Error and offset of each partition in the next response, if it is ready.
 fn offsets(broker: &mut Broker, version: i16) -> Option<Vec<(ErrorCode, i64)>> {
-    let response = broker.answer::<ListOffsetsRequest>(version)?;
+    let response = broker.response::<ListOffsetsRequest>(version)?;
     let partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);
     let outcome = |code| ErrorCode::from_code(code).expect("a known code");
     Some(partitions.map(|one| (outcome(one.error_code), one.offset)).collect())
@@ -103,9 +103,9 @@ fn the_wait_for_a_hanging_disk_times_out() {
         broker.hold_disk(true);
         written(&mut broker, &[0]);
         broker.send(version, &offsets_request(LATEST, &[0], timeout_ms));
-        broker.pass(wait_ms - 1);
+        broker.advance_time(wait_ms - 1);
         assert_eq!(offsets(&mut broker, version), None);
-        broker.pass(1);
+        broker.advance_time(1);
         let found = offsets(&mut broker, version).expect("what there is");
         assert_eq!(found, [(ErrorCode::None, 0)]);
         assert_eq!(broker.worker.parked_count(), 0);
@@ -168,9 +168,9 @@ fn records_can_be_deleted_right_after_a_produce_with_acks_1() {
             ..DeleteRecordsRequest::default()
         };
         broker.send(2, &request);
-        assert!(broker.answer::<DeleteRecordsRequest>(2).is_none(), "not committed yet");
+        assert!(broker.response::<DeleteRecordsRequest>(2).is_none(), "not committed yet");
         broker.hold_disk(false);
-        let response = broker.answer::<DeleteRecordsRequest>(2).expect("synced");
+        let response = broker.response::<DeleteRecordsRequest>(2).expect("synced");
         let result = &response.topics[0].partitions[0];
         assert_eq!(result.error_code, 0);
         assert_eq!(result.low_watermark, if offset == -1 { 3 } else { offset });

@@ -1,6 +1,6 @@
 //! `log.unread.cache.bytes`: which replicas are evicted from the page cache, and when.
 
-use super::follower::{answer, follower_with, placed, records, take};
+use super::follower::{follower_with, leader_batch, records, respond, take};
 use super::{batch, create, fetch_request, outcomes, partitions, produce_request};
 use crate::support::{Broker, Options};
 use headwater_node::internal::PeerConnection;
@@ -27,12 +27,12 @@ fn value() -> String {
 /// Appends a chunk, and returns the MiB that were evicted so far.
 fn append(broker: &mut Broker, partition: i32) -> u64 {
     let request = produce_request(1, vec![(partition, batch(broker, &[&value()], None))]);
-    assert_eq!(outcomes(&broker.ask(9, &request))[0].1, ErrorCode::None);
+    assert_eq!(outcomes(&broker.request(9, &request))[0].1, ErrorCode::None);
     broker.node.evicted_bytes() / MIB
 }
 
 fn consume(broker: &mut Broker, partition: i32) {
-    let response = broker.ask(12, &fetch_request(&[(partition, 0)]));
+    let response = broker.request(12, &fetch_request(&[(partition, 0)]));
     let records = partitions(&response)[0].records.as_ref().expect("records");
     assert!(records.length() > 4 << 20);
 }
@@ -56,9 +56,9 @@ fn a_consumer_keeps_its_replica_cached_for_a_day() {
     assert_eq!(append(&mut broker, 0), 0);
     consume(&mut broker, 0);
     assert_eq!(append(&mut broker, 1), 0, "the oldest chunk has got a consumer");
-    broker.pass(24 * 3_600_000);
+    broker.advance_time(24 * 3_600_000);
     assert_eq!(append(&mut broker, 0), 0, "its chunks do not count");
-    broker.pass(3_600_000);
+    broker.advance_time(3_600_000);
     assert_eq!(append(&mut broker, 0), 4);
 }
 
@@ -77,8 +77,8 @@ fn a_follower_evicts_unless_its_topic_is_compacted() {
     for (policy, evicted) in [("delete", 4 * MIB), ("compact", 0)] {
         let mut broker = follower_with(settings("0"), &[("cleanup.policy", policy)]);
         let ask = take(&mut broker, PeerConnection::Records);
-        let data = records(placed(&broker, &value(), 0, 0), 0);
-        answer(&mut broker, &ask, data);
+        let data = records(leader_batch(&broker, &value(), 0, 0), 0);
+        respond(&mut broker, &ask, data);
         assert_eq!(broker.node.evicted_bytes(), evicted, "{policy}");
     }
 }

@@ -33,12 +33,12 @@ fn offsets_are_given_in_order_by_partition() {
         |broker: &_| vec![(0, batch(broker, &["a", "b"], None)), (1, batch(broker, &["c"], None))];
     let first = produce_request(-1, records(&broker));
     assert_eq!(
-        outcomes(&broker.ask(V, &first)),
+        outcomes(&broker.request(V, &first)),
         [(0, ErrorCode::None, 0), (1, ErrorCode::None, 0)]
     );
     let second = produce_request(1, records(&broker));
     assert_eq!(
-        outcomes(&broker.ask(V, &second)),
+        outcomes(&broker.request(V, &second)),
         [(0, ErrorCode::None, 2), (1, ErrorCode::None, 1)]
     );
 }
@@ -58,7 +58,7 @@ fn one_bad_partition_does_not_spoil_the_others() {
         ],
     );
     assert_eq!(
-        outcomes(&broker.ask(V, &request)),
+        outcomes(&broker.request(V, &request)),
         [
             (0, ErrorCode::CorruptMessage, -1),
             (1, ErrorCode::None, 0),
@@ -78,7 +78,7 @@ fn a_request_needs_exactly_one_batch_per_partition() {
         (one.slice(..20), ErrorCode::InvalidRecord),
     ] {
         let request = produce_request(-1, vec![(0, Records::in_memory(records))]);
-        assert_eq!(outcomes(&broker.ask(V, &request)), [(0, expected, -1)]);
+        assert_eq!(outcomes(&broker.request(V, &request)), [(0, expected, -1)]);
     }
 }
 
@@ -91,14 +91,14 @@ fn a_request_that_names_a_partition_twice_is_rejected_as_a_whole() {
     };
     let refused = |index| (index, ErrorCode::InvalidRequest, -1);
     let request = named(&broker, &[0, 1, 0]);
-    assert_eq!(outcomes(&broker.ask(V, &request)), [0, 1, 0].map(refused));
+    assert_eq!(outcomes(&broker.request(V, &request)), [0, 1, 0].map(refused));
 
     let mut request = named(&broker, &[0]);
     let again = request.topic_data[0].clone();
     request.topic_data.push(again);
-    assert_eq!(outcomes(&broker.ask(V, &request)), [refused(0)], "in two lists");
+    assert_eq!(outcomes(&broker.request(V, &request)), [refused(0)], "in two lists");
     request.topic_data[1].partition_data[0].index = 1;
-    let response = broker.ask(V, &request);
+    let response = broker.request(V, &request);
     assert_eq!(outcomes(&response), [(0, ErrorCode::None, 0)], "nothing was appended before");
     assert_eq!(response.responses[1].partition_responses[0].error_code, 0, "another partition");
 }
@@ -116,11 +116,11 @@ fn a_request_decompresses_a_bounded_number_of_bytes() {
     let all = (0..4).map(|index| (index, half.clone())).collect();
     let (taken, refused) = (ErrorCode::None, ErrorCode::RequestTimedOut);
     assert_eq!(
-        outcomes(&broker.ask(V, &produce_request(1, all))),
+        outcomes(&broker.request(V, &produce_request(1, all))),
         [(0, taken, 0), (1, taken, 0), (2, refused, -1), (3, refused, -1)]
     );
     let again = produce_request(1, vec![(2, half.clone()), (3, half)]);
-    assert_eq!(outcomes(&broker.ask(V, &again)), [(2, taken, 0), (3, taken, 0)]);
+    assert_eq!(outcomes(&broker.request(V, &again)), [(2, taken, 0), (3, taken, 0)]);
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn a_response_has_a_bounded_number_of_record_errors() {
     let mut broker = broker_with_topic(&[("cleanup.policy", "compact")]);
     let without_keys = batch(&broker, &["a"; 600], None);
     let request = produce_request(1, vec![(0, without_keys.clone()), (1, without_keys)]);
-    let response = broker.ask(V, &request);
+    let response = broker.request(V, &request);
     assert_eq!(
         outcomes(&response),
         [(0, ErrorCode::InvalidRecord, -1), (1, ErrorCode::InvalidRecord, -1)]
@@ -142,11 +142,11 @@ fn a_response_has_a_bounded_number_of_record_errors() {
 fn an_invalid_acks_value_is_rejected() {
     let mut broker = broker_with_topic(&[]);
     let request = produce_request(2, vec![(0, batch(&broker, &["a"], None))]);
-    assert_eq!(outcomes(&broker.ask(V, &request)), [(0, ErrorCode::InvalidRequiredAcks, -1)]);
+    assert_eq!(outcomes(&broker.request(V, &request)), [(0, ErrorCode::InvalidRequiredAcks, -1)]);
     let mut request = produce_request(2, vec![(0, batch(&broker, &["a"], None))]);
     request.topic_data[0].name = "unknown".into();
     let unknown = [(0, ErrorCode::UnknownTopicOrPartition, -1)];
-    assert_eq!(outcomes(&broker.ask(V, &request)), unknown, "that comes first");
+    assert_eq!(outcomes(&broker.request(V, &request)), unknown, "that comes first");
 }
 
 #[test]
@@ -154,8 +154,8 @@ fn acks_0_is_never_answered_and_closes_the_connection_on_an_error() {
     let mut broker = broker_with_topic(&[]);
     let request = produce_request(0, vec![(0, batch(&broker, &["a"], None))]);
     broker.send(V, &request);
-    assert!(broker.answer::<ProduceRequest>(V).is_none());
-    let read = broker.ask(4, &fetch_request(&[(0, 0)]));
+    assert!(broker.response::<ProduceRequest>(V).is_none());
+    let read = broker.request(4, &fetch_request(&[(0, 0)]));
     assert_eq!(values(partitions(&read)[0]), [(0, "a".to_owned())], "but it was appended");
 
     let request = produce_request(0, vec![(9, batch(&broker, &["a"], None))]);
@@ -168,18 +168,18 @@ fn acks_all_waits_for_the_sync_and_acks_1_does_not() {
     broker.hold_disk(true);
     let all = produce_request(-1, vec![(0, batch(&broker, &["a"], None))]);
     broker.send(V, &all);
-    assert!(broker.answer::<ProduceRequest>(V).is_none(), "nothing is on stable storage");
+    assert!(broker.response::<ProduceRequest>(V).is_none(), "nothing is on stable storage");
     broker.hold_disk(false);
-    let response = broker.answer::<ProduceRequest>(V).expect("synced by now");
+    let response = broker.response::<ProduceRequest>(V).expect("synced by now");
     assert_eq!(outcomes(&response), [(0, ErrorCode::None, 0)]);
 
     broker.hold_disk(true);
     let leader = produce_request(1, vec![(0, batch(&broker, &["b"], None))]);
-    assert_eq!(outcomes(&broker.ask(V, &leader)), [(0, ErrorCode::None, 1)]);
-    let read = broker.ask(4, &fetch_request(&[(0, 0)]));
+    assert_eq!(outcomes(&broker.request(V, &leader)), [(0, ErrorCode::None, 1)]);
+    let read = broker.request(4, &fetch_request(&[(0, 0)]));
     assert_eq!(values(partitions(&read)[0]), [(0, "a".to_owned())], "b is not committed");
     broker.hold_disk(false);
-    let read = broker.ask(4, &fetch_request(&[(0, 1)]));
+    let read = broker.request(4, &fetch_request(&[(0, 1)]));
     assert_eq!(values(partitions(&read)[0]), [(1, "b".to_owned())], "but synced all the same");
 }
 
@@ -192,11 +192,11 @@ fn a_producer_that_waits_for_one_sync_after_the_other_is_reported() {
             for _ in 0..in_flight {
                 broker.send(V, &produce_request(-1, vec![(0, batch(&broker, &["a"], None))]));
             }
-            broker.pass(100);
+            broker.advance_time(100);
             broker.hold_disk(false);
-            while broker.answer::<ProduceRequest>(V).is_some() {}
+            while broker.response::<ProduceRequest>(V).is_some() {}
         }
-        let told = broker.ask(2, &DescribeLogDirsRequest::default()).unknown_tagged_fields;
+        let told = broker.request(2, &DescribeLogDirsRequest::default()).unknown_tagged_fields;
         let waits = WaitingProducer::find_all(&told).into_iter().map(|one| one.wait_us);
         assert_eq!(waits.collect::<Vec<_>>(), named);
     }
@@ -207,7 +207,7 @@ fn with_durability_replicated_nothing_waits_for_the_disk() {
     let mut broker = broker_with_topic(&[("durability", "replicated")]);
     broker.hold_disk(true);
     let all = produce_request(-1, vec![(0, batch(&broker, &["a"], None))]);
-    assert_eq!(outcomes(&broker.ask(V, &all)), [(0, ErrorCode::None, 0)]);
+    assert_eq!(outcomes(&broker.request(V, &all)), [(0, ErrorCode::None, 0)]);
 }
 
 #[test]
@@ -215,7 +215,7 @@ fn switching_a_topic_to_fsync_syncs_its_latest_records_at_once() {
     let mut broker = broker_with_topic(&[("durability", "replicated")]);
     broker.hold_disk(true);
     let all = produce_request(-1, vec![(0, batch(&broker, &["a"], None))]);
-    assert_eq!(outcomes(&broker.ask(V, &all)), [(0, ErrorCode::None, 0)]);
+    assert_eq!(outcomes(&broker.request(V, &all)), [(0, ErrorCode::None, 0)]);
     assert!(!broker.finish_one_sync(), "none was asked for");
     let value = Some("fsync".to_owned());
     let change = ConfigChange { name: "durability".to_owned(), op: ConfigOp::Set, value };
@@ -233,10 +233,10 @@ fn the_timeout_is_for_other_replicas_and_not_for_the_leaders_own_sync() {
         broker.hold_disk(true);
         let records = vec![(0, batch(&broker, &["a"], None))];
         broker.send(V, &ProduceRequest { timeout_ms, ..produce_request(-1, records) });
-        broker.pass(60_000);
-        assert!(broker.answer::<ProduceRequest>(V).is_none(), "a retry would double the record");
+        broker.advance_time(60_000);
+        assert!(broker.response::<ProduceRequest>(V).is_none(), "a retry would double the record");
         broker.hold_disk(false);
-        let response = broker.answer::<ProduceRequest>(V).expect("synced by now");
+        let response = broker.response::<ProduceRequest>(V).expect("synced by now");
         assert_eq!(outcomes(&response), [(0, ErrorCode::None, 0)]);
     }
 }
@@ -252,13 +252,17 @@ fn a_replica_that_takes_too_long_times_the_request_out_and_the_records_stay() {
     };
     let led = (0..2).find(is_led_here).expect("each broker leads one");
     broker.send(V, &produce_request(-1, vec![(led, batch(&broker, &["a"], None))]));
-    broker.pass(999);
-    assert!(broker.answer::<ProduceRequest>(V).is_none());
-    broker.pass(1);
-    let response = broker.answer::<ProduceRequest>(V).expect("its deadline has passed");
+    broker.advance_time(999);
+    assert!(broker.response::<ProduceRequest>(V).is_none());
+    broker.advance_time(1);
+    let response = broker.response::<ProduceRequest>(V).expect("its deadline has passed");
     assert_eq!(outcomes(&response), [(led, ErrorCode::RequestTimedOut, -1)]);
     let next = produce_request(1, vec![(led, batch(&broker, &["b"], None))]);
-    assert_eq!(outcomes(&broker.ask(V, &next)), [(led, ErrorCode::None, 1)], "behind the first");
+    assert_eq!(
+        outcomes(&broker.request(V, &next)),
+        [(led, ErrorCode::None, 1)],
+        "behind the first"
+    );
 }
 
 #[test]
@@ -272,10 +276,10 @@ fn a_replica_that_joins_after_the_timeout_is_not_waited_for() {
     set_in_sync(&mut broker, led, &[1]);
     broker.hold_disk(true);
     broker.send(V, &produce_request(-1, vec![(led.0, batch(&broker, &["a"], None))]));
-    broker.pass(1_000);
-    assert!(broker.answer::<ProduceRequest>(V).is_none(), "the leader still syncs");
+    broker.advance_time(1_000);
+    assert!(broker.response::<ProduceRequest>(V).is_none(), "the leader still syncs");
     set_in_sync(&mut broker, led, &[1, 2]);
-    let response = broker.answer::<ProduceRequest>(V).expect("its deadline has passed");
+    let response = broker.response::<ProduceRequest>(V).expect("its deadline has passed");
     assert_eq!(outcomes(&response), [(led.0, ErrorCode::RequestTimedOut, -1)]);
 }
 
@@ -321,7 +325,7 @@ fn a_batch_whose_length_or_format_is_impossible_is_corrupt() {
         (with(16, &[1]), ErrorCode::InvalidRecord),
     ] {
         let request = produce_request(-1, vec![(0, Records::in_memory(records.clone()))]);
-        assert_eq!(outcomes(&broker.ask(V, &request)), [(0, expected, -1)], "{records:?}");
+        assert_eq!(outcomes(&broker.request(V, &request)), [(0, expected, -1)], "{records:?}");
     }
 }
 
@@ -329,7 +333,7 @@ fn a_batch_whose_length_or_format_is_impossible_is_corrupt() {
 fn min_insync_replicas_is_capped_at_the_replication_factor() {
     let mut broker = broker_with_topic(&[("min.insync.replicas", "3")]);
     let request = produce_request(-1, vec![(0, batch(&broker, &["a"], None))]);
-    assert_eq!(outcomes(&broker.ask(V, &request)), [(0, ErrorCode::None, 0)]);
+    assert_eq!(outcomes(&broker.request(V, &request)), [(0, ErrorCode::None, 0)]);
 }
 
 #[test]
@@ -343,8 +347,8 @@ fn zstd_needs_version_7() {
     packed[17..CRC_START].copy_from_slice(&crc.to_be_bytes());
     let request = produce_request(-1, vec![(0, Records::in_memory(packed.freeze()))]);
     let refused = [(0, ErrorCode::UnsupportedCompressionType, -1)];
-    assert_eq!(outcomes(&broker.ask(6, &request)), refused);
-    assert_eq!(outcomes(&broker.ask(7, &request)), [(0, ErrorCode::None, 0)]);
+    assert_eq!(outcomes(&broker.request(6, &request)), refused);
+    assert_eq!(outcomes(&broker.request(7, &request)), [(0, ErrorCode::None, 0)]);
 }
 
 #[test]
@@ -352,11 +356,11 @@ fn a_failed_sync_is_reported_and_takes_the_log_directory_offline() {
     let mut broker = broker_with_topic(&[]);
     broker.fail_syncs(true);
     let first = produce_request(-1, vec![(0, batch(&broker, &["a"], None))]);
-    assert_eq!(outcomes(&broker.ask(V, &first)), [(0, ErrorCode::KafkaStorageError, -1)]);
+    assert_eq!(outcomes(&broker.request(V, &first)), [(0, ErrorCode::KafkaStorageError, -1)]);
     broker.fail_syncs(false);
     let later = produce_request(-1, vec![(1, batch(&broker, &["b"], None))]);
     assert_eq!(
-        outcomes(&broker.ask(V, &later)),
+        outcomes(&broker.request(V, &later)),
         [(1, ErrorCode::KafkaStorageError, -1)],
         "nothing in that folder is trusted again"
     );
@@ -365,7 +369,7 @@ fn a_failed_sync_is_reported_and_takes_the_log_directory_offline() {
 #[test]
 fn duplicates_get_their_original_offset_and_sequence_gaps_are_rejected() {
     let mut broker = broker_with_topic(&[]);
-    let id = broker.ask(
+    let id = broker.request(
         4,
         &InitProducerIdRequest {
             transactional_id: None,
@@ -377,7 +381,7 @@ fn duplicates_get_their_original_offset_and_sequence_gaps_are_rejected() {
     assert_eq!(id.error_code, 0);
     let mut produce = |sequence: i32, values: &[&str]| {
         let records = batch(&broker, values, Some((id.producer_id, id.producer_epoch, sequence)));
-        outcomes(&broker.ask(V, &produce_request(-1, vec![(0, records)])))[0]
+        outcomes(&broker.request(V, &produce_request(-1, vec![(0, records)])))[0]
     };
     assert_eq!(produce(0, &["a", "b"]), (0, ErrorCode::None, 0));
     assert_eq!(produce(2, &["c"]), (0, ErrorCode::None, 2));
@@ -395,7 +399,7 @@ fn producer_ids_are_never_given_twice() {
         producer_epoch: -1,
         ..InitProducerIdRequest::default()
     };
-    let mut ids: Vec<_> = (0..2_500).map(|_| broker.ask(4, &request).producer_id).collect();
+    let mut ids: Vec<_> = (0..2_500).map(|_| broker.request(4, &request).producer_id).collect();
     ids.sort_unstable();
     ids.dedup();
     assert_eq!(ids.len(), 2_500, "over several blocks");
@@ -407,7 +411,7 @@ fn writes_to_internal_topics_are_rejected() {
     create(&mut broker, "__consumer_offsets", 1, &[]);
     let mut request = produce_request(-1, vec![(0, batch(&broker, &["a"], None))]);
     request.topic_data[0].name = "__consumer_offsets".into();
-    assert_eq!(outcomes(&broker.ask(V, &request)), [(0, ErrorCode::InvalidTopicException, -1)]);
+    assert_eq!(outcomes(&broker.request(V, &request)), [(0, ErrorCode::InvalidTopicException, -1)]);
 }
 
 #[test]
@@ -421,7 +425,7 @@ fn a_transactional_batch_without_a_transactional_id_fails_the_whole_request() {
     let transactional = Records::in_memory(builder.finish().unwrap().into_bytes());
     let request = produce_request(-1, vec![(0, batch(&broker, &["a"], None)), (1, transactional)]);
     let refused = ErrorCode::TransactionalIdAuthorizationFailed;
-    assert_eq!(outcomes(&broker.ask(V, &request)), [(0, refused, -1), (1, refused, -1)]);
+    assert_eq!(outcomes(&broker.request(V, &request)), [(0, refused, -1), (1, refused, -1)]);
 }
 
 #[test]
@@ -431,12 +435,12 @@ fn from_version_13_on_topics_go_by_id() {
     let mut request = produce_request(-1, vec![(0, batch(&broker, &["a"], None))]);
     request.topic_data[0].name = "".into();
     request.topic_data[0].topic_id = topic_id;
-    let response = broker.ask(13, &request);
+    let response = broker.request(13, &request);
     assert_eq!(outcomes(&response), [(0, ErrorCode::None, 0)]);
     assert_eq!(response.responses[0].topic_id, topic_id);
 
     request.topic_data[0].topic_id.0[0] ^= 1;
-    assert_eq!(outcomes(&broker.ask(13, &request)), [(0, ErrorCode::UnknownTopicId, -1)]);
+    assert_eq!(outcomes(&broker.request(13, &request)), [(0, ErrorCode::UnknownTopicId, -1)]);
 }
 
 #[test]
@@ -445,6 +449,6 @@ fn a_waiting_producer_gets_an_error_if_its_topic_is_deleted() {
     broker.hold_disk(true);
     broker.send(V, &produce_request(-1, vec![(0, batch(&broker, &["a"], None))]));
     broker.delete_topic("t");
-    let response = broker.answer::<ProduceRequest>(V).expect("woken");
+    let response = broker.response::<ProduceRequest>(V).expect("woken");
     assert_eq!(outcomes(&response), [(0, ErrorCode::UnknownTopicOrPartition, -1)]);
 }

@@ -45,7 +45,7 @@ pub(super) fn set(broker: &mut Broker, entity: Entity<'_>, key: &str, value: Opt
     let request =
         AlterClientQuotasRequest { entries: vec![entry(entity, key, value)], ..Default::default() };
     let admin = broker.connect();
-    assert_eq!(broker.ask_on(admin, 0, &request).entries[0].error_code, 0);
+    assert_eq!(broker.request_on(admin, 0, &request).entries[0].error_code, 0);
 }
 
 fn limited(key: &str, limit: f64) -> Broker {
@@ -75,7 +75,7 @@ fn assert_rate(
             let amount = if is_read(broker, *id) { step(broker, *id) } else { 0.0 };
             *sum += if ms >= 20_000 { amount } else { 0.0 };
         }
-        broker.pass(10);
+        broker.advance_time(10);
     }
     let shares = used.map(|(_, sum)| sum / 60.0 / limit);
     assert!((shares.iter().sum::<f64>() - 1.0).abs() < 0.05, "{shares:?}");
@@ -91,7 +91,7 @@ fn producers_share_their_quota_evenly_with_any_acks() {
         let request = produce(broker, acks, 10_000);
         let shares = assert_rate(broker, QuotaKey::Produce, 50_000.0, |broker, id| {
             broker.send_on(id, 9, &request);
-            assert_eq!(broker.answer_on::<ProduceRequest>(id, 9).is_some(), acks != 0);
+            assert_eq!(broker.response_on::<ProduceRequest>(id, 9).is_some(), acks != 0);
             10_000.0
         });
         assert!(shares.iter().all(|share| *share > 0.3), "{shares:?}");
@@ -101,9 +101,9 @@ fn producers_share_their_quota_evenly_with_any_acks() {
 #[test]
 fn consumers_share_their_quota_evenly() {
     let broker = &mut limited("consumer_byte_rate", 50_000.0);
-    broker.ask(9, &produce(broker, -1, 10_000));
+    broker.request(9, &produce(broker, -1, 10_000));
     let shares = assert_rate(broker, QuotaKey::Fetch, 50_000.0, |broker, id| {
-        let response = broker.ask_on(id, 12, &fetch_request(&[(0, 0)]));
+        let response = broker.request_on(id, 12, &fetch_request(&[(0, 0)]));
         assert_eq!(response.responses.is_empty(), response.throttle_time_ms > 0);
         partitions(&response)
             .iter()
@@ -117,34 +117,34 @@ fn consumers_share_their_quota_evenly() {
 #[test]
 fn a_throttled_fetch_keeps_its_session_but_creates_no_new_one() {
     let broker = &mut limited("consumer_byte_rate", 100.0);
-    broker.ask(9, &produce(broker, -1, 2_000));
+    broker.request(9, &produce(broker, -1, 2_000));
     let fetch = |session_id, session_epoch| FetchRequest {
         session_id,
         session_epoch,
         ..fetch_request(&[(0, 0)])
     };
-    let id = broker.ask(12, &fetch(0, 0)).session_id;
-    let throttled = broker.ask(12, &fetch(id, 1));
+    let id = broker.request(12, &fetch(0, 0)).session_id;
+    let throttled = broker.request(12, &fetch(id, 1));
     assert_eq!((throttled.session_id, throttled.responses.len()), (id, 0));
     let other = broker.connect();
-    let new = broker.ask_on(other, 12, &fetch(0, 0));
+    let new = broker.request_on(other, 12, &fetch(0, 0));
     assert_eq!((new.session_id, new.throttle_time_ms), (0, throttled.throttle_time_ms));
-    broker.pass(throttled.throttle_time_ms as u64);
-    assert_eq!(partitions(&broker.ask(12, &fetch(id, 2))).len(), 1);
+    broker.advance_time(throttled.throttle_time_ms as u64);
+    assert_eq!(partitions(&broker.request(12, &fetch(id, 2))).len(), 1);
 }
 
 #[test]
 fn request_time_is_limited_but_not_for_brokers_or_without_acks() {
     let broker = &mut limited("request_percentage", 10.0);
     assert_rate(broker, QuotaKey::Request, 10.0, |broker, id| {
-        broker.ask_on(id, 12, &MetadataRequest::default());
+        broker.request_on(id, 12, &MetadataRequest::default());
         broker.worker.charge_time(id, Duration::from_millis(10), broker.now);
         1.0
     });
     let [slow, silent, follower] = [0; 3].map(|_| broker.connect());
-    broker.ask_on(slow, 12, &MetadataRequest::default());
+    broker.request_on(slow, 12, &MetadataRequest::default());
     broker.worker.charge_time(slow, Duration::from_secs(60), broker.now);
-    assert_eq!(broker.ask(12, &MetadataRequest::default()).throttle_time_ms, 1_000);
+    assert_eq!(broker.request(12, &MetadataRequest::default()).throttle_time_ms, 1_000);
     broker.send_on(silent, 9, &produce(broker, 0, 1));
     broker.send_on(follower, 12, &FetchRequest { replica_id: 2, ..fetch_request(&[(0, 0)]) });
     assert!(is_read(broker, silent) && is_read(broker, follower));
@@ -175,7 +175,7 @@ fn mutations_are_limited_to_their_quota() {
             timeout_ms: 1_000,
             ..Default::default()
         };
-        let added = i32::from(broker.ask_on(id, 3, &request).results[0].error_code == 0);
+        let added = i32::from(broker.request_on(id, 3, &request).results[0].error_code == 0);
         count += added;
         added.into()
     });
@@ -191,7 +191,7 @@ fn a_mutation_above_the_quota_is_rejected_unless_the_client_is_old() {
         (5, "b", 1, (0, 5_000)),
     ] {
         let id = broker.connect();
-        let response = broker.ask_on(id, version, &create(name.into(), partitions));
+        let response = broker.request_on(id, version, &create(name.into(), partitions));
         assert_eq!((response.topics[0].error_code, response.throttle_time_ms), expected);
     }
     let delete = DeleteTopicsRequest {
@@ -199,9 +199,9 @@ fn a_mutation_above_the_quota_is_rejected_unless_the_client_is_old() {
         timeout_ms: 1_000,
         ..Default::default()
     };
-    assert_eq!(broker.ask(5, &delete).responses[0].error_code, 89);
-    broker.pass(5_000);
-    assert_eq!(broker.ask(5, &delete).responses[0].error_code, 0);
+    assert_eq!(broker.request(5, &delete).responses[0].error_code, 89);
+    broker.advance_time(5_000);
+    assert_eq!(broker.request(5, &delete).responses[0].error_code, 0);
 }
 
 #[test]
@@ -222,19 +222,19 @@ fn each_address_connects_at_its_own_rate() {
 fn a_delay_is_bounded_and_a_change_reaches_open_connections() {
     let broker = &mut limited(PRODUCE, 1.0);
     let (request, other) = (produce(broker, -1, 10_000), broker.connect());
-    assert_eq!(broker.ask(9, &request).throttle_time_ms, 300_000);
-    broker.ask_on(other, 9, &request);
+    assert_eq!(broker.request(9, &request).throttle_time_ms, 300_000);
+    broker.request_on(other, 9, &request);
     broker.disconnect(other);
     assert_eq!(broker.worker.parked_count(), 1);
     set(broker, &[("user", Some("ANONYMOUS"))], PRODUCE, Some(1e6));
     broker.send(9, &request);
-    broker.pass(299_999);
+    broker.advance_time(299_999);
     assert_eq!(broker.waiting_frames(), 1);
-    broker.pass(1);
-    assert_eq!(broker.answer::<ProduceRequest>(9).expect("it was read").throttle_time_ms, 0);
+    broker.advance_time(1);
+    assert_eq!(broker.response::<ProduceRequest>(9).expect("it was read").throttle_time_ms, 0);
     set(broker, &[("user", Some("ANONYMOUS"))], PRODUCE, None);
     set(broker, EACH_USER, PRODUCE, None);
-    assert_eq!(broker.ask(9, &request).throttle_time_ms, 0);
+    assert_eq!(broker.request(9, &request).throttle_time_ms, 0);
     assert!(!broker.worker.has_quotas());
 }
 
@@ -264,7 +264,7 @@ fn each_entity_has_its_own_outcome_and_filters_find_it() {
         assert!(broker.image.quotas().is_empty());
         let entries = cases.map(|(entity, key, value, _)| entry(entity, key, Some(value))).into();
         let response = broker
-            .ask(1, &AlterClientQuotasRequest { entries, validate_only, ..Default::default() });
+            .request(1, &AlterClientQuotasRequest { entries, validate_only, ..Default::default() });
         let codes: Vec<_> = response.entries.iter().map(|one| one.error_code).collect();
         assert_eq!(codes, cases.map(|(.., code)| code));
     }
@@ -286,6 +286,10 @@ fn each_entity_has_its_own_outcome_and_filters_find_it() {
             strict,
             ..Default::default()
         };
-        assert_eq!(broker.ask(0, &request).entries.expect("a list").len(), expected, "{request:?}");
+        assert_eq!(
+            broker.request(0, &request).entries.expect("a list").len(),
+            expected,
+            "{request:?}"
+        );
     }
 }

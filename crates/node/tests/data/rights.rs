@@ -22,7 +22,7 @@ fn broker() -> Broker {
 }
 
 /// The error and the number of records.
-fn got(response: &FetchResponse) -> (i16, usize) {
+fn error_and_count(response: &FetchResponse) -> (i16, usize) {
     let data = partitions(response)[0];
     (data.error_code, values(data).len())
 }
@@ -57,12 +57,12 @@ fn no_log_is_opened_for_a_sender_without_permission() {
         ..Default::default()
     };
     let errors = [
-        outcomes(&broker.ask_on(alice, 9, &write))[0].1.code(),
-        got(&broker.ask_on(alice, 12, &fetch_request(&[(0, 0)]))).0,
-        broker.ask_on(alice, 7, &latest(0)).topics[0].partitions[0].error_code,
-        broker.ask_on(alice, 2, &delete).topics[0].partitions[0].error_code,
-        broker.ask_on(alice, 0, &producers).topics[0].partitions[0].error_code,
-        broker.ask_on(alice, 4, &epochs).topics[0].partitions[0].error_code,
+        outcomes(&broker.request_on(alice, 9, &write))[0].1.code(),
+        error_and_count(&broker.request_on(alice, 12, &fetch_request(&[(0, 0)]))).0,
+        broker.request_on(alice, 7, &latest(0)).topics[0].partitions[0].error_code,
+        broker.request_on(alice, 2, &delete).topics[0].partitions[0].error_code,
+        broker.request_on(alice, 0, &producers).topics[0].partitions[0].error_code,
+        broker.request_on(alice, 4, &epochs).topics[0].partitions[0].error_code,
     ];
     assert_eq!((errors, broker.tasks_held()), ([DENIED; 6], 0));
     assert_eq!(broker.node.denied_accesses().total(), 6, "each request is audited once");
@@ -72,7 +72,7 @@ fn no_log_is_opened_for_a_sender_without_permission() {
     broker.send_on(alice, 9, &write);
     broker.revoke_all(ALICE);
     broker.do_one_task();
-    let response = broker.answer_on::<ProduceRequest>(alice, 9).expect("opened");
+    let response = broker.response_on::<ProduceRequest>(alice, 9).expect("opened");
     assert_eq!(outcomes(&response)[0].1.code(), DENIED);
 }
 
@@ -84,25 +84,25 @@ fn a_change_applies_to_a_waiting_fetch_and_to_its_session() {
     broker.send_on(alice, 12, &FetchRequest { session_epoch: 0, ..fetch_request(&[(0, 1)]) });
     broker.revoke_all(ALICE);
     produce(&mut broker, "t", 0, 1);
-    let first = broker.answer_on::<FetchRequest>(alice, 12).expect("woken");
-    assert_eq!(got(&first), (DENIED, 0));
+    let first = broker.response_on::<FetchRequest>(alice, 12).expect("woken");
+    assert_eq!(error_and_count(&first), (DENIED, 0));
     let next = |session_epoch| FetchRequest {
         session_id: first.session_id,
         session_epoch,
         ..fetch_request(&[])
     };
-    assert_eq!(got(&broker.ask_on(alice, 12, &next(1))), (DENIED, 0));
+    assert_eq!(error_and_count(&broker.request_on(alice, 12, &next(1))), (DENIED, 0));
 
     // Another principal can neither use the session nor end it.
     let bob = broker.connect_as("User:bob");
     assert_eq!(
-        broker.ask_on(bob, 12, &next(2)).error_code,
+        broker.request_on(bob, 12, &next(2)).error_code,
         ErrorCode::FetchSessionIdNotFound.code()
     );
-    broker.ask_on(bob, 12, &next(-1));
+    broker.request_on(bob, 12, &next(-1));
 
     broker.grant(ALICE, Operation::Read, TOPIC);
-    assert_eq!(got(&broker.ask_on(alice, 12, &next(2))), (0, 1));
+    assert_eq!(error_and_count(&broker.request_on(alice, 12, &next(2))), (0, 1));
 }
 
 #[test]
@@ -112,11 +112,11 @@ fn a_follower_needs_cluster_action_also_while_it_waits() {
     send_record(&mut broker, "a");
     broker.grant("User:node", Operation::Read, TOPIC);
     let first = FetchRequest { session_epoch: 0, ..fetch(&broker, 2, all(0)) };
-    assert_eq!(got(&broker.ask_on(follower, 18, &first)), (DENIED, 0));
+    assert_eq!(error_and_count(&broker.request_on(follower, 18, &first)), (DENIED, 0));
     broker.revoke_all("User:node");
     broker.grant("User:node", Operation::ClusterAction, Resource::CLUSTER);
-    let response = broker.ask_on(follower, 18, &first);
-    assert_eq!(got(&response), (0, 1));
+    let response = broker.request_on(follower, 18, &first);
+    assert_eq!(error_and_count(&response), (0, 1));
 
     let next = FetchRequest {
         session_id: response.session_id,
@@ -124,10 +124,10 @@ fn a_follower_needs_cluster_action_also_while_it_waits() {
         ..fetch(&broker, 2, all(1))
     };
     broker.send_on(follower, 18, &next);
-    assert!(broker.answer_on::<FetchRequest>(follower, 18).is_none());
+    assert!(broker.response_on::<FetchRequest>(follower, 18).is_none());
     broker.revoke_all("User:node");
     send_record(&mut broker, "b");
-    let response = broker.answer_on::<FetchRequest>(follower, 18).expect("woken");
+    let response = broker.response_on::<FetchRequest>(follower, 18).expect("woken");
     assert_eq!(
         (response.error_code, response.responses.len()),
         (ErrorCode::FetchSessionIdNotFound.code(), 0)

@@ -4,7 +4,7 @@ use super::produce::set_in_sync;
 use super::{batch, broker_with_topic, create_replicated, outcomes, produce_request};
 use crate::support::{Broker, ME, produce};
 use headwater_metadata::command::Command;
-use headwater_node::{Partition, PartitionError, Promise};
+use headwater_node::{Partition, PartitionError, PendingAppend};
 use headwater_protocol::messages::describe_cluster::DescribeClusterRequest;
 use headwater_protocol::messages::elect_leaders::{ElectLeadersRequest, TopicPartitions};
 use headwater_protocol::messages::metadata::MetadataRequest;
@@ -56,16 +56,27 @@ fn a_pending_append_is_committed_only_if_its_own_records_are() {
     let mut broker = broker_with_topic(&[]);
     produce(&mut broker, "t", 0, 3);
     let partition = partition(&broker);
-    let promise = Promise { last: Offset(2), epoch: LeaderEpoch(0) };
-    assert!(partition.is_kept(promise).expect("led here"));
+    let pending_append = PendingAppend { last: Offset(2), epoch: LeaderEpoch(0) };
+    assert!(partition.is_append_committed(pending_append).expect("led here"));
     broker.command(Command::FenceBroker(ME));
-    assert!(matches!(partition.is_kept(promise), Err(PartitionError::NotLeader)));
+    assert!(matches!(
+        partition.is_append_committed(pending_append),
+        Err(PartitionError::NotLeader)
+    ));
     broker.command(Command::UnfenceBroker(ME));
-    assert!(partition.is_kept(promise).expect("led again, and the records are there"));
-    for lost in
-        [Promise { epoch: LeaderEpoch(1), ..promise }, Promise { last: Offset(3), ..promise }]
-    {
-        assert!(matches!(partition.is_kept(lost), Err(PartitionError::NotLeader)), "{lost:?}");
+    assert!(
+        partition
+            .is_append_committed(pending_append)
+            .expect("led again, and the records are there")
+    );
+    for lost in [
+        PendingAppend { epoch: LeaderEpoch(1), ..pending_append },
+        PendingAppend { last: Offset(3), ..pending_append },
+    ] {
+        assert!(
+            matches!(partition.is_append_committed(lost), Err(PartitionError::NotLeader)),
+            "{lost:?}"
+        );
     }
 }
 
@@ -76,9 +87,9 @@ fn a_producer_that_is_woken_too_early_goes_on_waiting() {
     broker.send(9, &produce_request(-1, vec![(0, batch(&broker, &["a"], None))]));
     // This broker leads again before the request resumes, and the record is not synced yet.
     broker.commands_at_once(&[Command::FenceBroker(ME), Command::UnfenceBroker(ME)]);
-    assert!(broker.answer::<ProduceRequest>(9).is_none());
+    assert!(broker.response::<ProduceRequest>(9).is_none());
     broker.hold_disk(false);
-    let response = broker.answer::<ProduceRequest>(9).expect("the record is committed");
+    let response = broker.response::<ProduceRequest>(9).expect("the record is committed");
     assert_eq!(outcomes(&response), [(0, ErrorCode::None, 0)]);
 }
 
@@ -100,10 +111,10 @@ fn a_broker_that_has_returned_leads_again_where_it_is_the_first_replica() {
     let lost = before.iter().position(|leader| *leader == 1).expect("one of them");
     let lost = PartitionIndex(i32::try_from(lost).expect("0 or 1"));
     set_in_sync(&mut broker, lost, &[2, 1]);
-    broker.pass(299_999);
+    broker.advance_time(299_999);
     broker.tick();
     assert_eq!(leaders(&broker), [2, 2]);
-    broker.pass(1);
+    broker.advance_time(1);
     broker.tick();
     assert_eq!(leaders(&broker), before);
 
@@ -119,9 +130,9 @@ fn a_broker_that_has_returned_leads_again_where_it_is_the_first_replica() {
         timeout_ms: 1_000,
         ..ElectLeadersRequest::default()
     };
-    let answer = broker.ask(2, &request);
+    let response = broker.request(2, &request);
     assert_eq!(leaders(&broker), before);
-    let told = answer.replica_election_results[0].partition_result.iter();
+    let told = response.replica_election_results[0].partition_result.iter();
     let codes: Vec<_> = told.map(|one| (one.partition_id, one.error_code)).collect();
     let expected = |index: i32| match index == lost.0 {
         true => ErrorCode::None.code(),
@@ -135,7 +146,7 @@ fn metadata_names_a_controller_that_it_lists() {
     let mut broker = Broker::start();
     broker.register(BrokerId(2), vec![Uuid([200; 16])]);
     let told = |broker: &mut Broker| {
-        let response = broker.ask(12, &MetadataRequest::default());
+        let response = broker.request(12, &MetadataRequest::default());
         let listed: Vec<_> = response.brokers.iter().map(|one| one.node_id).collect();
         (response.controller_id, listed)
     };
@@ -144,7 +155,7 @@ fn metadata_names_a_controller_that_it_lists() {
     assert_eq!(told(&mut broker), (2, vec![2]));
     broker.command(Command::FenceBroker(BrokerId(2)));
     assert_eq!(told(&mut broker), (ME.0, vec![ME.0]), "librdkafka would never connect again");
-    let described = broker.ask(1, &DescribeClusterRequest::default());
+    let described = broker.request(1, &DescribeClusterRequest::default());
     assert_eq!((described.controller_id, described.brokers.len()), (-1, 0));
 }
 
@@ -154,7 +165,7 @@ fn a_partition_whose_lock_is_held_does_not_delay_the_metadata_of_others() {
     let held = super::follower::partition(&broker);
     super::create_on(&mut broker, "u", &[ME.0, 2, 3], &[]);
     let (view, now, any) = (broker.node.view(), broker.now, headwater_types::LeaderEpoch::NONE);
-    let led = || view.partitions.values().filter(|one| one.ends(any, now).is_ok()).count();
+    let led = || view.partitions.values().filter(|one| one.offsets(any, now).is_ok()).count();
     held.with_log(any, now, |_| broker.command(Command::FenceBroker(ME))).expect("it leads");
     assert_eq!(led(), 1);
     broker.tick();

@@ -20,7 +20,7 @@ const TWO: Option<&[u8]> = Some(b"\0\0\0\0\x02b");
 
 fn validating(configs: &[(&str, &str)]) -> Broker {
     let broker = broker_with_topic(&[&[(VALUES, "true")], configs].concat());
-    broker.node.known_schemas().use_registry();
+    broker.node.schema_cache().use_registry();
     broker
 }
 
@@ -47,15 +47,15 @@ fn request(values: &[Option<&[u8]>]) -> ProduceRequest {
 }
 
 fn lookup(broker: &Broker) -> Option<Lookup> {
-    broker.node.known_schemas().next_lookup()
+    broker.node.schema_cache().next_lookup()
 }
 
 /// Answers all lookups, and returns their number.
-fn answer(broker: &mut Broker, registry: impl Fn(SchemaId) -> Option<bool>) -> usize {
+fn complete_lookups(broker: &mut Broker, registry: impl Fn(SchemaId) -> Option<bool>) -> usize {
     let mut count = 0;
     while let Some(lookup) = lookup(broker) {
-        let answer = registry(lookup.question.schema);
-        broker.registry_answers(lookup, answer);
+        let response = registry(lookup.query.schema);
+        broker.complete_lookup(lookup, response);
         count += 1;
     }
     count
@@ -66,7 +66,7 @@ fn only_one(schema: SchemaId) -> Option<bool> {
 }
 
 fn response(broker: &mut Broker) -> ProduceResponse {
-    broker.answer::<ProduceRequest>(V).expect("an answer")
+    broker.response::<ProduceRequest>(V).expect("an answer")
 }
 
 fn code(broker: &mut Broker) -> ErrorCode {
@@ -76,14 +76,14 @@ fn code(broker: &mut Broker) -> ErrorCode {
 /// Produces with a registry that has only the id 1.
 fn produce(broker: &mut Broker, request: &ProduceRequest) -> ProduceResponse {
     broker.send(V, request);
-    answer(broker, only_one);
+    complete_lookups(broker, only_one);
     response(broker)
 }
 
 fn stored(broker: &mut Broker) -> usize {
     let mut request = fetch_request(&[(0, 0)]);
     request.min_bytes = 0;
-    values(partitions(&broker.ask(12, &request))[0]).len()
+    values(partitions(&broker.request(12, &request))[0]).len()
 }
 
 fn rejected(broker: &Broker) -> Vec<(RejectionReason, u64)> {
@@ -95,11 +95,11 @@ fn a_registered_id_waits_once_and_later_requests_keep_their_order() {
     let mut broker = validating(&[]);
     broker.send(V, &request(&[ONE, None, ONE]));
     broker.send(V, &request(&[None]));
-    assert!(broker.answer::<ProduceRequest>(V).is_none());
-    assert_eq!(answer(&mut broker, only_one), 1);
+    assert!(broker.response::<ProduceRequest>(V).is_none());
+    assert_eq!(complete_lookups(&mut broker, only_one), 1);
     assert_eq!(outcomes(&response(&mut broker)), [(0, ErrorCode::None, 0)]);
     assert_eq!(outcomes(&response(&mut broker)), [(0, ErrorCode::None, 3)]);
-    assert_eq!(outcomes(&broker.ask(V, &request(&[ONE]))), [(0, ErrorCode::None, 4)]);
+    assert_eq!(outcomes(&broker.request(V, &request(&[ONE]))), [(0, ErrorCode::None, 4)]);
     assert!(lookup(&broker).is_none());
 }
 
@@ -133,7 +133,7 @@ fn a_batch_with_a_bad_record_is_rejected_whole_and_the_response_lists_the_record
     assert_eq!(due(&broker)[0].unlogged, 24);
     produce(&mut broker, &request(&[TWO]));
     assert!(due(&broker).is_empty());
-    broker.pass(60_000);
+    broker.advance_time(60_000);
     assert_eq!(due(&broker)[0].unlogged, 1);
 }
 
@@ -151,9 +151,9 @@ fn keys_have_their_own_subject_and_the_topics_other_rules_still_hold() {
         let record = NewRecord { key, value: ONE, timestamp, ..NewRecord::default() };
         broker.send(V, &produce_request(-1, vec![(0, records(&[record], None))]));
         while let Some(lookup) = lookup(&broker) {
-            let id = if lookup.question.subjects.part == "key" { 2 } else { 1 };
-            let is_registered = lookup.question.schema == SchemaId::Id(id);
-            broker.registry_answers(lookup, Some(is_registered));
+            let id = if lookup.query.subjects.part == "key" { 2 } else { 1 };
+            let is_registered = lookup.query.schema == SchemaId::Id(id);
+            broker.complete_lookup(lookup, Some(is_registered));
         }
         assert_eq!(code(&mut broker), expected, "{key:?}");
     }
@@ -167,10 +167,10 @@ fn an_id_passes_as_soon_as_it_is_registered() {
     // This producer has registered the schema after the lookup began.
     let other = broker.connect();
     broker.send_on(other, V, &request(&[TWO]));
-    broker.registry_answers(early, Some(false));
+    broker.complete_lookup(early, Some(false));
     assert_eq!(code(&mut broker), ErrorCode::InvalidRecord);
-    assert_eq!(answer(&mut broker, |_| Some(true)), 1);
-    let late = broker.answer_on::<ProduceRequest>(other, V).expect("an answer");
+    assert_eq!(complete_lookups(&mut broker, |_| Some(true)), 1);
+    let late = broker.response_on::<ProduceRequest>(other, V).expect("an answer");
     assert_eq!(outcomes(&late), [(0, ErrorCode::None, 0)]);
 }
 
@@ -179,20 +179,20 @@ fn without_the_registry_known_ids_pass_and_new_ones_get_a_retriable_error() {
     let mut broker = validating(&[]);
     produce(&mut broker, &request(&[ONE]));
     for _ in 0..3 {
-        broker.pass(3_600_000);
+        broker.advance_time(3_600_000);
         broker.tick();
-        assert_eq!(outcomes(&broker.ask(V, &request(&[ONE])))[0].1, ErrorCode::None);
-        assert_eq!(answer(&mut broker, |_| None), 1);
+        assert_eq!(outcomes(&broker.request(V, &request(&[ONE])))[0].1, ErrorCode::None);
+        assert_eq!(complete_lookups(&mut broker, |_| None), 1);
     }
     // The registry hangs, and then fails. After that no request waits for it.
     broker.send(V, &request(&[TWO]));
-    broker.pass(5_000);
+    broker.advance_time(5_000);
     assert_eq!(code(&mut broker), ErrorCode::RequestTimedOut);
-    answer(&mut broker, |_| None);
-    assert_eq!(outcomes(&broker.ask(V, &request(&[TWO])))[0].1, ErrorCode::RequestTimedOut);
+    complete_lookups(&mut broker, |_| None);
+    assert_eq!(outcomes(&broker.request(V, &request(&[TWO])))[0].1, ErrorCode::RequestTimedOut);
     assert_eq!(rejected(&broker), [(RejectionReason::Unavailable, 2)]);
-    assert_eq!(answer(&mut broker, |_| Some(true)), 1);
-    assert_eq!(outcomes(&broker.ask(V, &request(&[TWO]))), [(0, ErrorCode::None, 4)]);
+    assert_eq!(complete_lookups(&mut broker, |_| Some(true)), 1);
+    assert_eq!(outcomes(&broker.request(V, &request(&[TWO]))), [(0, ErrorCode::None, 4)]);
 }
 
 #[test]
@@ -204,9 +204,9 @@ fn a_producers_second_batch_does_not_overtake_one_that_has_to_be_sent_again() {
     for (registry, expected) in [(None, ErrorCode::RequestTimedOut), (Some(true), ErrorCode::None)]
     {
         both.iter().for_each(|request| broker.send(V, request));
-        answer(&mut broker, |_| registry);
+        complete_lookups(&mut broker, |_| registry);
         assert_eq!([code(&mut broker), code(&mut broker)], [expected; 2]);
-        broker.pass(10_000);
+        broker.advance_time(10_000);
         broker.tick();
     }
     assert_eq!(stored(&mut broker), 3);
@@ -216,10 +216,10 @@ fn a_producers_second_batch_does_not_overtake_one_that_has_to_be_sent_again() {
 fn a_deleted_id_stops_passing_after_a_minute() {
     let mut broker = validating(&[]);
     produce(&mut broker, &request(&[ONE]));
-    broker.pass(60_000);
+    broker.advance_time(60_000);
     for expected in [ErrorCode::None, ErrorCode::InvalidRecord] {
         broker.send(V, &request(&[ONE]));
-        assert_eq!(answer(&mut broker, |_| Some(false)), 1);
+        assert_eq!(complete_lookups(&mut broker, |_| Some(false)), 1);
         assert_eq!(code(&mut broker), expected);
     }
 }
@@ -231,12 +231,12 @@ fn payloads_that_look_like_many_ids_cost_few_lookups() {
     for (count, lookups_max) in [(1_000, 9), (1_001, 0)] {
         let ids: Vec<_> = (0..count).map(|id: u64| (id << 24).to_be_bytes()).collect();
         broker.send(V, &request(&ids.iter().map(|id| Some(&id[..])).collect::<Vec<_>>()));
-        assert!(answer(&mut broker, |_| Some(false)) <= lookups_max);
+        assert!(complete_lookups(&mut broker, |_| Some(false)) <= lookups_max);
         assert_eq!(code(&mut broker), ErrorCode::InvalidRecord);
     }
     let ids: Vec<_> = (0..100u64).map(|id| (id << 24).to_be_bytes()).collect();
     broker.send(V, &request(&ids.iter().map(|id| Some(&id[..])).collect::<Vec<_>>()));
-    assert_eq!(answer(&mut broker, |_| Some(true)), 100);
+    assert_eq!(complete_lookups(&mut broker, |_| Some(true)), 100);
     assert_eq!(code(&mut broker), ErrorCode::None);
 }
 
@@ -249,10 +249,10 @@ fn the_producers_of_one_topic_cannot_fill_the_queue_of_lookups() {
     }
     let queued: Vec<_> = std::iter::from_fn(|| lookup(&broker)).collect();
     assert_eq!(queued.len(), 32);
-    queued.into_iter().for_each(|lookup| broker.registry_answers(lookup, Some(true)));
-    assert_eq!(answer(&mut broker, |_| Some(true)), 8);
+    queued.into_iter().for_each(|lookup| broker.complete_lookup(lookup, Some(true)));
+    assert_eq!(complete_lookups(&mut broker, |_| Some(true)), 8);
     for connection in connections {
-        let response = broker.answer_on::<ProduceRequest>(connection, V).expect("an answer");
+        let response = broker.response_on::<ProduceRequest>(connection, V).expect("an answer");
         assert_eq!(outcomes(&response)[0].1, ErrorCode::None);
     }
 }
@@ -266,6 +266,6 @@ fn the_setting_applies_at_once_and_needs_a_registry() {
         let resources = vec![ResourceChanges { resource: ConfigResource::topic("t"), changes }];
         let alter = IncrementalAlterConfigs { resources, validate_only: false };
         broker.command(Command::IncrementalAlterConfigs(alter));
-        assert_eq!(outcomes(&broker.ask(V, &request(&[ONE])))[0].1, expected);
+        assert_eq!(outcomes(&broker.request(V, &request(&[ONE])))[0].1, expected);
     }
 }

@@ -64,7 +64,7 @@ fn enable(broker: &mut Broker) {
         ..Default::default()
     };
     let request = UpdateFeaturesRequest { feature_updates: vec![level], ..Default::default() };
-    assert_eq!(broker.ask(2, &request).error_code, 0);
+    assert_eq!(broker.request(2, &request).error_code, 0);
     configure(broker, "share.auto.offset.reset", "earliest");
     let keys = (0..2).map(|partition| format!("g:{}:{partition}", topic(broker)).into());
     let request = FindCoordinatorRequest {
@@ -73,8 +73,8 @@ fn enable(broker: &mut Broker) {
         ..Default::default()
     };
     // The first request triggers the topic's creation.
-    broker.ask(6, &request);
-    assert_eq!(broker.ask(6, &request).coordinators[0].node_id, ME.0);
+    broker.request(6, &request);
+    assert_eq!(broker.request(6, &request).coordinators[0].node_id, ME.0);
     (0..2).for_each(|partition| reset(broker, partition, 1, -1));
 }
 
@@ -104,7 +104,7 @@ fn set_config(broker: &mut Broker, of: (i8, &str), name: &str, value: &str) -> E
     };
     let request =
         IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
-    code(broker.ask(1, &request).responses[0].error_code)
+    code(broker.request(1, &request).responses[0].error_code)
 }
 
 fn reset(broker: &mut Broker, partition: i32, state_epoch: i32, start_offset: i64) {
@@ -124,7 +124,7 @@ fn reset(broker: &mut Broker, partition: i32, state_epoch: i32, start_offset: i6
         topics,
         ..Default::default()
     };
-    assert_eq!(broker.ask(0, &request).results[0].partitions[0].error_code, 0);
+    assert_eq!(broker.request(0, &request).results[0].partitions[0].error_code, 0);
 }
 
 /// The start of partition 0, as the share coordinator has it.
@@ -140,7 +140,7 @@ fn stored_start(broker: &mut Broker) -> i64 {
         topics,
         ..Default::default()
     };
-    let result = broker.ask(1, &request).results.remove(0).partitions.remove(0);
+    let result = broker.request(1, &request).results.remove(0).partitions.remove(0);
     assert_eq!(result.error_code, 0);
     result.start_offset
 }
@@ -148,14 +148,14 @@ fn stored_start(broker: &mut Broker) -> i64 {
 /// Appends one batch to partition 0.
 fn append(broker: &mut Broker, values: &[&str]) {
     let request = produce_request(-1, vec![(0, batch(broker, values, None))]);
-    assert_eq!(broker.ask(9, &request).responses[0].partition_responses[0].error_code, 0);
+    assert_eq!(broker.request(9, &request).responses[0].partition_responses[0].error_code, 0);
 }
 
 fn delete_before(broker: &mut Broker, offset: i64) {
     let partitions = vec![DeleteRecordsPartition { offset, ..Default::default() }];
     let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions, ..Default::default() }];
-    let response =
-        broker.ask(2, &DeleteRecordsRequest { topics, timeout_ms: 1_000, ..Default::default() });
+    let response = broker
+        .request(2, &DeleteRecordsRequest { topics, timeout_ms: 1_000, ..Default::default() });
     assert_eq!(response.topics[0].partitions[0].low_watermark, offset);
 }
 
@@ -228,18 +228,18 @@ impl Member {
     }
 
     /// Fetches with a changed request.
-    fn ask(
+    fn fetch_with(
         &mut self,
         broker: &mut Broker,
         change: impl FnOnce(&mut ShareFetchRequest),
     ) -> ShareFetchResponse {
         let mut request = self.request(&[]);
         change(&mut request);
-        broker.ask_on(self.connection, V, &request)
+        broker.request_on(self.connection, V, &request)
     }
 
     fn fetch(&mut self, broker: &mut Broker, acks: Acks<'_>) -> Vec<(i64, i64, i16)> {
-        let response = broker.ask_on(self.connection, V, &self.request(acks));
+        let response = broker.request_on(self.connection, V, &self.request(acks));
         assert!(parts(&response).all(|part| part.acknowledge_error_code == 0), "{response:?}");
         acquired(&response)
     }
@@ -248,11 +248,11 @@ impl Member {
     fn wait(&mut self, broker: &mut Broker, min_bytes: i32) {
         let request = ShareFetchRequest { max_wait_ms: 60_000, min_bytes, ..self.request(&[]) };
         broker.send_on(self.connection, V, &request);
-        assert_eq!(self.answer(broker), None);
+        assert_eq!(self.response(broker), None);
     }
 
-    fn answer(&self, broker: &mut Broker) -> Option<Vec<(i64, i64, i16)>> {
-        broker.answer_on::<ShareFetchRequest>(self.connection, V).as_ref().map(acquired)
+    fn response(&self, broker: &mut Broker) -> Option<Vec<(i64, i64, i16)>> {
+        broker.response_on::<ShareFetchRequest>(self.connection, V).as_ref().map(acquired)
     }
 
     fn acknowledgement(&mut self, acks: Acks<'_>) -> ShareAcknowledgeRequest {
@@ -284,7 +284,7 @@ impl Member {
     }
 
     fn acknowledge(&mut self, broker: &mut Broker, acks: Acks<'_>) -> ErrorCode {
-        let response = broker.ask_on(self.connection, V, &self.acknowledgement(acks));
+        let response = broker.request_on(self.connection, V, &self.acknowledgement(acks));
         assert_eq!(code(response.error_code), OK);
         code(response.responses[0].partitions[0].error_code)
     }

@@ -7,7 +7,7 @@ use super::{create, create_on};
 use crate::support::{Broker, ME};
 use headwater_metadata::command::Command;
 use headwater_node::internal::{OutboundRequest, PeerRequest, PeerResponse};
-use headwater_node::{Due, Fact, Outbox};
+use headwater_node::{NodeEvent, Outbox, Timer};
 use headwater_protocol::extension::share::find_fence;
 use headwater_protocol::messages::find_coordinator::FindCoordinatorRequest;
 use headwater_protocol::messages::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
@@ -28,7 +28,7 @@ fn started() -> (Broker, TopicId) {
     let feature = "share.version".into();
     let level = FeatureUpdateKey { feature, max_version_level: 1, ..Default::default() };
     let request = UpdateFeaturesRequest { feature_updates: vec![level], ..Default::default() };
-    assert_eq!(broker.ask(2, &request).error_code, 0);
+    assert_eq!(broker.request(2, &request).error_code, 0);
     assert_eq!(find(&mut broker, 6, 0, "g"), OK);
     let id = broker.image.topic_id("t").expect("created");
     (broker, id)
@@ -45,7 +45,7 @@ fn with_remote_coordinator() -> (Broker, TopicId) {
 fn find(broker: &mut Broker, version: i16, key_type: i8, key: &str) -> ErrorCode {
     let coordinator_keys = vec![key.into()];
     let request = FindCoordinatorRequest { key_type, coordinator_keys, ..Default::default() };
-    code(broker.ask(version, &request).coordinators[0].error_code)
+    code(broker.request(version, &request).coordinators[0].error_code)
 }
 
 fn initialize(broker: &mut Broker, topic_id: TopicId, partitions: &[i32]) -> Vec<ErrorCode> {
@@ -65,7 +65,11 @@ fn initialize(broker: &mut Broker, topic_id: TopicId, partitions: &[i32]) -> Vec
         }],
         ..Default::default()
     };
-    broker.ask(0, &request).results[0].partitions.iter().map(|one| code(one.error_code)).collect()
+    broker.request(0, &request).results[0]
+        .partitions
+        .iter()
+        .map(|one| code(one.error_code))
+        .collect()
 }
 
 fn read(broker: &mut Broker, topic_id: TopicId, leader_epoch: i32) -> read::PartitionResult {
@@ -75,7 +79,7 @@ fn read(broker: &mut Broker, topic_id: TopicId, leader_epoch: i32) -> read::Part
         topics: vec![read::ReadStateData { topic_id, partitions, ..Default::default() }],
         ..Default::default()
     };
-    broker.ask(0, &request).results.remove(0).partitions.remove(0)
+    broker.request(0, &request).results.remove(0).partitions.remove(0)
 }
 
 /// Moves the start to 12, and gives the offsets 14 and 15 a state.
@@ -123,7 +127,7 @@ fn send_reset(broker: &mut Broker) {
 
 /// The error of the reset, once it is answered.
 fn reset_outcome(broker: &mut Broker) -> Option<ErrorCode> {
-    let response = broker.answer::<alter::AlterShareGroupOffsetsRequest>(0)?;
+    let response = broker.response::<alter::AlterShareGroupOffsetsRequest>(0)?;
     let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
     let mut codes = partitions.map(|one| one.error_code).chain([response.error_code]);
     Some(code(codes.find(|code| *code != 0).unwrap_or(0)))
@@ -198,16 +202,16 @@ fn a_write_is_answered_after_its_sync_and_survives_a_crash() {
     assert_eq!(initialize(&mut broker, id, &[1, 0, 1]), [invalid, OK, invalid]);
     assert_eq!(read(&mut broker, id, 5).start_offset, 10);
     for (leader_epoch, state, error) in [(4, 2, ErrorCode::FencedLeaderEpoch), (5, 9, invalid)] {
-        let response = broker.ask(1, &writing(id, leader_epoch, state));
+        let response = broker.request(1, &writing(id, leader_epoch, state));
         assert_eq!(code(response.results[0].partitions[0].error_code), error);
     }
     assert_eq!(read(&mut broker, id, 5).start_offset, 10);
 
     broker.hold_disk(true);
     broker.send(1, &writing(id, 5, 2));
-    assert!(broker.answer::<write::WriteShareGroupStateRequest>(1).is_none());
+    assert!(broker.response::<write::WriteShareGroupStateRequest>(1).is_none());
     broker.hold_disk(false);
-    let response = broker.answer::<write::WriteShareGroupStateRequest>(1).expect("synced");
+    let response = broker.response::<write::WriteShareGroupStateRequest>(1).expect("synced");
     assert_eq!(response.results[0].partitions[0].error_code, 0);
 
     broker.kill_and_restart();
@@ -232,7 +236,7 @@ fn a_record_that_cannot_be_decoded_stops_its_partition_and_is_not_pruned() {
     broker.kill_and_restart();
     for _ in 0..3 {
         broker.tick();
-        broker.pass(300_000);
+        broker.advance_time(300_000);
     }
     assert_eq!(initialize(&mut broker, id, &[0]), [ErrorCode::CorruptMessage]);
     let topics = Some(vec![describe::DescribeShareGroupOffsetsRequestTopic {
@@ -247,12 +251,16 @@ fn a_record_that_cannot_be_decoded_stops_its_partition_and_is_not_pruned() {
         ..Default::default()
     }];
     let request = describe::DescribeShareGroupOffsetsRequest { groups, ..Default::default() };
-    let described = broker.ask(1, &request).groups.remove(0).topics.remove(0).partitions.remove(0);
+    let described =
+        broker.request(1, &request).groups.remove(0).topics.remove(0).partitions.remove(0);
     assert_eq!(code(described.error_code), ErrorCode::CorruptMessage);
     let ends = broker.node.view().partition(topic, 0).expect("held").status().ends;
     assert_eq!(ends.expect("open").log_start.0, 0);
-    let facts = broker.node.take_facts();
-    assert!(facts.iter().any(|fact| matches!(fact, Fact::GroupsNotLoaded { .. })), "{facts:?}");
+    let events = broker.node.take_events();
+    assert!(
+        events.iter().any(|event| matches!(event, NodeEvent::GroupsNotLoaded { .. })),
+        "{events:?}"
+    );
 }
 
 #[test]
@@ -269,10 +277,10 @@ fn the_persister_batches_operations_and_retries_only_the_failed_ones() {
     let ask = sent(&mut broker, &[0, 1]);
     broker.peer_responds(&ask, Err("unreachable".to_owned()));
     assert!(broker.asks.is_empty(), "it pauses");
-    broker.pass(20);
+    broker.advance_time(20);
     let ask = sent(&mut broker, &[0, 1]);
     broker.peer_responds(&ask, Ok(initialized(id, &[(1, OK), (0, ErrorCode::NotCoordinator)])));
-    broker.pass(40);
+    broker.advance_time(40);
     let ask = sent(&mut broker, &[0]);
     assert_eq!(reset_outcome(&mut broker), None);
     broker.peer_responds(&ask, Ok(initialized(id, &[(0, OK)])));
@@ -290,14 +298,14 @@ fn a_request_that_a_released_shell_cannot_send_fails_and_frees_its_connection() 
         // The first retry passes through the released types.
         let mut out = Outbox::new();
         broker.now.monotonic_ms += 20;
-        broker.node.run_due(Due::SharePersister, broker.now, &mut out);
+        broker.node.run_timer(Timer::SharePersister, broker.now, &mut out);
         let effects = take_effects(&mut out);
         assert!(out.is_empty());
         effects.into_iter().for_each(|effect| out.push(effect));
         out.deliver_to(&mut broker);
         assert!(broker.asks.is_empty());
 
-        broker.pass(40);
+        broker.advance_time(40);
         assert_eq!(sent(&mut broker, &[0, 1]).id.number, first.id.number + 2);
     }
 }
@@ -325,9 +333,9 @@ fn operations_for_a_silent_coordinator_time_out_and_are_not_sent_later() {
     let (mut broker, id) = with_remote_coordinator();
     for _ in 0..2 {
         send_reset(&mut broker);
-        broker.pass(4_999);
+        broker.advance_time(4_999);
         assert_eq!(reset_outcome(&mut broker), None);
-        broker.pass(1);
+        broker.advance_time(1);
         assert_eq!(reset_outcome(&mut broker), Some(ErrorCode::CoordinatorNotAvailable));
     }
     let ask = sent(&mut broker, &[0, 1]);

@@ -1,7 +1,7 @@
 //! Replicas catch up no faster than their throttle allows.
 
 use super::discarding::{send, set_in_sync};
-use super::follower::{LEADER, ends, follower_with, placed, records};
+use super::follower::{LEADER, ends, follower_with, leader_batch, records};
 use super::leader::{all, fetch, fetched, leader_with, send_record};
 use super::{partitions, values};
 use headwater_metadata::command::Command;
@@ -26,10 +26,10 @@ fn a_leader_throttles_only_listed_replicas_that_catch_up() {
         fetched(&mut broker, 2, all(30));
         let mut end = 0;
         for _ in 0..50 {
-            broker.pass(100);
+            broker.advance_time(100);
             let request = FetchRequest { max_wait_ms: 0, ..fetch(&broker, 3, all(end)) };
-            end +=
-                partitions(&broker.ask(18, &request)).into_iter().flat_map(values).count() as i64;
+            end += partitions(&broker.request(18, &request)).into_iter().flat_map(values).count()
+                as i64;
         }
         assert_eq!(end, expected, "{listed}");
     }
@@ -46,9 +46,9 @@ fn a_follower_throttles_itself_only_while_it_catches_up() {
             set_in_sync(&mut broker, &[LEADER]);
         }
         for _ in 0..50 {
-            broker.pass(100);
+            broker.advance_time(100);
             if broker.asks.iter().any(|ask| ask.id.connection == PeerConnection::Records) {
-                let data = records(placed(&broker, "a", ends(&broker).0, 0), 1_000);
+                let data = records(leader_batch(&broker, "a", ends(&broker).0, 0), 1_000);
                 send(&mut broker, data);
             }
         }

@@ -14,13 +14,13 @@ use fake::{Fake, Mode, TIERED, lead, partition, record, start, upload};
 use headwater_metadata::command::{AlterConfigs, Command, ConfigChange, ConfigOp, ResourceChanges};
 use headwater_metadata::extension::{Extension, TierChange};
 use headwater_metadata::image::ConfigResource;
-use headwater_node::internal::{MirrorError, MirrorFetched};
+use headwater_node::internal::{MirrorError, MirrorFetchData};
 use headwater_protocol::messages::fetch::FetchRequest;
 use headwater_protocol::messages::list_offsets::ListOffsetsRequest;
 use headwater_protocol::messages::offset_for_leader_epoch::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
-use headwater_tier::internal::{Aborted, ErrorKind, Manifest, Retention, Segment};
+use headwater_tier::internal::{AbortedTxn, ErrorKind, Manifest, Retention, Segment};
 use headwater_types::{EndOffset, ErrorCode, LeaderEpoch, Offset, ProducerId, Uuid};
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ const OK: ErrorCode = ErrorCode::None;
 
 fn write(broker: &mut Broker, value: &str) -> (ErrorCode, i64) {
     let request = produce_request(-1, vec![(0, batch(broker, &[value], None))]);
-    let (_, error, offset) = outcomes(&broker.ask(9, &request))[0];
+    let (_, error, offset) = outcomes(&broker.request(9, &request))[0];
     (error, offset)
 }
 
@@ -44,7 +44,7 @@ pub(super) fn tiered_with(
     let (mut broker, fake) = start(settings);
     create(&mut broker, "t", 2, &TIERED);
     write(&mut broker, "a");
-    broker.pass(10);
+    broker.advance_time(10);
     write(&mut broker, "b");
     let manifest = upload(&mut broker, &fake, None);
     write(&mut broker, "c");
@@ -53,7 +53,7 @@ pub(super) fn tiered_with(
 
 /// The error, the log start and the values of the fetch response, if it has arrived.
 fn fetched(broker: &mut Broker) -> Option<(ErrorCode, i64, String)> {
-    let response = broker.answer::<FetchRequest>(12)?;
+    let response = broker.response::<FetchRequest>(12)?;
     let data = partitions(&response)[0];
     let letters = values(data).into_iter().map(|(_, value)| value).collect();
     Some((transactions::code(data.error_code), data.log_start_offset, letters))
@@ -66,7 +66,7 @@ fn fetch(broker: &mut Broker, offset: i64) -> Option<(ErrorCode, i64, String)> {
 
 /// The error, the offset and the epoch of the ListOffsets response, if it has arrived.
 fn listed(broker: &mut Broker) -> Option<(ErrorCode, i64, i32)> {
-    let response = broker.answer::<ListOffsetsRequest>(11)?;
+    let response = broker.response::<ListOffsetsRequest>(11)?;
     let one = &response.topics[0].partitions[0];
     Some((transactions::code(one.error_code), one.offset, one.leader_epoch))
 }
@@ -104,7 +104,7 @@ fn a_consumer_reads_both_tiers_and_sees_one_start() {
         assert_eq!(fetch(&mut broker, offset), Some((OK, 0, letters.into())));
     }
     let request = produce_request(-1, vec![(0, batch(&broker, &["d"], None))]);
-    assert_eq!(broker.ask(9, &request).responses[0].partition_responses[0].log_start_offset, 0);
+    assert_eq!(broker.request(9, &request).responses[0].partition_responses[0].log_start_offset, 0);
 }
 
 #[test]
@@ -112,18 +112,18 @@ fn only_a_manifest_deletes_local_records() {
     let (mut broker, _) = start(&[]);
     create(&mut broker, "t", 1, &[TIERED[0], ("retention.ms", "5"), ("retention.bytes", "1")]);
     write(&mut broker, "a");
-    broker.pass(5_000);
+    broker.advance_time(5_000);
     let lead = lead(&mut broker);
     assert!(broker.apply_retention().is_empty());
     assert_eq!(fetch(&mut broker, 0), Some((OK, 0, "a".into())));
     assert_eq!(list(&mut broker, -2), Some((OK, 0, 0)), "nothing can lie before offset 0");
     let limits = Retention { ms: Some(5), bytes: Some(1) };
-    let local = partition(&broker).tier_state(&lead).expect("it leads");
+    let local = partition(&broker).tier_local_state(&lead).expect("it leads");
     assert_eq!((local.retention, local.local_retention), (limits, limits));
 
     set_configs(&mut broker, ConfigResource::all_brokers(), &[("log.cleanup.policy", "compact")]);
     assert!(!partition(&broker).config().cleanup_policy.compact);
-    let local = partition(&broker).tier_state(&lead).expect("it leads");
+    let local = partition(&broker).tier_local_state(&lead).expect("it leads");
     assert_eq!(local.retention, Retention::default());
 }
 
@@ -132,13 +132,13 @@ fn an_idle_segment_rolls_by_its_own_age_and_not_by_record_timestamps() {
     let (mut broker, fake) = start(&[]);
     create(&mut broker, "t", 1, &TIERED);
     let old = produce_request(-1, vec![(0, batch(&broker, &["a"], None))]);
-    broker.pass(60_000);
-    broker.ask(9, &old);
+    broker.advance_time(60_000);
+    broker.request(9, &old);
     assert_eq!(*fake.attended.lock(), [partition(&broker).id()], "its log has opened");
     let mut closed_after = |ms| {
-        broker.pass(ms);
+        broker.advance_time(ms);
         let lead = lead(&mut broker);
-        let local = partition(&broker).tier_state(&lead).expect("it leads");
+        let local = partition(&broker).tier_local_state(&lead).expect("it leads");
         local.segments.iter().map(|one| (one.end.0, one.newest_ms)).collect::<Vec<_>>()
     };
     assert_eq!(closed_after(1_000), []);
@@ -156,14 +156,14 @@ fn a_fetch_waits_for_its_download_and_delays_no_other_partition() {
     let (mut broker, fake, _) = tiered();
     fake.set(&mut broker, Mode::Pending);
     produce(&mut broker, "t", 1, 1);
-    let response = broker.ask(12, &fetch_request(&[(0, 0), (1, 0)]));
+    let response = broker.request(12, &fetch_request(&[(0, 0), (1, 0)]));
     let counts: Vec<_> = partitions(&response).into_iter().map(|one| values(one).len()).collect();
     assert_eq!(counts, [0, 1]);
 
     broker.send(12, &FetchRequest { max_wait_ms: 0, min_bytes: 0, ..fetch_request(&[(0, 0)]) });
-    broker.pass(499);
+    broker.advance_time(499);
     assert_eq!(fetched(&mut broker), None, "remote.fetch.max.wait.ms is 500");
-    broker.pass(1);
+    broker.advance_time(1);
     assert_eq!(fetched(&mut broker), Some((OK, 0, String::new())));
 
     broker.send(12, &FetchRequest { min_bytes: 1 << 19, ..fetch_request(&[(0, 0)]) });
@@ -203,12 +203,15 @@ fn an_upload_has_the_aborted_transactions_whose_markers_come_later() {
     let (mut broker, fake) = start(&[("transaction.partition.verification.enable", "false")]);
     create(&mut broker, "t", 1, &TIERED);
     assert_eq!(transactions::write(&mut broker, 9, (7, 0), 0, 0), OK);
-    broker.pass(1_001);
+    broker.advance_time(1_001);
     let lead = lead(&mut broker);
-    assert_eq!(partition(&broker).tier_state(&lead).expect("it leads").last_stable, EndOffset(0));
+    assert_eq!(
+        partition(&broker).tier_local_state(&lead).expect("it leads").last_stable,
+        EndOffset(0)
+    );
     assert_eq!(transactions::marker(&mut broker, (7, 0), 1, -1), OK);
     upload(&mut broker, &fake, None);
-    let aborted = Aborted { producer: ProducerId(7), first: Offset(0), last: Offset(1) };
+    let aborted = AbortedTxn { producer: ProducerId(7), first: Offset(0), last: Offset(1) };
     assert_eq!(fake.aborted.lock().first(), Some(&aborted));
     assert_eq!(partition(&broker).tier_status().expect("tiered").local_start, Offset(2));
     assert_eq!(transactions::stable(&mut broker, 0), (2, 2, vec![0, 0]), "once for each segment");
@@ -227,7 +230,7 @@ fn offsets_are_listed_from_both_tiers() {
 
     fake.set(&mut broker, Mode::Pending);
     assert_eq!(list(&mut broker, T0 + 1), None);
-    broker.pass(30_000);
+    broker.advance_time(30_000);
     assert_eq!(listed(&mut broker), Some((ErrorCode::RequestTimedOut, -1, -1)));
     assert_eq!(list(&mut broker, T0 + 1), None);
     fake.set(&mut broker, Mode::Ready);
@@ -235,9 +238,9 @@ fn offsets_are_listed_from_both_tiers() {
 
     // A local record with the largest timestamp ties with a remote one.
     let twin = produce_request(-1, vec![(0, batch(&broker, &["d"], None))]);
-    broker.ask(9, &twin);
+    broker.request(9, &twin);
     upload(&mut broker, &fake, Some(manifest));
-    assert_eq!(outcomes(&broker.ask(9, &twin)), [(0, OK, 4)]);
+    assert_eq!(outcomes(&broker.request(9, &twin)), [(0, OK, 4)]);
     assert_eq!(list(&mut broker, -3), Some((OK, 3, 0)));
 }
 
@@ -248,15 +251,15 @@ fn a_new_leader_reports_no_offset_out_of_range_before_it_has_the_manifest() {
     fake.attended.lock().clear();
     reelect(&mut broker);
     assert!(fake.attended.lock().contains(&partition(&broker).id()));
-    let error = partition(&broker).tier_state(&old).expect_err("a later epoch");
+    let error = partition(&broker).tier_local_state(&old).expect_err("a later epoch");
     assert_eq!(error.kind, ErrorKind::Fenced);
     let (stale, out) = (Arc::new(manifest.clone()), &mut headwater_node::Outbox::new());
-    partition(&broker).tier_recorded(&old, stale, Offset(2), broker.now, out);
+    partition(&broker).apply_tier_step(&old, stale, Offset(2), broker.now, out);
 
     assert_eq!(write(&mut broker, "d"), (OK, 3));
     assert_eq!(fetch(&mut broker, 2), Some((OK, 0, "cd".into())));
     assert_eq!(list(&mut broker, -2), None);
-    broker.pass(30_000);
+    broker.advance_time(30_000);
     assert_eq!(listed(&mut broker), Some((ErrorCode::RequestTimedOut, -1, -1)));
     assert_eq!(fetch(&mut broker, 0), None);
     record(&mut broker, &manifest, 2);
@@ -281,7 +284,7 @@ fn the_manifest_knows_where_uploaded_epochs_end() {
         let topics =
             vec![OffsetForLeaderTopic { topic: "t".into(), partitions, ..Default::default() }];
         let request = OffsetForLeaderEpochRequest { replica_id, topics, ..Default::default() };
-        let response = broker.ask(4, &request);
+        let response = broker.request(4, &request);
         let one = &response.topics[0].partitions[0];
         (transactions::code(one.error_code), one.end_offset)
     };
@@ -297,7 +300,7 @@ fn the_manifest_knows_where_uploaded_epochs_end() {
     broker.send(12, &request);
     assert_eq!(fetched(&mut broker), None);
     record(&mut broker, &manifest, 2);
-    let response = broker.answer::<FetchRequest>(12).expect("the manifest has come");
+    let response = broker.response::<FetchRequest>(12).expect("the manifest has come");
     let diverged = &partitions(&response)[0].diverging_epoch;
     assert_eq!((diverged.epoch, diverged.end_offset), (0, 1));
 }
@@ -319,8 +322,8 @@ fn records_are_deleted_once_the_manifest_says_so() {
 
     broker.send_on(client, 2, &delete_before(3));
     let lead = lead(&mut broker);
-    let local = partition(&broker).tier_state(&lead).expect("it leads");
-    assert_eq!((local.start, local.wanted_start), (Offset(2), Offset(3)));
+    let local = partition(&broker).tier_local_state(&lead).expect("it leads");
+    assert_eq!((local.start, local.requested_start), (Offset(2), Offset(3)));
     record(&mut broker, &Manifest { start: Offset(3), segments: Vec::new(), ..manifest }, 3);
     assert_eq!(deleted(&mut broker, client), Some((0, 3)));
     broker.restart(broker.disk.crash(|_| headwater_log::Fate::Lost));
@@ -335,9 +338,9 @@ fn a_search_waits_until_the_log_has_dropped_deleted_records() {
     let step = |broker: &mut Broker, start| {
         let (lead, mut out) = (lead(broker), headwater_node::Outbox::new());
         let manifest = Arc::clone(&manifest);
-        partition(broker).tier_recorded(&lead, manifest, Offset(start), broker.now, &mut out);
+        partition(broker).apply_tier_step(&lead, manifest, Offset(start), broker.now, &mut out);
         out.deliver_to(broker);
-        broker.pass(0);
+        broker.advance_time(0);
     };
     step(&mut broker, 2);
     assert_eq!(list(&mut broker, T0), None);
@@ -386,15 +389,15 @@ fn a_mirror_leaves_deletions_to_its_uploader() {
     let (mut broker, fake) = start(&[]);
     mirroring::create_mirror(&mut broker);
     mirroring::add_topic(&mut broker, &TIERED);
-    let answer = |batches: &[_], source_start| MirrorFetched {
+    let answer = |batches: &[_], source_start| MirrorFetchData {
         source_start: Offset(source_start),
         ..mirroring::answer(batches)
     };
     assert_eq!(mirroring::copy(&mut broker, answer(&[mirroring::plain(5, 0, "ab")], 5)), Ok(7));
     assert_eq!(mirroring::copy(&mut broker, answer(&[], 6)), Ok(7));
     let lead = lead(&mut broker);
-    let local = partition(&broker).tier_state(&lead).expect("it leads");
-    assert_eq!((local.start, local.wanted_start), (Offset(5), Offset(6)));
+    let local = partition(&broker).tier_local_state(&lead).expect("it leads");
+    assert_eq!((local.start, local.requested_start), (Offset(5), Offset(6)));
 
     upload(&mut broker, &fake, None);
     let at = partition(&broker).mirror_position(broker.now, &mut headwater_node::Outbox::new());

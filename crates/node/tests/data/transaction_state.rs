@@ -3,7 +3,7 @@
 use super::transactions::{ID, OK, code, end, init, stable, started, state, write};
 use crate::support::Broker;
 use headwater_log::{Disk, DiskTask, OpenMode};
-use headwater_node::Fact;
+use headwater_node::NodeEvent;
 use headwater_protocol::messages::init_producer_id::InitProducerIdRequest;
 use headwater_types::ErrorCode;
 use std::path::PathBuf;
@@ -26,11 +26,14 @@ fn damage_is_reported_and_aborts_nothing() {
     let file = broker.disk.open(&path, OpenMode::ReadWrite).expect("it is there");
     file.write_at(&[b"rot"], length - 10).expect("written");
     broker.kill_and_restart();
-    broker.pass(60_000);
+    broker.advance_time(60_000);
     assert_eq!(end(&mut broker, 5, producer, false).0, ErrorCode::NotCoordinator);
     assert_eq!(stable(&mut broker, 0), (0, 1, vec![]), "the damaged record may be a commit");
-    let facts = broker.node.take_facts();
-    assert!(facts.iter().any(|fact| matches!(fact, Fact::GroupsNotLoaded { .. })), "{facts:?}");
+    let events = broker.node.take_events();
+    assert!(
+        events.iter().any(|event| matches!(event, NodeEvent::GroupsNotLoaded { .. })),
+        "{events:?}"
+    );
 }
 
 #[test]
@@ -57,14 +60,15 @@ fn an_id_that_has_lost_its_newest_records_undoes_no_commit_and_works_again() {
     broker.kill_and_restart();
     assert_eq!(state(&mut broker), "Ongoing");
     for _ in 0..40 {
-        broker.pass(1_000);
+        broker.advance_time(1_000);
     }
     assert_eq!(
         (state(&mut broker), stable(&mut broker, 0)),
         ("CompleteAbort".into(), (4, 5, vec![]))
     );
-    let is_warning = |fact: &Fact| matches!(fact, Fact::MarkerNotWritten { id, .. } if *id == ID);
-    assert!(broker.node.take_facts().iter().any(is_warning));
+    let is_warning =
+        |event: &NodeEvent| matches!(event, NodeEvent::MarkerNotWritten { id, .. } if *id == ID);
+    assert!(broker.node.take_events().iter().any(is_warning));
     let next = init(&mut broker);
     assert_ne!(next.0, producer.0);
     assert_eq!((write(&mut broker, 12, next, 0, 0), end(&mut broker, 5, next, true).0), (OK, OK));
@@ -84,11 +88,11 @@ fn a_request_does_not_wait_long_for_an_id_block_whose_requester_has_disconnected
     broker.send_on(first, 4, &request);
     broker.send(4, &request);
     broker.disconnect(first);
-    broker.pass(1_001);
-    let answer = broker.answer::<InitProducerIdRequest>(4).expect("an answer");
-    assert_eq!(code(answer.error_code), ErrorCode::CoordinatorLoadInProgress);
+    broker.advance_time(1_001);
+    let response = broker.response::<InitProducerIdRequest>(4).expect("an answer");
+    assert_eq!(code(response.error_code), ErrorCode::CoordinatorLoadInProgress);
     broker.controller_answers = true;
-    assert_eq!(code(broker.ask(4, &request).error_code), OK);
+    assert_eq!(code(broker.request(4, &request).error_code), OK);
 }
 
 #[test]

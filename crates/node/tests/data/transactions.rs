@@ -3,7 +3,7 @@
 use super::{create, create_on, fetch_request, outcomes, partitions, produce_request};
 use crate::support::{Broker, ME, Options};
 use headwater_node::internal::{OutboundRequest, PeerConnection, PeerRequest, PeerResponse};
-use headwater_node::{Fact, Outbox, TRANSACTIONS_TOPIC};
+use headwater_node::{NodeEvent, Outbox, TRANSACTIONS_TOPIC};
 use headwater_protocol::messages::add_offsets_to_txn::AddOffsetsToTxnRequest;
 use headwater_protocol::messages::add_partitions_to_txn::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
@@ -55,7 +55,7 @@ pub(super) fn started() -> (Broker, Producer) {
     create(&mut broker, "t", 2, &[]);
     for key_type in [0, 1] {
         let request = FindCoordinatorRequest { key: ID.into(), key_type, ..Default::default() };
-        assert_eq!(broker.ask(3, &request).node_id, ME.0);
+        assert_eq!(broker.request(3, &request).node_id, ME.0);
     }
     let producer = init(&mut broker);
     (broker, producer)
@@ -67,9 +67,9 @@ pub(super) fn init(broker: &mut Broker) -> Producer {
         transaction_timeout_ms: 5_000,
         ..Default::default()
     };
-    let answer = broker.ask(5, &request);
-    assert_eq!(code(answer.error_code), OK);
-    (answer.producer_id, answer.producer_epoch)
+    let response = broker.request(5, &request);
+    assert_eq!(code(response.error_code), OK);
+    (response.producer_id, response.producer_epoch)
 }
 
 fn add(broker: &mut Broker, (id, epoch): Producer, indexes: &[i32]) -> Vec<ErrorCode> {
@@ -86,7 +86,7 @@ fn add(broker: &mut Broker, (id, epoch): Producer, indexes: &[i32]) -> Vec<Error
         ..Default::default()
     };
     let results =
-        broker.ask(3, &request).results_by_topic_v3_and_below.remove(0).results_by_partition;
+        broker.request(3, &request).results_by_topic_v3_and_below.remove(0).results_by_partition;
     results.iter().map(|one| code(one.partition_error_code)).collect()
 }
 
@@ -98,7 +98,7 @@ fn add_offsets(broker: &mut Broker, (producer_id, producer_epoch): Producer) {
         group_id: "g".into(),
         ..Default::default()
     };
-    assert_eq!(broker.ask(3, &request).error_code, 0);
+    assert_eq!(broker.request(3, &request).error_code, 0);
 }
 
 fn record(
@@ -129,7 +129,7 @@ pub(super) fn write(
     sequence: i32,
 ) -> ErrorCode {
     let request = record(broker, producer, partition, sequence);
-    outcomes(&broker.ask(version, &request))[0].1
+    outcomes(&broker.request(version, &request))[0].1
 }
 
 pub(super) fn end(
@@ -145,15 +145,15 @@ pub(super) fn end(
         committed,
         ..Default::default()
     };
-    let answer = broker.ask(version, &request);
-    (code(answer.error_code), (answer.producer_id, answer.producer_epoch))
+    let response = broker.request(version, &request);
+    (code(response.error_code), (response.producer_id, response.producer_epoch))
 }
 
 /// The last stable offset, the high watermark, and where aborted transactions begin.
 pub(super) fn stable(broker: &mut Broker, partition: i32) -> (i64, i64, Vec<i64>) {
     let request =
         FetchRequest { isolation_level: 1, max_wait_ms: 0, ..fetch_request(&[(partition, 0)]) };
-    let response = broker.ask(12, &request);
+    let response = broker.request(12, &request);
     let data = partitions(&response)[0];
     let aborted = data.aborted_transactions.iter().flatten().map(|one| one.first_offset);
     (data.last_stable_offset, data.high_watermark, aborted.collect())
@@ -162,7 +162,7 @@ pub(super) fn stable(broker: &mut Broker, partition: i32) -> (i64, i64, Vec<i64>
 pub(super) fn state(broker: &mut Broker) -> String {
     let request =
         DescribeTransactionsRequest { transactional_ids: vec![ID.into()], ..Default::default() };
-    broker.ask(0, &request).transaction_states[0].transaction_state.to_string()
+    broker.request(0, &request).transaction_states[0].transaction_state.to_string()
 }
 
 fn commit_offset(
@@ -185,7 +185,7 @@ fn commit_offset(
         }],
         ..Default::default()
     };
-    code(broker.ask(version, &request).topics[0].partitions[0].error_code)
+    code(broker.request(version, &request).topics[0].partitions[0].error_code)
 }
 
 fn commit_plainly(broker: &mut Broker, offset: i64) {
@@ -194,7 +194,7 @@ fn commit_plainly(broker: &mut Broker, offset: i64) {
     let topics =
         vec![OffsetCommitRequestTopic { name: "t".into(), partitions, ..Default::default() }];
     let request = OffsetCommitRequest { group_id: "g".into(), topics, ..Default::default() };
-    assert_eq!(broker.ask(8, &request).topics[0].partitions[0].error_code, 0);
+    assert_eq!(broker.request(8, &request).topics[0].partitions[0].error_code, 0);
 }
 
 fn offset(broker: &mut Broker, require_stable: bool) -> (ErrorCode, i64) {
@@ -209,8 +209,8 @@ fn offset(broker: &mut Broker, require_stable: bool) -> (ErrorCode, i64) {
         require_stable,
         ..Default::default()
     };
-    let answer = broker.ask(7, &request).topics.remove(0).partitions.remove(0);
-    (code(answer.error_code), answer.committed_offset)
+    let response = broker.request(7, &request).topics.remove(0).partitions.remove(0);
+    (code(response.error_code), response.committed_offset)
 }
 
 pub(super) fn marker(
@@ -234,7 +234,7 @@ pub(super) fn marker(
     };
     let request = WriteTxnMarkersRequest { markers: vec![marker], ..Default::default() };
     let connection = broker.connect();
-    code(broker.ask_on(connection, 2, &request).markers[0].topics[0].partitions[0].error_code)
+    code(broker.request_on(connection, 2, &request).markers[0].topics[0].partitions[0].error_code)
 }
 
 #[test]
@@ -309,7 +309,7 @@ fn an_open_transaction_outlives_a_kill_and_ends_with_its_timeout() {
         }
         // The markers wait for logs that are not open yet.
         for ms in [15_000, 100] {
-            broker.pass(ms);
+            broker.advance_time(ms);
         }
         let expected =
             if commits { ((2, 2, vec![]), (OK, 5)) } else { ((2, 2, vec![0]), (OK, -1)) };
@@ -336,7 +336,7 @@ fn a_later_commit_or_deletion_wins_over_a_transaction() {
     assert_eq!(offset(&mut broker, true), (OK, 3));
     assert_eq!(commit_offset(&mut broker, 5, next, 9), OK);
     let request = DeleteGroupsRequest { groups_names: vec!["g".into()], ..Default::default() };
-    assert_eq!(broker.ask(2, &request).results[0].error_code, 0);
+    assert_eq!(broker.request(2, &request).results[0].error_code, 0);
     end(&mut broker, 5, next, true);
     assert_eq!(offset(&mut broker, true), (OK, -1));
 }
@@ -345,12 +345,12 @@ fn a_later_commit_or_deletion_wins_over_a_transaction() {
 fn expiry_leaves_the_offsets_of_an_open_transaction() {
     let (mut broker, producer) = started();
     commit_plainly(&mut broker, 3);
-    broker.pass(7 * 86_400_000 - 700_000);
-    broker.pass(599_000);
+    broker.advance_time(7 * 86_400_000 - 700_000);
+    broker.advance_time(599_000);
     let producer = (producer.0, init(&mut broker).1);
     assert_eq!(commit_offset(&mut broker, 5, producer, 5), OK);
     broker.now.wall_ms += 200_000;
-    broker.pass(2_000);
+    broker.advance_time(2_000);
     assert_eq!(offset(&mut broker, false), (OK, 3));
     end(&mut broker, 5, producer, true);
     assert_eq!(offset(&mut broker, true), (OK, 5), "KAFKA-19163");
@@ -362,7 +362,7 @@ fn a_deleted_topic_blocks_no_transaction_and_gets_no_offset_from_it() {
     assert_eq!(write(&mut broker, 12, producer, 0, 0), OK);
     assert_eq!(commit_offset(&mut broker, 5, producer, 5), OK);
     broker.delete_topic("t");
-    broker.pass(1);
+    broker.advance_time(1);
     assert_eq!(end(&mut broker, 5, producer, true).0, OK);
     assert_eq!(state(&mut broker), "CompleteCommit");
     assert_eq!(offset(&mut broker, true), (OK, -1));
@@ -386,10 +386,10 @@ fn offsets_may_join_a_transaction_before_their_topic_exists() {
     let mut broker = Broker::start();
     create(&mut broker, "t", 1, &[]);
     let find = |key_type| FindCoordinatorRequest { key: ID.into(), key_type, ..Default::default() };
-    broker.ask(3, &find(1));
+    broker.request(3, &find(1));
     let producer = init(&mut broker);
     add_offsets(&mut broker, producer);
-    broker.ask(3, &find(0));
+    broker.request(3, &find(0));
     assert_eq!(commit_offset(&mut broker, 3, producer, 5), OK);
 }
 
@@ -397,7 +397,7 @@ fn offsets_may_join_a_transaction_before_their_topic_exists() {
 fn transactions_are_listed_by_their_filters() {
     let (mut broker, producer) = started();
     assert_eq!(write(&mut broker, 12, producer, 0, 0), OK);
-    broker.pass(1_000);
+    broker.advance_time(1_000);
     let all = ListTransactionsRequest::default;
     for (request, expected) in [
         (all(), (OK, 1)),
@@ -426,9 +426,9 @@ fn transactions_are_listed_by_their_filters() {
             (ErrorCode::InvalidRegularExpression, 0),
         ),
     ] {
-        let answer = broker.ask(2, &request);
+        let response = broker.request(2, &request);
         assert_eq!(
-            (code(answer.error_code), answer.transaction_states.len()),
+            (code(response.error_code), response.transaction_states.len()),
             expected,
             "{request:?}"
         );
@@ -436,7 +436,7 @@ fn transactions_are_listed_by_their_filters() {
 }
 
 /// A broker that holds one of `__transaction_state` and `t`. Broker 2 holds the other.
-fn beside_another(coordinates: bool) -> Broker {
+fn with_second_broker(coordinates: bool) -> Broker {
     let mut broker = Broker::start();
     broker.register(BrokerId(2), vec![Uuid([200; 16])]);
     let (coordinator, leader) = if coordinates { (ME.0, 2) } else { (2, ME.0) };
@@ -445,11 +445,11 @@ fn beside_another(coordinates: bool) -> Broker {
     broker
 }
 
-fn reply(broker: &mut Broker, ask: &OutboundRequest, answer: Result<PeerResponse, String>) {
+fn reply(broker: &mut Broker, ask: &OutboundRequest, response: Result<PeerResponse, String>) {
     let mut out = Outbox::new();
-    broker.node.handle_peer_response(ask.id, answer, broker.now, &mut out);
+    broker.node.handle_peer_response(ask.id, response, broker.now, &mut out);
     out.deliver_to(broker);
-    broker.pass(0);
+    broker.advance_time(0);
 }
 
 fn verdict(error: ErrorCode) -> Result<PeerResponse, String> {
@@ -474,12 +474,12 @@ fn verdict(error: ErrorCode) -> Result<PeerResponse, String> {
 }
 
 fn produced(broker: &mut Broker) -> Option<ErrorCode> {
-    broker.answer::<ProduceRequest>(10).map(|response| outcomes(&response)[0].1)
+    broker.response::<ProduceRequest>(10).map(|response| outcomes(&response)[0].1)
 }
 
 #[test]
 fn later_batches_wait_behind_a_verification() {
-    let mut broker = beside_another(false);
+    let mut broker = with_second_broker(false);
     for sequence in [0, 1] {
         let request = record(&broker, (7, 0), 0, sequence);
         broker.send(10, &request);
@@ -497,7 +497,7 @@ fn later_batches_wait_behind_a_verification() {
 #[test]
 fn decompression_during_the_verification_does_not_count_against_the_request() {
     const REQUEST_LIMIT_BYTES: usize = 256 << 20;
-    let mut broker = beside_another(false);
+    let mut broker = with_second_broker(false);
     let request = record(&broker, (7, 0), 0, 0);
     broker.send(10, &request);
     let ask = broker.asks.remove(0);
@@ -513,19 +513,19 @@ fn decompression_during_the_verification_does_not_count_against_the_request() {
 
 #[test]
 fn a_batch_does_not_overtake_one_whose_verification_has_failed() {
-    let mut broker = beside_another(false);
-    for (sequence, answer) in [(100, Err("connection refused".to_owned())), (101, verdict(OK))] {
+    let mut broker = with_second_broker(false);
+    for (sequence, response) in [(100, Err("connection refused".to_owned())), (101, verdict(OK))] {
         let request = record(&broker, (7, 0), 0, sequence);
         broker.send(10, &request);
         let ask = broker.asks.remove(0);
-        reply(&mut broker, &ask, answer);
+        reply(&mut broker, &ask, response);
         assert_eq!(produced(&mut broker), Some(ErrorCode::NotEnoughReplicas));
     }
 }
 
 #[test]
 fn a_marker_during_the_verification_invalidates_it() {
-    let mut broker = beside_another(false);
+    let mut broker = with_second_broker(false);
     let request = record(&broker, (7, 0), 0, 0);
     broker.send(10, &request);
     let ask = broker.asks.remove(0);
@@ -537,7 +537,7 @@ fn a_marker_during_the_verification_invalidates_it() {
 
 #[test]
 fn a_marker_is_sent_again_until_its_leader_has_it() {
-    let mut broker = beside_another(true);
+    let mut broker = with_second_broker(true);
     let producer = init(&mut broker);
     assert_eq!(add(&mut broker, producer, &[0]), [OK]);
     assert_eq!(end(&mut broker, 4, producer, true).0, OK);
@@ -565,14 +565,14 @@ fn a_marker_is_sent_again_until_its_leader_has_it() {
         let ask = broker.asks.remove(0);
         assert_eq!((ask.id.broker, ask.id.connection), (BrokerId(2), PeerConnection::Markers));
         reply(&mut broker, &ask, answer);
-        broker.pass(50);
+        broker.advance_time(50);
     }
     assert_eq!((state(&mut broker), broker.asks.len()), ("CompleteCommit".to_owned(), 0));
 }
 
 #[test]
 fn a_marker_that_fails_for_long_is_reported_once() {
-    let mut broker = beside_another(true);
+    let mut broker = with_second_broker(true);
     let producer = init(&mut broker);
     assert_eq!(add(&mut broker, producer, &[0]), [OK]);
     assert_eq!(end(&mut broker, 4, producer, true).0, OK);
@@ -580,11 +580,10 @@ fn a_marker_that_fails_for_long_is_reported_once() {
     for seconds in 0..20 {
         let ask = super::follower::take(&mut broker, PeerConnection::Markers);
         reply(&mut broker, &ask, Err("refused".to_owned()));
-        let is_warning =
-            |fact: &Fact| matches!(fact, Fact::MarkerNotWritten { id, .. } if *id == ID);
+        let is_warning = |event: &NodeEvent| matches!(event, NodeEvent::MarkerNotWritten { id, .. } if *id == ID);
         warned_after
-            .extend(broker.node.take_facts().into_iter().filter(is_warning).map(|_| seconds));
-        broker.pass(1_000);
+            .extend(broker.node.take_events().into_iter().filter(is_warning).map(|_| seconds));
+        broker.advance_time(1_000);
     }
     assert_eq!((warned_after, state(&mut broker)), (vec![15], "PrepareCommit".to_owned()));
 }
@@ -598,30 +597,30 @@ fn a_full_disk_postpones_the_end_of_a_transaction() {
         assert!(end(&mut broker, 5, producer, true).0.is_retriable());
         if !commits {
             // Its timeout passes.
-            broker.pass(30_000);
+            broker.advance_time(30_000);
         }
         assert_eq!((state(&mut broker), stable(&mut broker, 0).0), ("Ongoing".to_owned(), 0));
         broker.fill_disk(false);
         match commits {
             true => assert_eq!(end(&mut broker, 5, producer, true).0, OK),
-            false => broker.pass(10_000),
+            false => broker.advance_time(10_000),
         }
-        broker.pass(100);
+        broker.advance_time(100);
         assert_eq!(stable(&mut broker, 0), (2, 2, if commits { vec![] } else { vec![0] }));
     }
 }
 
 /// The transactional ids in the warnings of blocked partitions since the last call.
 fn warned_of(broker: &mut Broker) -> Vec<Option<String>> {
-    let blocked = |fact| match fact {
-        Fact::PartitionBlocked { id, .. } => Some(id.map(|id| id.to_string())),
+    let blocked = |event| match event {
+        NodeEvent::PartitionBlocked { id, .. } => Some(id.map(|id| id.to_string())),
         _ => None,
     };
-    broker.node.take_facts().into_iter().filter_map(blocked).collect()
+    broker.node.take_events().into_iter().filter_map(blocked).collect()
 }
 
-fn look_after(broker: &mut Broker, ms: u64) {
-    broker.pass(ms);
+fn tick_after(broker: &mut Broker, ms: u64) {
+    broker.advance_time(ms);
     broker.tick();
 }
 
@@ -635,31 +634,31 @@ fn a_hanging_transaction_is_reported_once_with_its_id_if_a_coordinator_knows_it(
         let producer = if is_known { init(&mut broker) } else { (77, 0) };
         assert_eq!(write(&mut broker, 11, producer, 0, 0), OK, "nobody asks the coordinator");
         for ms in [30_000, 900_000] {
-            look_after(&mut broker, ms);
+            tick_after(&mut broker, ms);
         }
         assert_eq!(warned_of(&mut broker), [], "it may last for the maximum timeout");
-        assert_eq!(broker.node.transaction_figures(broker.now).late_partitions, 0);
+        assert_eq!(broker.node.transaction_metrics(broker.now).late_partitions, 0);
         for ms in [30_000, 30_000, 300_000] {
-            look_after(&mut broker, ms);
+            tick_after(&mut broker, ms);
         }
         assert_eq!(warned_of(&mut broker), [is_known.then(|| ID.to_owned())]);
-        assert_eq!(broker.node.transaction_figures(broker.now).late_partitions, 1);
+        assert_eq!(broker.node.transaction_metrics(broker.now).late_partitions, 1);
         assert_eq!(marker(&mut broker, producer, 0, -1), OK);
-        look_after(&mut broker, 30_000);
-        assert_eq!(broker.node.transaction_figures(broker.now).late_partitions, 0);
+        tick_after(&mut broker, 30_000);
+        assert_eq!(broker.node.transaction_metrics(broker.now).late_partitions, 0);
     }
 }
 
 #[test]
 fn a_leader_asks_other_brokers_for_the_id_that_blocks_its_partition() {
-    let mut broker = beside_another(false);
+    let mut broker = with_second_broker(false);
     let request = record(&broker, (7, 0), 0, 0);
     broker.send(10, &request);
     let ask = broker.asks.remove(0);
     reply(&mut broker, &ask, verdict(OK));
     assert_eq!(produced(&mut broker), Some(OK));
     for ms in [30_000, 900_001] {
-        look_after(&mut broker, ms);
+        tick_after(&mut broker, ms);
     }
     let ask = super::follower::take(&mut broker, PeerConnection::TransactionalIds);
     assert!(
@@ -678,12 +677,12 @@ fn metrics_count_open_and_completed_transactions() {
     let (mut broker, producer) = started();
     assert_eq!(write(&mut broker, 11, producer, 0, 0), ErrorCode::TransactionAbortable);
     assert_eq!(write(&mut broker, 12, producer, 0, 0), OK);
-    broker.pass(700);
-    let figures = broker.node.transaction_figures(broker.now);
-    assert_eq!((figures.ids, figures.open, figures.oldest_age_ms), (1, 1, 700));
-    assert_eq!((figures.verifications.count, figures.failed_verifications), (2, 1));
+    broker.advance_time(700);
+    let metrics = broker.node.transaction_metrics(broker.now);
+    assert_eq!((metrics.ids, metrics.open, metrics.oldest_age_ms), (1, 1, 700));
+    assert_eq!((metrics.verifications.count, metrics.failed_verifications), (2, 1));
     assert_eq!(end(&mut broker, 5, producer, true).0, OK);
-    broker.pass(0);
-    let figures = broker.node.transaction_figures(broker.now);
-    assert_eq!((figures.open, figures.commits.count, figures.aborts.count), (0, 1, 0));
+    broker.advance_time(0);
+    let metrics = broker.node.transaction_metrics(broker.now);
+    assert_eq!((metrics.open, metrics.commits.count, metrics.aborts.count), (0, 1, 0));
 }

@@ -14,7 +14,7 @@ fn only_implemented_api_versions_are_advertised() {
         client_software_version: "1".into(),
         ..ApiVersionsRequest::default()
     };
-    let response = broker.ask(4, &request);
+    let response = broker.request(4, &request);
     let offered = |key: ApiKey| {
         let row = response.api_keys.iter().find(|row| row.api_key == key.code())?;
         Some((row.min_version, row.max_version))
@@ -27,7 +27,7 @@ fn only_implemented_api_versions_are_advertised() {
     assert_eq!(offered(ApiKey::Mirror), None, "some foreign clients fail on an unknown key");
     assert_eq!(offered(ApiKey::Tier), None);
     let own = ApiVersionsRequest { client_software_name: "headwater-cli".into(), ..request };
-    let more = broker.ask(4, &own).api_keys.split_off(response.api_keys.len());
+    let more = broker.request(4, &own).api_keys.split_off(response.api_keys.len());
     let more: Vec<_> = more.iter().map(|it| (it.api_key, it.min_version, it.max_version)).collect();
     assert_eq!(more, [(ApiKey::Mirror.code(), 0, 0), (ApiKey::Tier.code(), 0, 0)]);
     let transactions =
@@ -39,7 +39,7 @@ fn only_implemented_api_versions_are_advertised() {
 fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
     let mut broker = Broker::start();
     broker.send_raw(ApiKey::ApiVersions.code(), 77, &[1, 2, 3]);
-    let response = broker.answer::<ApiVersionsRequest>(0).expect("an answer");
+    let response = broker.response::<ApiVersionsRequest>(0).expect("an answer");
     assert_eq!(response.error_code, ErrorCode::UnsupportedVersion.code());
     assert_eq!(response.api_keys.len(), 1);
     let newest = *ApiVersionsRequest::VERSIONS.end();
@@ -74,10 +74,10 @@ fn a_metadata_request_auto_creates_topics() {
         ..MetadataRequest::default()
     };
     let unknown = ErrorCode::UnknownTopicOrPartition.code();
-    assert_eq!(broker.ask(9, &request(false)).topics[0].error_code, unknown);
-    assert_eq!(broker.ask(9, &request(false)).topics[0].error_code, unknown, "not asked to");
-    assert_eq!(broker.ask(9, &request(true)).topics[0].error_code, unknown, "as Kafka answers");
-    let response = broker.ask(9, &request(true));
+    assert_eq!(broker.request(9, &request(false)).topics[0].error_code, unknown);
+    assert_eq!(broker.request(9, &request(false)).topics[0].error_code, unknown, "not asked to");
+    assert_eq!(broker.request(9, &request(true)).topics[0].error_code, unknown, "as Kafka answers");
+    let response = broker.request(9, &request(true));
     assert_eq!(response.topics[0].error_code, 0);
     assert_eq!(response.topics[0].partitions[0].leader_id, 1);
 }
@@ -88,5 +88,5 @@ fn a_topic_named_very_often_is_described_once() {
     let topic = MetadataRequestTopic { name: Some("t".into()), ..MetadataRequestTopic::default() };
     let request =
         MetadataRequest { topics: Some(vec![topic; 1_500]), ..MetadataRequest::default() };
-    assert_eq!(broker.ask(9, &request).topics.len(), 1);
+    assert_eq!(broker.request(9, &request).topics.len(), 1);
 }

@@ -39,7 +39,7 @@ fn a_topic_that_is_created_during_a_heartbeat_is_not_missed() {
         member_epoch: epoch,
         ..Default::default()
     };
-    let joined = broker.ask(
+    let joined = broker.request(
         1,
         &ConsumerGroupHeartbeatRequest {
             rebalance_timeout_ms: 60_000,
@@ -58,15 +58,15 @@ fn a_topic_that_is_created_during_a_heartbeat_is_not_missed() {
         node.apply_image(image, &delta, &mut out);
         for effect in out.drain() {
             if let Effect::Attend { partition, .. } = effect {
-                node.attend(partition, now, &mut later);
+                node.poll_groups(partition, now, &mut later);
             }
         }
     };
     *authorizer.0.lock().expect("no panic before") = Some(Box::new(meanwhile));
-    assert_eq!(broker.ask(1, &alive(1)).error_code, 0);
+    assert_eq!(broker.request(1, &alive(1)).error_code, 0);
     // Target assignments are computed at most once a second.
-    broker.pass(1_000);
-    let told = broker.ask(1, &alive(1));
+    broker.advance_time(1_000);
+    let told = broker.request(1, &alive(1));
     assert_eq!((told.error_code, told.member_epoch), (0, 2), "the new topic is shared out");
 }
 
@@ -132,11 +132,11 @@ fn a_coordinator_of_an_earlier_epoch_appends_nothing() {
     broker.send(1, &joining);
     let thread = applying.try_recv().expect("the group has resolved the pattern");
     thread.join().expect("no bug").deliver_to(&mut broker);
-    broker.pass(0);
+    broker.advance_time(0);
 
     assert_eq!(records_held(&broker), held);
-    let refused = broker.answer::<ConsumerGroupHeartbeatRequest>(1).expect("an answer");
+    let refused = broker.response::<ConsumerGroupHeartbeatRequest>(1).expect("an answer");
     assert_eq!(code(refused.error_code), ErrorCode::NotCoordinator);
-    assert_eq!(broker.ask(1, &joining).error_code, 0, "the coordinator of the new epoch works");
+    assert_eq!(broker.request(1, &joining).error_code, 0, "the coordinator of the new epoch works");
     assert!(records_held(&broker) > held);
 }

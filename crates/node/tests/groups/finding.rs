@@ -1,6 +1,6 @@
 //! FindCoordinator, and the internal topic that it creates.
 
-use super::{code, coordinator_with, look_for};
+use super::{code, coordinator_with, find_group_coordinator};
 use crate::support::{Broker, ME, Options};
 use headwater_node::quorum::{QuorumSource, QuorumStatus};
 use headwater_protocol::ApiKey;
@@ -13,14 +13,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 #[test]
 fn the_first_find_coordinator_creates_the_topic_and_waits_for_it() {
     let mut broker = Broker::start();
-    assert_eq!(look_for(&mut broker, "g"), ErrorCode::None);
+    assert_eq!(find_group_coordinator(&mut broker, "g"), ErrorCode::None);
     let topic = broker.image.topic_named("__consumer_offsets").expect("made").clone();
     assert_eq!((topic.partition_count(), topic.replication_factor()), (50, 1));
     let set = |name: &str| topic.configs.get(name).map(|value| &**value);
     assert_eq!(set("cleanup.policy"), Some("compact"));
     assert_eq!(set("segment.bytes"), Some("104857600"));
 
-    assert_eq!(look_for(&mut broker, "other"), ErrorCode::None);
+    assert_eq!(find_group_coordinator(&mut broker, "other"), ErrorCode::None);
     assert_eq!(broker.image.topic_count(), 1);
 }
 
@@ -36,7 +36,7 @@ fn a_metadata_request_creates_the_offsets_topic_with_the_same_settings() {
         allow_auto_topic_creation: true,
         ..MetadataRequest::default()
     };
-    broker.ask(12, &request);
+    broker.request(12, &request);
     let topic = broker.image.topic_named("__consumer_offsets").expect("made");
     assert_eq!(topic.partition_count(), 50);
     assert_eq!(topic.configs.get("cleanup.policy").map(|value| &**value), Some("compact"));
@@ -46,7 +46,7 @@ fn a_metadata_request_creates_the_offsets_topic_with_the_same_settings() {
 fn the_topic_is_made_as_the_settings_say() {
     let settings = vec![("offsets.topic.num.partitions", "3")];
     let mut broker = Broker::start_with(Options { settings, ..Options::default() });
-    look_for(&mut broker, "g");
+    find_group_coordinator(&mut broker, "g");
     let topic = broker.image.topic_named("__consumer_offsets").expect("made");
     assert_eq!(topic.partition_count(), 3);
 }
@@ -56,9 +56,9 @@ fn old_versions_find_the_coordinator_of_one_group() {
     let mut broker = Broker::start();
     for version in 0..=3 {
         let request = FindCoordinatorRequest { key: "g".into(), ..Default::default() };
-        let answer = broker.ask(version, &request);
-        assert_eq!(code(answer.error_code), ErrorCode::None);
-        assert_eq!((answer.node_id, &*answer.host, answer.port), (ME.0, "localhost", 9092));
+        let response = broker.request(version, &request);
+        assert_eq!(code(response.error_code), ErrorCode::None);
+        assert_eq!((response.node_id, &*response.host, response.port), (ME.0, "localhost", 9092));
     }
 }
 
@@ -71,7 +71,7 @@ fn the_first_search_for_a_transactional_id_creates_its_topic() {
             coordinator_keys: vec!["t".into()],
             ..Default::default()
         };
-        code(broker.ask(4, &request).coordinators[0].error_code)
+        code(broker.request(4, &request).coordinators[0].error_code)
     };
     assert_eq!(ask(&mut broker, 9), ErrorCode::InvalidRequest);
     assert_eq!(broker.image.topic_count(), 0, "an unknown kind of key makes no topic");
@@ -87,10 +87,10 @@ fn find_coordinator_times_out_if_the_controller_does_not_reply() {
     let request =
         FindCoordinatorRequest { coordinator_keys: vec!["g".into()], ..Default::default() };
     broker.send(4, &request);
-    assert!(broker.answer::<FindCoordinatorRequest>(4).is_none());
-    broker.pass(60_000);
-    let answer = broker.answer::<FindCoordinatorRequest>(4).expect("told at last");
-    assert_eq!(code(answer.coordinators[0].error_code), ErrorCode::CoordinatorNotAvailable);
+    assert!(broker.response::<FindCoordinatorRequest>(4).is_none());
+    broker.advance_time(60_000);
+    let response = broker.response::<FindCoordinatorRequest>(4).expect("told at last");
+    assert_eq!(code(response.coordinators[0].error_code), ErrorCode::CoordinatorNotAvailable);
 }
 
 /// Simulation seed 10034 with three machines: a coordinator with a full disk had handed over, but kept its members.

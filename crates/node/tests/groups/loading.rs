@@ -1,13 +1,13 @@
 //! Groups are loaded from their partition's log and unloaded as its leadership changes.
 
 use super::{
-    code, commit, committed, committed_at_first, committing, coordinator, coordinator_with, create,
+    code, commit, committed, committed_v1, committing, coordinator, coordinator_with, create,
     member_of, syncing,
 };
 use crate::support::{Broker, ME, Options, produce};
 use headwater_log::{Disk, Fate, OpenMode};
 use headwater_metadata::command::Command;
-use headwater_node::Fact;
+use headwater_node::NodeEvent;
 use headwater_protocol::messages::alter_replica_log_dirs::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
 };
@@ -31,8 +31,8 @@ fn acknowledged_group_state_survives_a_crash_that_loses_all_unsynced_data() {
         member_id: joined.member_id.clone(),
         ..Default::default()
     };
-    assert_eq!(code(broker.ask(3, &heartbeat).error_code), ErrorCode::None);
-    let synced = broker.ask(3, &syncing("g", &joined, Vec::new()));
+    assert_eq!(code(broker.request(3, &heartbeat).error_code), ErrorCode::None);
+    let synced = broker.request(3, &syncing("g", &joined, Vec::new()));
     assert_eq!(&*synced.assignment, b"all");
 }
 
@@ -44,7 +44,7 @@ fn groups_return_load_in_progress_while_their_log_is_read() {
     broker.kill_and_restart();
     let wait = Err(ErrorCode::CoordinatorLoadInProgress);
     assert_eq!(committed(&mut broker, "g", "t"), wait);
-    assert_eq!(committed_at_first(&mut broker, "g", "t"), wait, "it would begin at the start else");
+    assert_eq!(committed_v1(&mut broker, "g", "t"), wait, "it would begin at the start else");
     broker.hold_tasks(false);
     assert_eq!(committed(&mut broker, "g", "t"), Ok(5));
 }
@@ -69,12 +69,12 @@ fn a_commit_response_waits_until_the_offset_is_durable() {
     let mut broker = coordinator();
     broker.hold_disk(true);
     broker.send(8, &committing("g", "t", 5));
-    assert!(broker.answer::<super::OffsetCommitRequest>(8).is_none());
+    assert!(broker.response::<super::OffsetCommitRequest>(8).is_none());
     let reader = broker.connect();
     broker.send_on(reader, 8, &super::fetching("g", "t"));
     broker.hold_disk(false);
-    let answer = broker.answer::<super::OffsetCommitRequest>(8).expect("answered");
-    assert_eq!(code(answer.topics[0].partitions[0].error_code), ErrorCode::None);
+    let response = broker.response::<super::OffsetCommitRequest>(8).expect("answered");
+    assert_eq!(code(response.topics[0].partitions[0].error_code), ErrorCode::None);
 }
 
 #[test]
@@ -85,8 +85,8 @@ fn a_commit_is_not_confirmed_if_leadership_was_lost_and_regained_meanwhile() {
     broker.send(8, &committing("g", "t", 5));
     broker.commands_at_once(&[Command::FenceBroker(ME), Command::UnfenceBroker(ME)]);
     broker.hold_disk(false);
-    let answer = broker.answer::<super::OffsetCommitRequest>(8).expect("answered");
-    assert_eq!(code(answer.topics[0].partitions[0].error_code), ErrorCode::NotCoordinator);
+    let response = broker.response::<super::OffsetCommitRequest>(8).expect("answered");
+    assert_eq!(code(response.topics[0].partitions[0].error_code), ErrorCode::NotCoordinator);
     assert_eq!(committed(&mut broker, "g", "t"), Ok(5), "the new epoch has loaded the log");
 }
 
@@ -96,16 +96,16 @@ fn waiting_members_get_not_coordinator_when_the_offsets_topic_is_deleted() {
     let first = member_of(&mut broker, "g");
     // A second member waits for the first one to join again.
     let second = broker.connect();
-    let given = broker.ask_on(second, 5, &super::joining("g", ""));
+    let given = broker.request_on(second, 5, &super::joining("g", ""));
     broker.send_on(second, 5, &super::joining("g", &given.member_id));
     broker.delete_topic("__consumer_offsets");
-    let answer = broker.answer_on::<super::JoinGroupRequest>(second, 5).expect("told");
-    assert_eq!(code(answer.error_code), ErrorCode::NotCoordinator);
+    let response = broker.response_on::<super::JoinGroupRequest>(second, 5).expect("told");
+    assert_eq!(code(response.error_code), ErrorCode::NotCoordinator);
     let request: SyncGroupRequest = syncing("g", &first, Vec::new());
-    assert_eq!(code(broker.ask(3, &request).error_code), ErrorCode::NotCoordinator);
-    assert_eq!(committed_at_first(&mut broker, "g", "t"), Err(ErrorCode::NotCoordinator));
+    assert_eq!(code(broker.request(3, &request).error_code), ErrorCode::NotCoordinator);
+    assert_eq!(committed_v1(&mut broker, "g", "t"), Err(ErrorCode::NotCoordinator));
     // With a new offsets topic the group starts over.
-    super::look_for(&mut broker, "g");
+    super::find_group_coordinator(&mut broker, "g");
     assert_eq!(committed(&mut broker, "g", "t"), Ok(-1));
 }
 
@@ -134,9 +134,9 @@ fn a_damaged_log_affects_only_its_own_groups() {
     broker.kill_and_restart();
     assert_eq!(committed(&mut broker, "g0", "t"), Err(ErrorCode::NotCoordinator));
     assert_eq!(committed(&mut broker, "g1", "t"), Ok(6));
-    let facts = broker.node.take_facts().into_iter();
-    let lost = facts.filter_map(|fact| match fact {
-        Fact::GroupsNotLoaded { replica, .. } => Some(replica.partition.0),
+    let events = broker.node.take_events().into_iter();
+    let lost = events.filter_map(|event| match event {
+        NodeEvent::GroupsNotLoaded { replica, .. } => Some(replica.partition.0),
         _ => None,
     });
     assert_eq!(lost.collect::<Vec<_>>(), [G0]);
@@ -154,14 +154,14 @@ fn groups_load_once_a_temporarily_unreadable_log_is_readable_again() {
     broker.command(Command::UnfenceBroker(BrokerId(1)));
     assert_eq!(committed(&mut broker, "g", "t"), Err(ErrorCode::CoordinatorLoadInProgress));
     for _ in 0..100 {
-        broker.pass(100);
+        broker.advance_time(100);
     }
     assert_eq!(committed(&mut broker, "g", "t"), Err(ErrorCode::CoordinatorLoadInProgress));
-    let told = broker.node.take_facts().into_iter();
-    let told = told.filter(|fact| matches!(fact, Fact::GroupsNotLoaded { .. })).count();
+    let told = broker.node.take_events().into_iter();
+    let told = told.filter(|event| matches!(event, NodeEvent::GroupsNotLoaded { .. })).count();
     assert!((2..10).contains(&told), "{told}: it is tried again, less and less often");
     broker.fail_reads(false);
-    broker.pass(30_000);
+    broker.advance_time(30_000);
     assert_eq!(committed(&mut broker, "g", "t"), Ok(5));
 }
 
@@ -171,8 +171,8 @@ fn a_commit_fails_on_a_full_disk_and_succeeds_once_there_is_space() {
     commit(&mut broker, "g", "t", 5);
     broker.fail_syncs(false);
     broker.fill_disk(true);
-    let answer = broker.ask(8, &committing("g", "t", 6));
-    let refused = code(answer.topics[0].partitions[0].error_code);
+    let response = broker.request(8, &committing("g", "t", 6));
+    let refused = code(response.topics[0].partitions[0].error_code);
     assert!(refused.is_retriable(), "{refused}");
     assert_eq!(committed(&mut broker, "g", "t"), Ok(5), "it was taken back");
     broker.fill_disk(false);
@@ -194,7 +194,7 @@ fn groups_without_records_follow_their_partition_to_another_log_directory() {
         let to =
             AlterReplicaLogDir { path: path.into(), topics: vec![offsets], ..Default::default() };
         let moved =
-            broker.ask(2, &AlterReplicaLogDirsRequest { dirs: vec![to], ..Default::default() });
+            broker.request(2, &AlterReplicaLogDirsRequest { dirs: vec![to], ..Default::default() });
         assert_eq!(code(moved.results[0].partitions[0].error_code), ErrorCode::None);
         // Creating a topic notifies the groups.
         create(&mut broker, other_topic, 1);

@@ -40,7 +40,7 @@ fn coordinator() -> Broker {
 fn coordinator_with(options: Options) -> Broker {
     let mut broker = Broker::start_with(options);
     create(&mut broker, "t", 2);
-    look_for(&mut broker, "g");
+    find_group_coordinator(&mut broker, "g");
     broker
 }
 
@@ -54,10 +54,10 @@ fn creating(name: &str, partitions: i32) -> Command {
 }
 
 /// Sends FindCoordinator for a group, and returns the error code.
-fn look_for(broker: &mut Broker, group: &str) -> ErrorCode {
+fn find_group_coordinator(broker: &mut Broker, group: &str) -> ErrorCode {
     let request =
         FindCoordinatorRequest { coordinator_keys: vec![group.into()], ..Default::default() };
-    code(broker.ask(4, &request).coordinators[0].error_code)
+    code(broker.request(4, &request).coordinators[0].error_code)
 }
 
 fn code(number: i16) -> ErrorCode {
@@ -84,16 +84,16 @@ fn joining(group: &str, member: &str) -> JoinGroupRequest {
 
 /// Makes a group of one member that has its assignment.
 fn member_of(broker: &mut Broker, group: &str) -> JoinGroupResponse {
-    let given = broker.ask(5, &joining(group, ""));
+    let given = broker.request(5, &joining(group, ""));
     assert_eq!(code(given.error_code), ErrorCode::MemberIdRequired);
-    let joined = broker.ask(5, &joining(group, &given.member_id));
+    let joined = broker.request(5, &joining(group, &given.member_id));
     assert_eq!((code(joined.error_code), joined.generation_id), (ErrorCode::None, 1));
     let assignment = SyncGroupRequestAssignment {
         member_id: joined.member_id.clone(),
         assignment: b"all".as_slice().into(),
         ..Default::default()
     };
-    let synced = broker.ask(3, &syncing(group, &joined, vec![assignment]));
+    let synced = broker.request(3, &syncing(group, &joined, vec![assignment]));
     assert_eq!((code(synced.error_code), &*synced.assignment), (ErrorCode::None, &b"all"[..]));
     joined
 }
@@ -130,8 +130,8 @@ fn committing(group: &str, topic: &str, offset: i64) -> OffsetCommitRequest {
 
 /// Commits and expects it to work.
 fn commit(broker: &mut Broker, group: &str, topic: &str, offset: i64) {
-    let answer = broker.ask(8, &committing(group, topic, offset));
-    assert_eq!(code(answer.topics[0].partitions[0].error_code), ErrorCode::None);
+    let response = broker.request(8, &committing(group, topic, offset));
+    assert_eq!(code(response.topics[0].partitions[0].error_code), ErrorCode::None);
 }
 
 fn fetching(group: &str, topic: &str) -> OffsetFetchRequest {
@@ -150,15 +150,15 @@ fn fetching(group: &str, topic: &str) -> OffsetFetchRequest {
 
 /// A group's committed offset for partition 0 of a topic, or -1 if there is none.
 fn committed(broker: &mut Broker, group: &str, topic: &str) -> Result<i64, ErrorCode> {
-    let answer = broker.ask(8, &fetching(group, topic)).groups.remove(0);
-    match code(answer.error_code) {
-        ErrorCode::None => Ok(answer.topics[0].partitions[0].committed_offset),
+    let response = broker.request(8, &fetching(group, topic)).groups.remove(0);
+    match code(response.error_code) {
+        ErrorCode::None => Ok(response.topics[0].partitions[0].committed_offset),
         error => Err(error),
     }
 }
 
 /// Like `committed`, with OffsetFetch version 1, which has no group-level error code.
-fn committed_at_first(broker: &mut Broker, group: &str, topic: &str) -> Result<i64, ErrorCode> {
+fn committed_v1(broker: &mut Broker, group: &str, topic: &str) -> Result<i64, ErrorCode> {
     let topic = OffsetFetchRequestTopic {
         name: topic.into(),
         partition_indexes: vec![0],
@@ -169,8 +169,8 @@ fn committed_at_first(broker: &mut Broker, group: &str, topic: &str) -> Result<i
         topics: Some(vec![topic]),
         ..Default::default()
     };
-    let answer = broker.ask(1, &request);
-    let partition = &answer.topics[0].partitions[0];
+    let response = broker.request(1, &request);
+    let partition = &response.topics[0].partitions[0];
     match code(partition.error_code) {
         ErrorCode::None => Ok(partition.committed_offset),
         error => {

@@ -15,12 +15,12 @@ use headwater_types::ErrorCode;
 #[test]
 fn a_new_group_waits_exactly_the_initial_rebalance_delay() {
     let mut broker = coordinator_with(Options::default());
-    let given = broker.ask(5, &joining("g", ""));
+    let given = broker.request(5, &joining("g", ""));
     broker.send(5, &joining("g", &given.member_id));
-    broker.pass(2_999);
-    assert!(broker.answer::<JoinGroupRequest>(5).is_none(), "3 s by default");
-    broker.pass(1);
-    let joined = broker.answer::<JoinGroupRequest>(5).expect("the time is over");
+    broker.advance_time(2_999);
+    assert!(broker.response::<JoinGroupRequest>(5).is_none(), "3 s by default");
+    broker.advance_time(1);
+    let joined = broker.response::<JoinGroupRequest>(5).expect("the time is over");
     assert_eq!((code(joined.error_code), joined.generation_id), (ErrorCode::None, 1));
 }
 
@@ -29,13 +29,13 @@ fn a_silent_member_is_removed_by_its_session_timer() {
     let mut broker = coordinator();
     let silent = member_of(&mut broker, "g");
     let second = broker.connect();
-    let given = broker.ask_on(second, 5, &joining("g", ""));
+    let given = broker.request_on(second, 5, &joining("g", ""));
     broker.send_on(second, 5, &joining("g", &given.member_id));
-    assert!(broker.answer_on::<JoinGroupRequest>(second, 5).is_none(), "the first is awaited");
-    broker.pass(9_999);
-    assert!(broker.answer_on::<JoinGroupRequest>(second, 5).is_none());
-    broker.pass(1);
-    let joined = broker.answer_on::<JoinGroupRequest>(second, 5).expect("alone now");
+    assert!(broker.response_on::<JoinGroupRequest>(second, 5).is_none(), "the first is awaited");
+    broker.advance_time(9_999);
+    assert!(broker.response_on::<JoinGroupRequest>(second, 5).is_none());
+    broker.advance_time(1);
+    let joined = broker.response_on::<JoinGroupRequest>(second, 5).expect("alone now");
     assert_eq!((joined.generation_id, joined.members.len()), (2, 1));
     let heartbeat = HeartbeatRequest {
         group_id: "g".into(),
@@ -43,7 +43,7 @@ fn a_silent_member_is_removed_by_its_session_timer() {
         member_id: silent.member_id,
         ..Default::default()
     };
-    assert_eq!(code(broker.ask(3, &heartbeat).error_code), ErrorCode::UnknownMemberId);
+    assert_eq!(code(broker.request(3, &heartbeat).error_code), ErrorCode::UnknownMemberId);
 }
 
 #[test]
@@ -51,24 +51,27 @@ fn a_member_that_disconnects_while_joining_expires_after_the_usual_timeout() {
     let mut broker = coordinator();
     let first = member_of(&mut broker, "g");
     let second = broker.connect();
-    let given = broker.ask_on(second, 5, &joining("g", ""));
+    let given = broker.request_on(second, 5, &joining("g", ""));
     broker.send_on(second, 5, &joining("g", &given.member_id));
     broker.disconnect(second);
-    let joined = broker.ask(5, &joining("g", &first.member_id));
+    let joined = broker.request(5, &joining("g", &first.member_id));
     assert_eq!((joined.generation_id, joined.members.len()), (2, 2));
-    assert_eq!(code(broker.ask(3, &syncing("g", &joined, Vec::new())).error_code), ErrorCode::None);
-    broker.pass(9_000);
+    assert_eq!(
+        code(broker.request(3, &syncing("g", &joined, Vec::new())).error_code),
+        ErrorCode::None
+    );
+    broker.advance_time(9_000);
     let heartbeat = HeartbeatRequest {
         group_id: "g".into(),
         generation_id: 2,
         member_id: first.member_id.clone(),
         ..Default::default()
     };
-    assert_eq!(code(broker.ask(3, &heartbeat).error_code), ErrorCode::None);
-    broker.pass(1_000);
-    let told = code(broker.ask(3, &heartbeat).error_code);
+    assert_eq!(code(broker.request(3, &heartbeat).error_code), ErrorCode::None);
+    broker.advance_time(1_000);
+    let told = code(broker.request(3, &heartbeat).error_code);
     assert_eq!(told, ErrorCode::RebalanceInProgress);
-    let joined = broker.ask(5, &joining("g", &first.member_id));
+    let joined = broker.request(5, &joining("g", &first.member_id));
     assert_eq!((joined.generation_id, joined.members.len()), (3, 1));
 }
 
@@ -79,7 +82,7 @@ fn groups_of_all_partitions_are_listed_and_described_together() {
     for group in groups {
         member_of(&mut broker, group);
     }
-    let listed = broker.ask(5, &ListGroupsRequest::default());
+    let listed = broker.request(5, &ListGroupsRequest::default());
     let mut names: Vec<_> = listed.groups.iter().map(|group| group.group_id.to_string()).collect();
     names.sort();
     assert_eq!(names, groups);
@@ -88,7 +91,7 @@ fn groups_of_all_partitions_are_listed_and_described_together() {
         include_authorized_operations: true,
         ..Default::default()
     };
-    let described = broker.ask(5, &request).groups;
+    let described = broker.request(5, &request).groups;
     assert_eq!(described.len(), 3);
     for group in described {
         assert_eq!((&*group.group_state, group.members.len()), ("Stable", 1));
@@ -110,15 +113,15 @@ fn a_member_leaves_in_every_version_and_the_group_is_empty() {
             let leaving = MemberIdentity { member_id: member.member_id, ..Default::default() };
             request.members = vec![leaving];
         }
-        let outcome = |answer: LeaveGroupResponse| match version < 3 {
-            true => code(answer.error_code),
-            false => code(answer.members[0].error_code),
+        let outcome = |response: LeaveGroupResponse| match version < 3 {
+            true => code(response.error_code),
+            false => code(response.members[0].error_code),
         };
-        assert_eq!(outcome(broker.ask(version, &request)), ErrorCode::None);
-        assert_eq!(outcome(broker.ask(version, &request)), ErrorCode::UnknownMemberId);
+        assert_eq!(outcome(broker.request(version, &request)), ErrorCode::None);
+        assert_eq!(outcome(broker.request(version, &request)), ErrorCode::UnknownMemberId);
     }
     let filter = ListGroupsRequest { states_filter: vec!["Empty".into()], ..Default::default() };
-    assert_eq!(broker.ask(5, &filter).groups.len(), 6);
+    assert_eq!(broker.request(5, &filter).groups.len(), 6);
 }
 
 #[test]
@@ -127,12 +130,12 @@ fn a_classic_member_that_is_silent_after_a_restart_still_expires() {
     member_of(&mut broker, "g");
     broker.kill_and_restart();
     let state = |broker: &mut Broker| {
-        let listed = broker.ask(5, &ListGroupsRequest::default());
+        let listed = broker.request(5, &ListGroupsRequest::default());
         listed.groups[0].group_state.to_string()
     };
-    broker.pass(9_999);
+    broker.advance_time(9_999);
     assert_eq!(state(&mut broker), "Stable");
-    broker.pass(1);
+    broker.advance_time(1);
     assert_eq!(state(&mut broker), "Empty");
 }
 
@@ -148,16 +151,16 @@ fn a_consumer_protocol_member_that_is_silent_after_a_restart_still_expires() {
         topic_partitions: Some(Vec::new()),
         ..Default::default()
     };
-    let joined = broker.ask(1, &request);
+    let joined = broker.request(1, &request);
     assert_eq!(code(joined.error_code), ErrorCode::None);
     broker.kill_and_restart();
     let members = |broker: &mut Broker| {
         let request =
             ConsumerGroupDescribeRequest { group_ids: vec!["g".into()], ..Default::default() };
-        broker.ask(1, &request).groups[0].members.len()
+        broker.request(1, &request).groups[0].members.len()
     };
-    broker.pass(44_999);
+    broker.advance_time(44_999);
     assert_eq!(members(&mut broker), 1);
-    broker.pass(1);
+    broker.advance_time(1);
     assert_eq!(members(&mut broker), 0);
 }

@@ -17,10 +17,10 @@ fn offsets_are_committed_and_fetched_in_every_version() {
     for version in 2..=10 {
         let mut request = committing("g", "t", i64::from(version));
         request.topics[0].topic_id = id;
-        let answer = broker.ask(version, &request);
-        assert_eq!(code(answer.topics[0].partitions[0].error_code), ErrorCode::None);
+        let response = broker.request(version, &request);
+        assert_eq!(code(response.topics[0].partitions[0].error_code), ErrorCode::None);
         if version == 10 {
-            assert_eq!(answer.topics[0].topic_id, id);
+            assert_eq!(response.topics[0].topic_id, id);
         }
         assert_eq!(committed(&mut broker, "g", "t"), Ok(i64::from(version)));
     }
@@ -35,8 +35,8 @@ fn offsets_are_committed_and_fetched_in_every_version() {
             topics: Some(vec![topic]),
             ..Default::default()
         };
-        let answer = broker.ask(version, &request);
-        let offsets = answer.topics[0].partitions.iter();
+        let response = broker.request(version, &request);
+        let offsets = response.topics[0].partitions.iter();
         let mut offsets: Vec<_> =
             offsets.map(|one| (one.partition_index, one.committed_offset)).collect();
         offsets.sort_unstable();
@@ -47,10 +47,10 @@ fn offsets_are_committed_and_fetched_in_every_version() {
         if let Some(topics) = &mut request.groups[0].topics {
             topics[0].topic_id = id;
         }
-        let answer = broker.ask(version, &request);
-        assert_eq!(answer.groups[0].topics[0].partitions[0].committed_offset, 10);
+        let response = broker.request(version, &request);
+        assert_eq!(response.groups[0].topics[0].partitions[0].committed_offset, 10);
         request.groups[0].topics = None;
-        let all = broker.ask(version, &request);
+        let all = broker.request(version, &request);
         assert_eq!(all.groups[0].topics[0].partitions[0].metadata.as_deref(), Some("note"));
         if version == 10 {
             assert_eq!(all.groups[0].topics[0].topic_id, id);
@@ -64,11 +64,11 @@ fn a_commit_that_times_out_on_a_slow_disk_may_still_take_effect() {
     commit(&mut broker, "g", "t", 5);
     broker.hold_disk(true);
     broker.send(8, &committing("g", "t", 6));
-    broker.pass(4_999);
-    assert!(broker.answer::<OffsetCommitRequest>(8).is_none());
-    broker.pass(1);
-    let answer = broker.answer::<OffsetCommitRequest>(8).expect("given up");
-    let error = code(answer.topics[0].partitions[0].error_code);
+    broker.advance_time(4_999);
+    assert!(broker.response::<OffsetCommitRequest>(8).is_none());
+    broker.advance_time(1);
+    let response = broker.response::<OffsetCommitRequest>(8).expect("given up");
+    let error = code(response.topics[0].partitions[0].error_code);
     assert_eq!(error, ErrorCode::CoordinatorNotAvailable);
     broker.hold_disk(false);
     assert_eq!(committed(&mut broker, "g", "t"), Ok(6));
@@ -82,9 +82,9 @@ fn unknown_partitions_are_rejected_and_the_rest_is_committed() {
     let mut partition = request.topics[0].partitions[0].clone();
     partition.partition_index = 7;
     request.topics[0].partitions.push(partition);
-    let answer = broker.ask(8, &request);
+    let response = broker.request(8, &request);
     let mut told = Vec::new();
-    for topic in &answer.topics {
+    for topic in &response.topics {
         let partitions = topic.partitions.iter();
         told.extend(
             partitions.map(|one| (&*topic.name, one.partition_index, code(one.error_code))),
@@ -97,8 +97,8 @@ fn unknown_partitions_are_rejected_and_the_rest_is_committed() {
     assert_eq!(committed(&mut broker, "g", "t"), Ok(5));
 
     request.topics.remove(0);
-    let answer = broker.ask(10, &request);
-    assert_eq!(code(answer.topics[0].partitions[0].error_code), ErrorCode::UnknownTopicId);
+    let response = broker.request(10, &request);
+    assert_eq!(code(response.topics[0].partitions[0].error_code), ErrorCode::UnknownTopicId);
 }
 
 #[test]
@@ -110,8 +110,8 @@ fn one_request_fetches_the_offsets_of_groups_in_different_partitions() {
     }
     let mut request = fetching("g0", "t");
     request.groups = groups.iter().flat_map(|group| fetching(group, "t").groups).collect();
-    let answer = broker.ask(9, &request);
-    let mut found: Vec<_> = answer
+    let response = broker.request(9, &request);
+    let mut found: Vec<_> = response
         .groups
         .iter()
         .map(|group| (&*group.group_id, group.topics[0].partitions[0].committed_offset))
@@ -135,15 +135,15 @@ fn offsets_are_removed_with_their_topic_and_by_offset_delete() {
     };
     let request =
         OffsetDeleteRequest { group_id: "g".into(), topics: vec![topic("u"), topic("t")] };
-    let answer = broker.ask(0, &request);
-    let told = answer.topics.iter().map(|topic| code(topic.partitions[0].error_code));
+    let response = broker.request(0, &request);
+    let told = response.topics.iter().map(|topic| code(topic.partitions[0].error_code));
     assert_eq!(told.collect::<Vec<_>>(), [ErrorCode::None, ErrorCode::UnknownTopicOrPartition]);
     assert_eq!(committed(&mut broker, "g", "u"), Ok(-1));
 
     let request = OffsetDeleteRequest { group_id: "missing".into(), topics: vec![topic("t")] };
-    let answer = broker.ask(0, &request);
-    assert_eq!(code(answer.error_code), ErrorCode::GroupIdNotFound, "before the missing topic");
-    assert!(answer.topics.is_empty());
+    let response = broker.request(0, &request);
+    assert_eq!(code(response.error_code), ErrorCode::GroupIdNotFound, "before the missing topic");
+    assert!(response.topics.is_empty());
 }
 
 #[test]
@@ -158,18 +158,18 @@ fn repeated_groups_and_partitions_appear_once_in_the_response() {
     if let Some(topics) = &mut request.groups[0].topics {
         topics[0].partition_indexes = vec![0; 1_000];
     }
-    let answer = broker.ask(9, &request);
-    assert_eq!(answer.groups.len(), 1);
-    let offsets = answer.groups[0].topics.iter().flat_map(|topic| &topic.partitions);
+    let response = broker.request(9, &request);
+    assert_eq!(response.groups.len(), 1);
+    let offsets = response.groups[0].topics.iter().flat_map(|topic| &topic.partitions);
     let mut offsets: Vec<_> = offsets.map(|one| one.committed_offset).collect();
     offsets.sort_unstable();
     assert_eq!(offsets, [5, 6]);
 
     let groups = vec!["g".into(); 1_000];
     let request = DescribeGroupsRequest { groups: groups.clone(), ..Default::default() };
-    assert_eq!(broker.ask(5, &request).groups.len(), 1);
+    assert_eq!(broker.request(5, &request).groups.len(), 1);
     let request = ConsumerGroupDescribeRequest { group_ids: groups, ..Default::default() };
-    assert_eq!(broker.ask(1, &request).groups.len(), 1);
+    assert_eq!(broker.request(1, &request).groups.len(), 1);
 }
 
 #[test]
@@ -181,9 +181,9 @@ fn a_request_for_more_offsets_than_a_response_may_hold_is_rejected() {
     if let Some(topics) = &mut request.groups[0].topics {
         topics[0].partition_indexes = (0..1_000_001).collect();
     }
-    let answer = broker.ask(9, &request);
+    let response = broker.request(9, &request);
     let mut told: Vec<_> =
-        answer.groups.iter().map(|one| (&*one.group_id, code(one.error_code))).collect();
+        response.groups.iter().map(|one| (&*one.group_id, code(one.error_code))).collect();
     told.sort();
     assert_eq!(told, [("g", ErrorCode::PolicyViolation), ("h", ErrorCode::None)]);
 }

@@ -1,6 +1,6 @@
 //! The responses of the group APIs to unauthorized clients.
 
-use super::{AT_ONCE, code, committed, committed_at_first, committing, coordinator_with, joining};
+use super::{AT_ONCE, code, committed, committed_v1, committing, coordinator_with, joining};
 use crate::support::{Broker, Options};
 use headwater_node::RequestContext;
 use headwater_node::authorizer::{Authorizer, Operation, Resource, Verdict};
@@ -47,16 +47,16 @@ fn broker() -> Broker {
 fn group_requests_need_permission_on_the_group() {
     let mut broker = broker();
     let refused = ErrorCode::GroupAuthorizationFailed;
-    assert_eq!(super::look_for(&mut broker, "theirs"), refused);
-    assert_eq!(code(broker.ask(5, &joining("theirs", "")).error_code), refused);
-    let answer = broker.ask(8, &committing("theirs", "t", 9));
-    assert_eq!(code(answer.topics[0].partitions[0].error_code), refused);
+    assert_eq!(super::find_group_coordinator(&mut broker, "theirs"), refused);
+    assert_eq!(code(broker.request(5, &joining("theirs", "")).error_code), refused);
+    let response = broker.request(8, &committing("theirs", "t", 9));
+    assert_eq!(code(response.topics[0].partitions[0].error_code), refused);
     assert_eq!(committed(&mut broker, "theirs", "t"), Err(refused));
-    assert_eq!(committed_at_first(&mut broker, "theirs", "t"), Err(refused));
+    assert_eq!(committed_v1(&mut broker, "theirs", "t"), Err(refused));
     let groups = || vec!["theirs".into(), "mine".into()];
     let request = DescribeGroupsRequest { groups: groups(), ..Default::default() };
     let mut told: Vec<_> = broker
-        .ask(6, &request)
+        .request(6, &request)
         .groups
         .iter()
         .map(|group| (group.group_id.to_string(), code(group.error_code)))
@@ -64,23 +64,23 @@ fn group_requests_need_permission_on_the_group() {
     told.sort();
     assert_eq!(told, [("mine".to_owned(), ErrorCode::None), ("theirs".to_owned(), refused)]);
     let request = DeleteGroupsRequest { groups_names: groups(), ..Default::default() };
-    let deleted = broker.ask(2, &request).results;
+    let deleted = broker.request(2, &request).results;
     assert_eq!(deleted.iter().filter(|one| code(one.error_code) == refused).count(), 1);
 }
 
 #[test]
 fn unauthorized_groups_and_topics_are_not_listed() {
     let mut broker = broker();
-    let listed = broker.ask(5, &ListGroupsRequest::default()).groups;
+    let listed = broker.request(5, &ListGroupsRequest::default()).groups;
     assert_eq!(listed.iter().map(|group| &*group.group_id).collect::<Vec<_>>(), ["mine"]);
     let refused = ErrorCode::TopicAuthorizationFailed;
-    let answer = broker.ask(8, &committing("mine", "secret", 9));
-    assert_eq!(code(answer.topics[0].partitions[0].error_code), refused);
+    let response = broker.request(8, &committing("mine", "secret", 9));
+    assert_eq!(code(response.topics[0].partitions[0].error_code), refused);
     let mut request = super::fetching("mine", "secret");
-    let answer = broker.ask(8, &request);
-    assert_eq!(code(answer.groups[0].topics[0].partitions[0].error_code), refused);
+    let response = broker.request(8, &request);
+    assert_eq!(code(response.groups[0].topics[0].partitions[0].error_code), refused);
     request.groups[0].topics = None;
-    let all = broker.ask(8, &request).groups.remove(0).topics;
+    let all = broker.request(8, &request).groups.remove(0).topics;
     assert_eq!(all.iter().map(|topic| &*topic.name).collect::<Vec<_>>(), ["t"]);
 }
 
@@ -95,8 +95,8 @@ fn a_regex_subscription_matches_only_topics_that_its_member_may_describe() {
         topic_partitions: Some(Vec::new()),
         ..Default::default()
     };
-    let answer = broker.ask(1, &request);
-    let assigned = answer.assignment.expect("told").topic_partitions;
+    let response = broker.request(1, &request);
+    let assigned = response.assignment.expect("told").topic_partitions;
     let assigned: Vec<_> = assigned.iter().map(|topic| topic.topic_id).collect();
     assert_eq!(assigned, [broker.image.topic_named("t").expect("there").id]);
 }
@@ -118,10 +118,10 @@ fn a_regex_subscription_follows_acl_changes() {
     };
     let mut assigned = |broker: &mut Broker| {
         // A group evaluates its regex subscriptions at most this often.
-        broker.pass(10_000);
-        let answer = broker.ask_on(alice, 1, &request);
-        request.member_epoch = answer.member_epoch;
-        answer.assignment.expect("changed").topic_partitions.len()
+        broker.advance_time(10_000);
+        let response = broker.request_on(alice, 1, &request);
+        request.member_epoch = response.member_epoch;
+        response.assignment.expect("changed").topic_partitions.len()
     };
     assert_eq!(assigned(&mut broker), 0);
     broker.grant(
@@ -141,10 +141,10 @@ fn a_member_that_loses_its_permission_during_a_rebalance_learns_nothing() {
     let (first, alice) = (super::member_of(&mut broker, "g"), broker.connect_as("User:alice"));
     broker.send_on(alice, 3, &joining("g", ""));
     broker.revoke_all("User:alice");
-    broker.ask(5, &joining("g", &first.member_id));
-    let answer = broker.answer_on::<JoinGroupRequest>(alice, 3).expect("all have joined");
+    broker.request(5, &joining("g", &first.member_id));
+    let response = broker.response_on::<JoinGroupRequest>(alice, 3).expect("all have joined");
     assert_eq!(
-        (code(answer.error_code), &*answer.leader),
+        (code(response.error_code), &*response.leader),
         (ErrorCode::GroupAuthorizationFailed, "")
     );
 }

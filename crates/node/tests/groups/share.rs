@@ -36,7 +36,7 @@ fn broker_with(options: Options) -> Broker {
         ..Default::default()
     };
     let request = UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() };
-    assert_eq!(broker.ask(2, &request).error_code, 0);
+    assert_eq!(broker.request(2, &request).error_code, 0);
     broker
 }
 
@@ -78,22 +78,22 @@ fn forgetting(topic: &str) -> DeleteShareGroupOffsetsRequest {
 }
 
 /// Lets the persister's retries run, for example while the state topic is loaded.
-fn ask_patiently<R: headwater_protocol::Request + 'static>(
+fn request_with_retries<R: headwater_protocol::Request + 'static>(
     broker: &mut Broker,
     version: i16,
     request: &R,
 ) -> R::Response {
     broker.send(version, request);
-    let mut answers = (0..100).filter_map(|_| {
-        broker.pass(50);
-        broker.answer::<R>(version)
+    let mut responses = (0..100).filter_map(|_| {
+        broker.advance_time(50);
+        broker.response::<R>(version)
     });
-    answers.next().expect("an answer")
+    responses.next().expect("an answer")
 }
 
 fn reset(broker: &mut Broker, topic: &str, start: i64) -> ErrorCode {
-    let answer = ask_patiently(broker, 0, &altering(topic, start));
-    code(answer.responses[0].partitions[0].error_code)
+    let response = request_with_retries(broker, 0, &altering(topic, start));
+    code(response.responses[0].partitions[0].error_code)
 }
 
 fn offsets(
@@ -113,7 +113,7 @@ fn offsets(
         ..Default::default()
     }];
     let request = DescribeShareGroupOffsetsRequest { groups, ..Default::default() };
-    ask_patiently(broker, 1, &request).groups.remove(0)
+    request_with_retries(broker, 1, &request).groups.remove(0)
 }
 
 /// The start offset, the lag and the error of each partition.
@@ -126,11 +126,11 @@ fn starts(group: &DescribeShareGroupOffsetsResponseGroup) -> Vec<(i64, i64, i16)
 fn share_groups_need_their_feature() {
     let mut broker = super::coordinator();
     let errors = [
-        broker.ask(1, &joining("t")).error_code,
-        broker.ask(1, &describing()).groups[0].error_code,
+        broker.request(1, &joining("t")).error_code,
+        broker.request(1, &describing()).groups[0].error_code,
         offsets(&mut broker, None).error_code,
-        broker.ask(0, &altering("t", 0)).error_code,
-        broker.ask(0, &forgetting("t")).error_code,
+        broker.request(0, &altering("t", 0)).error_code,
+        broker.request(0, &forgetting("t")).error_code,
     ];
     assert_eq!(errors.map(code), [ErrorCode::UnsupportedVersion; 5]);
 }
@@ -138,20 +138,20 @@ fn share_groups_need_their_feature() {
 #[test]
 fn a_member_gets_its_partitions_and_keeps_them_after_a_crash() {
     let mut broker = broker_with(Options::default());
-    let first = broker.ask(1, &joining("t"));
+    let first = broker.request(1, &joining("t"));
     assert_eq!(starts(&offsets(&mut broker, None)), [(-1, -1, 0); 2]);
-    broker.pass(500);
-    let second = broker.ask(1, &alive(first.member_epoch));
+    broker.advance_time(500);
+    let second = broker.request(1, &alive(first.member_epoch));
     assert_eq!(second.assignment.expect("partitions").topic_partitions[0].partitions, [0, 1]);
     broker.kill_and_restart();
-    let third = broker.ask(1, &alive(second.member_epoch));
+    let third = broker.request(1, &alive(second.member_epoch));
     assert_eq!(
         (third.error_code, third.member_epoch, third.assignment),
         (0, second.member_epoch, None)
     );
-    assert_eq!(broker.ask(1, &describing()).groups[0].members[0].client_id, "test");
+    assert_eq!(broker.request(1, &describing()).groups[0].members[0].client_id, "test");
     assert_eq!(broker.group_statuses().counts[&("share", "Stable")], 1);
-    assert_eq!(code(broker.ask(0, &altering("t", 0)).error_code), ErrorCode::NonEmptyGroup);
+    assert_eq!(code(broker.request(0, &altering("t", 0)).error_code), ErrorCode::NonEmptyGroup);
 }
 
 #[test]
@@ -168,14 +168,17 @@ fn a_reset_shows_its_lag_until_the_offsets_or_the_group_are_deleted() {
     let named = offsets(&mut broker, Some(("t", vec![0, 0, 1, 9])));
     assert_eq!(starts(&named), [(1, 4, 0), (-1, -1, 0), (-1, -1, 0)]);
 
-    assert_eq!(ask_patiently(&mut broker, 0, &forgetting("t")).responses[0].error_code, 0);
+    assert_eq!(request_with_retries(&mut broker, 0, &forgetting("t")).responses[0].error_code, 0);
     assert_eq!(starts(&offsets(&mut broker, Some(("t", vec![0])))), [(-1, -1, 0)]);
 
     assert_eq!(reset(&mut broker, "t", 3), ErrorCode::None);
     let request = DeleteGroupsRequest { groups_names: vec!["g".into()], ..Default::default() };
-    assert_eq!(ask_patiently(&mut broker, 2, &request).results[0].error_code, 0);
+    assert_eq!(request_with_retries(&mut broker, 2, &request).results[0].error_code, 0);
     assert_eq!(starts(&offsets(&mut broker, Some(("t", vec![0])))), [(-1, -1, 0)]);
-    assert_eq!(code(broker.ask(1, &describing()).groups[0].error_code), ErrorCode::GroupIdNotFound);
+    assert_eq!(
+        code(broker.request(1, &describing()).groups[0].error_code),
+        ErrorCode::GroupIdNotFound
+    );
 }
 
 #[test]
@@ -183,22 +186,22 @@ fn a_new_group_replaces_the_state_that_a_late_reset_has_left() {
     let mut broker = broker_with(Options::default());
     assert_eq!(reset(&mut broker, "t", 1), ErrorCode::None);
     let request = DeleteGroupsRequest { groups_names: vec!["g".into()], ..Default::default() };
-    assert_eq!(ask_patiently(&mut broker, 2, &request).results[0].error_code, 0);
+    assert_eq!(request_with_retries(&mut broker, 2, &request).results[0].error_code, 0);
     let partitions = vec![PartitionData { state_epoch: 9, start_offset: 7, ..Default::default() }];
     let topic_id = broker.image.topic_id("t").expect("the topic");
     let topics = vec![InitializeStateData { topic_id, partitions, ..Default::default() }];
     let late =
         InitializeShareGroupStateRequest { group_id: "g".into(), topics, ..Default::default() };
-    assert_eq!(broker.ask(0, &late).results[0].partitions[0].error_code, 0);
-    assert_eq!(broker.ask(1, &joining("t")).error_code, 0);
+    assert_eq!(broker.request(0, &late).results[0].partitions[0].error_code, 0);
+    assert_eq!(broker.request(1, &joining("t")).error_code, 0);
     assert_eq!(starts(&offsets(&mut broker, None)), [(-1, -1, 0); 2]);
 }
 
 #[test]
 fn a_request_covers_a_limited_number_of_partitions() {
     let mut broker = broker_with(Options::default());
-    let answer = offsets(&mut broker, Some(("t", (0..100_000).collect())));
-    assert_eq!(code(answer.error_code), ErrorCode::PolicyViolation);
+    let response = offsets(&mut broker, Some(("t", (0..100_000).collect())));
+    assert_eq!(code(response.error_code), ErrorCode::PolicyViolation);
 }
 
 /// Denies the group `theirs`, the deletion of groups, and the topic `secret` once it is switched on.
@@ -228,17 +231,17 @@ fn groups_and_topics_need_their_permissions() {
     let mut broker = broker_with(Options { authorizer: authorizer.clone(), ..Options::default() });
     create(&mut broker, "secret", 1);
     assert_eq!(reset(&mut broker, "secret", 0), ErrorCode::None);
-    assert_eq!(broker.ask(1, &joining("secret")).error_code, 0);
+    assert_eq!(broker.request(1, &joining("secret")).error_code, 0);
     authorizer.0.store(true, Ordering::Relaxed);
 
     let (group, topic) = (ErrorCode::GroupAuthorizationFailed, ErrorCode::TopicAuthorizationFailed);
     let theirs = ShareGroupHeartbeatRequest { group_id: "theirs".into(), ..joining("t") };
-    assert_eq!(code(broker.ask(1, &theirs).error_code), group);
-    assert_eq!(code(broker.ask(0, &forgetting("t")).error_code), group);
-    assert_eq!(code(broker.ask(1, &joining("secret")).error_code), topic);
-    assert_eq!(code(broker.ask(1, &describing()).groups[0].error_code), topic);
+    assert_eq!(code(broker.request(1, &theirs).error_code), group);
+    assert_eq!(code(broker.request(0, &forgetting("t")).error_code), group);
+    assert_eq!(code(broker.request(1, &joining("secret")).error_code), topic);
+    assert_eq!(code(broker.request(1, &describing()).groups[0].error_code), topic);
     assert!(offsets(&mut broker, None).topics.is_empty());
     assert_eq!(starts(&offsets(&mut broker, Some(("secret", vec![0])))), [(-1, -1, topic.code())]);
-    assert_eq!(broker.ask(1, &alive(-1)).error_code, 0);
+    assert_eq!(broker.request(1, &alive(-1)).error_code, 0);
     assert_eq!(reset(&mut broker, "secret", 0), topic);
 }

@@ -42,7 +42,7 @@ fn joining(changelog: &str, replication_factor: i16) -> StreamsGroupHeartbeatReq
 #[test]
 fn tasks_are_assigned_once_the_changelog_exists_and_survive_a_crash() {
     let mut broker = broker();
-    let first = broker.ask(0, &joining("g-store-changelog", 0));
+    let first = broker.request(0, &joining("g-store-changelog", 0));
     assert_eq!((first.active_tasks, first.heartbeat_interval_ms), (Some(vec![]), 500));
     let alive = |member_epoch| StreamsGroupHeartbeatRequest {
         group_id: "g".into(),
@@ -50,10 +50,10 @@ fn tasks_are_assigned_once_the_changelog_exists_and_survive_a_crash() {
         member_epoch,
         ..Default::default()
     };
-    let second = broker.ask(0, &alive(first.member_epoch));
+    let second = broker.request(0, &alive(first.member_epoch));
     assert_eq!(second.active_tasks.expect("tasks")[0].partitions, [0, 1]);
     broker.kill_and_restart();
-    let third = broker.ask(0, &alive(second.member_epoch));
+    let third = broker.request(0, &alive(second.member_epoch));
     assert_eq!(
         (third.error_code, third.member_epoch, third.active_tasks),
         (0, second.member_epoch, None)
@@ -65,11 +65,11 @@ fn the_member_learns_why_a_topic_cannot_be_created() {
     let mut broker = broker();
     for name in ["__consumer_offsets", "no/name"] {
         assert_eq!(
-            code(broker.ask(0, &joining(name, 0)).error_code),
+            code(broker.request(0, &joining(name, 0)).error_code),
             ErrorCode::StreamsInvalidTopology
         );
     }
-    let statuses = broker.ask(0, &joining("g-store-changelog", 3)).status.expect("a status");
+    let statuses = broker.request(0, &joining("g-store-changelog", 3)).status.expect("a status");
     let told = &statuses[0].status_detail;
     assert!(
         told.contains("Creation failed: g-store-changelog") && told.contains("eplication factor"),
@@ -84,14 +84,14 @@ fn internal_topics_wait_for_the_mutation_quota() {
     let changes = vec![QuotaChange { entity, values: vec![(QuotaKey::Mutation, Some(0.1))] }];
     broker.command(Extension::AlterQuotas { changes, validate_only: false }.into());
     // The burst of 1.1 partitions admits one topic with two partitions.
-    broker.ask(0, &joining("first", 0));
+    broker.request(0, &joining("first", 0));
     assert!(broker.image.topic_id("first").is_some());
     let mut second = joining("second", 0);
     second.group_id = "h".into();
-    let statuses = broker.ask(0, &second).status.expect("a status");
+    let statuses = broker.request(0, &second).status.expect("a status");
     assert!(statuses[0].status_detail.contains("controller_mutation_rate"), "{statuses:?}");
     assert!(broker.image.topic_id("second").is_none());
-    broker.pass(10_000);
-    broker.ask(0, &second);
+    broker.advance_time(10_000);
+    broker.request(0, &second);
     assert!(broker.image.topic_id("second").is_some());
 }

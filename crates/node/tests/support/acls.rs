@@ -57,13 +57,15 @@ impl Broker {
 
     pub fn grant(&mut self, principal: &str, operation: Operation, resource: Resource<'_>) {
         let creations = vec![allowing(principal, operation, resource)];
-        let response = self.ask(3, &CreateAclsRequest { creations, ..Default::default() });
+        let response = self.request(3, &CreateAclsRequest { creations, ..Default::default() });
         assert_eq!(response.results[0].error_code, 0, "{response:?}");
     }
 
     pub fn revoke_all(&mut self, principal: &str) {
-        let response = self
-            .ask(3, &DeleteAclsRequest { filters: vec![naming(principal)], ..Default::default() });
+        let response = self.request(
+            3,
+            &DeleteAclsRequest { filters: vec![naming(principal)], ..Default::default() },
+        );
         assert!(!response.filter_results[0].matching_acls.is_empty(), "{response:?}");
     }
 }

@@ -6,7 +6,7 @@
 pub mod acls;
 
 use bytes::{Buf, Bytes, BytesMut};
-use headwater_log::{Disk, Fate, FolderOptions, LogFolder, MemoryDisk, OperationKind};
+use headwater_log::{Disk, Fate, LogDir, LogDirOptions, MemoryDisk, OperationKind};
 use headwater_metadata::command::{AlterPartition, InitializeCluster, RegisterBroker};
 use headwater_metadata::command::{Command, CommandError, CommandReply, DeleteTopics, TopicRef};
 use headwater_metadata::config::{ServerConfig, TableRules};
@@ -18,9 +18,9 @@ use headwater_node::authorizer::{AllowAll, Authorizer};
 use headwater_node::internal::{Lookup, OutboundRequest, PeerResponse, Shell, Wake};
 use headwater_node::quorum::{NoQuorum, QuorumSource};
 use headwater_node::{
-    Asker, CompactError, ConnectionId, Due, Folder, FrameError, GroupStatuses, Node, NodeStart,
-    Now, Outbox, PartitionError, Pool, Reply, ReplyPart, RequestContext, Task, Ticket, Worker,
-    WorkerId, start,
+    BrokerLogDir, CompactError, ConnectionId, FrameError, GroupStatuses, Node, NodeStart, Now,
+    Outbox, PartitionError, Pool, Reply, ReplyPart, RequestContext, Requester, Task, Ticket, Timer,
+    Worker, WorkerId, start,
 };
 use headwater_protocol::Request;
 use headwater_protocol::header::{decode_response, encode_request};
@@ -97,7 +97,7 @@ pub struct Broker {
     /// The queued tasks, while tasks are paused.
     tasks_held: Option<Vec<Task>>,
     /// The work that the node has scheduled.
-    appointments: BTreeSet<(u64, Due)>,
+    appointments: BTreeSet<(u64, Timer)>,
     /// ISR changes that were proposed while the controller did not respond.
     pub in_sync_asked: Vec<AlterPartition>,
     /// Requests for other brokers, which the test answers.
@@ -119,8 +119,8 @@ impl Broker {
             config = config.set(name, value);
         }
         let server = Arc::new(config.build().expect("a sound configuration"));
-        let folders = open_folders(&(options.wrap_disk)(disk.clone()), options.folders);
-        let log_dirs = folders.iter().map(|folder| folder.id()).collect();
+        let folders = open_log_dirs(&(options.wrap_disk)(disk.clone()), options.folders);
+        let log_dirs = folders.iter().map(|log_dir| log_dir.id()).collect();
         let layers = headwater_metadata::config::Layers::at_start(&server);
         let settings = headwater_metadata::config::BrokerConfig::resolve(layers);
         let policy = Policy {
@@ -199,7 +199,7 @@ impl Broker {
         self.node = Arc::new(Node::new(NodeStart {
             me: ME,
             server: Arc::clone(self.node.server()),
-            folders: open_folders(&(Arc::new(disk.clone()) as _), self.folders),
+            folders: open_log_dirs(&(Arc::new(disk.clone()) as _), self.folders),
             authorizer: Arc::new(AllowAll),
             quorum: Arc::new(NoQuorum),
             seed: 8,
@@ -237,9 +237,9 @@ impl Broker {
     }
 
     /// Sends a request, lets the controller and the disk do their work, and returns the response.
-    pub fn ask<R: Request + 'static>(&mut self, version: i16, request: &R) -> R::Response {
+    pub fn request<R: Request + 'static>(&mut self, version: i16, request: &R) -> R::Response {
         self.send(version, request);
-        self.answer::<R>(version).expect("an answer")
+        self.response::<R>(version).expect("an answer")
     }
 
     /// Sends a request and carries out its effects.
@@ -349,14 +349,14 @@ impl Broker {
     }
 
     /// Like `ask`, on another connection.
-    pub fn ask_on<R: Request + 'static>(
+    pub fn request_on<R: Request + 'static>(
         &mut self,
         connection: ConnectionId,
         version: i16,
         request: &R,
     ) -> R::Response {
         let usual = std::mem::replace(&mut self.connection, connection);
-        let response = self.ask(version, request);
+        let response = self.request(version, request);
         self.connection = usual;
         response
     }
@@ -412,7 +412,7 @@ impl Broker {
     }
 
     /// Runs the oldest paused task on another thread, and `meanwhile` on this one.
-    pub fn do_one_task_beside(&mut self, meanwhile: impl FnOnce(&mut Self)) {
+    pub fn do_one_task_concurrently(&mut self, meanwhile: impl FnOnce(&mut Self)) {
         let held = self.tasks_held.as_mut().expect("tasks are held");
         let task = held.remove(0);
         let out = std::thread::scope(|scope| {
@@ -496,12 +496,12 @@ impl Broker {
     }
 
     /// The next response, if it is ready.
-    pub fn answer<R: Request>(&mut self, version: i16) -> Option<R::Response> {
-        self.answer_on::<R>(self.connection, version)
+    pub fn response<R: Request>(&mut self, version: i16) -> Option<R::Response> {
+        self.response_on::<R>(self.connection, version)
     }
 
     /// The next response on another connection, if it is ready.
-    pub fn answer_on<R: Request>(
+    pub fn response_on<R: Request>(
         &mut self,
         connection: ConnectionId,
         version: i16,
@@ -517,8 +517,8 @@ impl Broker {
     }
 
     /// Completes a schema registry lookup. `None` makes it fail.
-    pub fn registry_answers(&mut self, lookup: Lookup, is_registered: Option<bool>) {
-        self.node.known_schemas().answered(lookup, is_registered, self.now, &mut self.out);
+    pub fn complete_lookup(&mut self, lookup: Lookup, is_registered: Option<bool>) {
+        self.node.schema_cache().complete_lookup(lookup, is_registered, self.now, &mut self.out);
         self.settle();
     }
 
@@ -543,7 +543,7 @@ impl Broker {
     }
 
     /// Lets time pass.
-    pub fn pass(&mut self, ms: u64) {
+    pub fn advance_time(&mut self, ms: u64) {
         self.now.monotonic_ms += ms;
         self.now.wall_ms += i64::try_from(ms).expect("a short time");
         while let Some(ticket) = self.worker.pop_expired(self.now) {
@@ -562,12 +562,16 @@ impl Broker {
     }
 
     /// Like `peer_responds`, for a fetch.
-    pub fn answered(&mut self, fetch: &OutboundRequest, response: Result<FetchResponse, String>) {
+    pub fn leader_responds(
+        &mut self,
+        fetch: &OutboundRequest,
+        response: Result<FetchResponse, String>,
+    ) {
         self.peer_responds(fetch, response.map(PeerResponse::Fetch));
     }
 
     /// Delivers the controller's response to a proposed ISR change, or the loss of that response.
-    pub fn in_sync_answered(
+    pub fn deliver_isr_response(
         &mut self,
         asked: &AlterPartition,
         outcome: Result<CommandReply, CommandError>,
@@ -641,7 +645,7 @@ impl Shell for Broker {
         self.worker.handle_wake(&self.node, ticket, wake, self.now, &mut self.out);
     }
 
-    fn submit(&mut self, command: OpenCommand, asker: Option<Asker>) {
+    fn submit(&mut self, command: OpenCommand, asker: Option<Requester>) {
         if self.controller_answers {
             if let (outcome, Some(asker)) = (self.decide(command), asker) {
                 self.node.handle_command_reply(asker, outcome, &mut self.out);
@@ -658,10 +662,10 @@ impl Shell for Broker {
         }
     }
 
-    fn schedule(&mut self, due: Due, at_ms: Option<u64>) {
+    fn schedule(&mut self, due: Timer, at_ms: Option<u64>) {
         match at_ms.filter(|at_ms| *at_ms > self.now.monotonic_ms) {
             Some(at_ms) => drop(self.appointments.insert((at_ms, due))),
-            None => self.node.run_due(due, self.now, &mut self.out),
+            None => self.node.run_timer(due, self.now, &mut self.out),
         }
     }
 
@@ -674,15 +678,15 @@ fn incarnation(broker: BrokerId) -> Uuid {
     Uuid([u8::try_from(broker.0).expect("a small id"); 16])
 }
 
-fn open_folders(disk: &Arc<dyn Disk>, count: u8) -> Vec<Arc<Folder>> {
-    (0..count).map(|number| open_folder(disk, number)).collect()
+fn open_log_dirs(disk: &Arc<dyn Disk>, count: u8) -> Vec<Arc<BrokerLogDir>> {
+    (0..count).map(|number| open_log_dir(disk, number)).collect()
 }
 
-fn open_folder(disk: &Arc<dyn Disk>, number: u8) -> Arc<Folder> {
+fn open_log_dir(disk: &Arc<dyn Disk>, number: u8) -> Arc<BrokerLogDir> {
     let path = PathBuf::from(format!("/logs-{number}"));
-    let options = FolderOptions::new(ME, None, Uuid([number + 100; 16]));
-    let folder = LogFolder::open(Arc::clone(disk), &path, options).expect("a folder of ours");
-    Arc::new(Folder::new(folder, u64::from(number)))
+    let options = LogDirOptions::new(ME, None, Uuid([number + 100; 16]));
+    let log_dir = LogDir::open(Arc::clone(disk), &path, options).expect("a folder of ours");
+    Arc::new(BrokerLogDir::new(log_dir, u64::from(number)))
 }
 
 fn joined(reply: Reply) -> Bytes {
@@ -749,7 +753,7 @@ fn append(
         }],
         ..ProduceRequest::default()
     };
-    let response = broker.ask(9, &request);
+    let response = broker.request(9, &request);
     let error = response.responses.first().and_then(|one| one.partition_responses.first());
     assert_eq!(error.map(|one| one.error_code), Some(0), "{response:?}");
     size

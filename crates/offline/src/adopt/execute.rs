@@ -42,7 +42,7 @@ fn take(
     let disk = &place.disk;
     let index = partition.source.partition;
     let identity = LogIdentity { topic: topic.name.clone(), topic_id: topic.id, partition: index };
-    let target = place.data.join(identity.folder_name());
+    let target = place.data.join(identity.dir_name());
     let stage = match partition.how {
         // A name that a broker keeps and does not serve.
         How::Copy => {

@@ -6,7 +6,7 @@ use super::topics::TopicPlan;
 use crate::{Error, system};
 use headwater_controller::shell::OtherControllers;
 use headwater_controller::{ControllerHandle, ControllerOptions, SnapshotEvery, VERSION_FEATURE};
-use headwater_log::check::FolderIdentity;
+use headwater_log::check::LogDirIdentity;
 use headwater_metadata::command::{
     AdoptTopic, AdoptedPartition, Command, CommandError, CommandReply, InitializeCluster,
 };
@@ -72,7 +72,7 @@ pub fn record(
     first_error
 }
 
-fn command(topic: &TopicPlan, identity: &FolderIdentity) -> AdoptTopic {
+fn command(topic: &TopicPlan, identity: &LogDirIdentity) -> AdoptTopic {
     let directory = identity.directory_id.unwrap_or_default();
     let count = topic.partitions.keys().next_back().map_or(0, |last| last + 1);
     let partitions = (0..count)

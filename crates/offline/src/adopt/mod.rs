@@ -21,7 +21,7 @@ use crate::{Error, Progress, system};
 use headwater_client::Security;
 use headwater_controller::shell::OtherControllers;
 use headwater_log::LockGuard;
-use headwater_log::check::{check_journal, find_damaged_files, folder_identity};
+use headwater_log::check::{check_journal, find_damaged_files, log_dir_identity};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -155,7 +155,7 @@ fn refuse_foreign_ids(place: &Place, topic: &mut TopicPlan) -> Result<(), Error>
     {
         let folder = system::parent(&partition.source.folder);
         let cluster_id =
-            folder_identity(&*place.disk, &folder)?.and_then(|source| source.cluster_id);
+            log_dir_identity(&*place.disk, &folder)?.and_then(|source| source.cluster_id);
         if cluster_id != place.identity.cluster_id {
             topic.refused.push(format!(
                 "{} is no log directory of this cluster, and the ids in its records could collide with this cluster's: \

@@ -3,7 +3,7 @@
 use crate::{Error, system};
 use headwater_controller::storage::METADATA_TOPIC;
 use headwater_log::Disk;
-use headwater_log::check::{FolderIdentity, folder_identity};
+use headwater_log::check::{LogDirIdentity, log_dir_identity};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ pub struct Place {
     pub disk: Arc<dyn Disk>,
     pub data: PathBuf,
     pub metadata: PathBuf,
-    pub identity: FolderIdentity,
+    pub identity: LogDirIdentity,
 }
 
 impl Place {
@@ -21,7 +21,7 @@ impl Place {
     pub fn find(data: PathBuf, metadata: Option<PathBuf>) -> Result<Self, Error> {
         let disk = system::disk()?;
         let identity =
-            folder_identity(&*disk, &data)?.ok_or_else(|| Error::Unused(data.clone()))?;
+            log_dir_identity(&*disk, &data)?.ok_or_else(|| Error::Unused(data.clone()))?;
         let metadata = metadata.unwrap_or_else(|| data.clone());
         let folder = metadata.join(format!("{METADATA_TOPIC}-0"));
         let entries = disk.list(&folder).unwrap_or_default();

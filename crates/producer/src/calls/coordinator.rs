@@ -3,8 +3,8 @@
 //! In transaction protocol V1, a delayed request can end up in the next transaction (KAFKA-17754). So the producer
 //! bumps its epoch after each abort, and after each request that got no response.
 
-use crate::core::{Identity, ProduceError, TransactionProtocol, TransactionalConfig};
-use headwater_client::calls::{Brokers, Link, connection_to, doubt_after, run};
+use crate::core::{ProduceError, ProducerIdAndEpoch, TransactionProtocol, TransactionalConfig};
+use headwater_client::calls::{Brokers, Link, connection_to, mark_suspect_after, run};
 use headwater_client::core::admin::{FindTransactionCoordinators, PartitionKey};
 use headwater_client::core::{
     AdminError, Advice, Backoff, BrokerVersions, CallError, Destination, Disposition, GroupMember,
@@ -34,7 +34,7 @@ const INIT_VERSIONS: RangeInclusive<i16> = 3..=i16::MAX;
 const ADD_VERSIONS: RangeInclusive<i16> = 0..=3;
 
 /// The first version of EndTxn and TxnOffsetCommit that uses transaction protocol V2.
-const SECOND_PROTOCOL_FROM: i16 = 5;
+const TRANSACTION_V2_FROM: i16 = 5;
 
 const ANY_VERSION: RangeInclusive<i16> = 0..=i16::MAX;
 
@@ -51,14 +51,14 @@ pub struct Coordinator<B> {
     id: Str,
     timeout_ms: i32,
     /// How long a request may take with its retries.
-    patience_ms: u64,
+    call_timeout_ms: u64,
     /// How long the cached `transaction.version` stays valid.
     version_age_max_ms: u64,
     /// The time of the next refresh of `transaction.version`.
     version_due_ms: u64,
     /// The coordinator's broker, or `None` if it must be looked up.
     broker: Option<BrokerId>,
-    identity: Identity,
+    identity: ProducerIdAndEpoch,
     protocol: TransactionProtocol,
     needs_new_epoch: bool,
     /// Whether the last request was sent more than once, or got no answer.
@@ -78,18 +78,18 @@ impl<B: Brokers> Coordinator<B> {
             brokers,
             id: Str::from(config.transactional_id.as_str()),
             timeout_ms: config.timeout_ms(),
-            patience_ms: ms(config.producer.block_max),
+            call_timeout_ms: ms(config.producer.block_max),
             version_age_max_ms: ms(config.producer.metadata_max_age),
             version_due_ms: 0,
             broker: None,
-            identity: Identity { id: ProducerId::NONE, epoch: ProducerEpoch(-1) },
+            identity: ProducerIdAndEpoch { id: ProducerId::NONE, epoch: ProducerEpoch(-1) },
             protocol: TransactionProtocol::First,
             needs_new_epoch: true,
             was_repeated: false,
             is_in_doubt: false,
         };
         coordinator.prepare().await?;
-        coordinator.patience_ms = ms(config.producer.delivery_timeout);
+        coordinator.call_timeout_ms = ms(config.producer.delivery_timeout);
         Ok(coordinator)
     }
 
@@ -97,7 +97,9 @@ impl<B: Brokers> Coordinator<B> {
     ///
     /// # Errors
     /// After a timeout the caller may repeat the call. Otherwise the producer cannot go on.
-    pub async fn prepare(&mut self) -> Result<(Identity, TransactionProtocol), AdminError> {
+    pub async fn prepare(
+        &mut self,
+    ) -> Result<(ProducerIdAndEpoch, TransactionProtocol), AdminError> {
         if self.brokers.now_ms() >= self.version_due_ms {
             // If the refresh fails, a running producer keeps its protocol and retries before its next transaction.
             let has_started = self.identity.id != ProducerId::NONE;
@@ -111,11 +113,11 @@ impl<B: Brokers> Coordinator<B> {
                 producer_epoch: self.identity.epoch.0,
                 ..Default::default()
             };
-            let answer =
-                self.call(None, &request, INIT_VERSIONS, |answer| answer.error_code).await?;
-            self.identity = Identity {
-                id: ProducerId(answer.producer_id),
-                epoch: ProducerEpoch(answer.producer_epoch),
+            let response =
+                self.call(None, &request, INIT_VERSIONS, |response| response.error_code).await?;
+            self.identity = ProducerIdAndEpoch {
+                id: ProducerId(response.producer_id),
+                epoch: ProducerEpoch(response.producer_epoch),
             };
             self.needs_new_epoch = false;
         }
@@ -129,8 +131,9 @@ impl<B: Brokers> Coordinator<B> {
             client_software_version: config.software_version.clone(),
             ..Default::default()
         };
-        let answer = self.call(None, &request, ANY_VERSION, |answer| answer.error_code).await?;
-        let versions = BrokerVersions::from_response(&answer);
+        let response =
+            self.call(None, &request, ANY_VERSION, |response| response.error_code).await?;
+        let versions = BrokerVersions::from_response(&response);
         let mut features = versions.finalized_features().0.iter();
         let protocol = match features
             .any(|feature| feature.name == "transaction.version" && feature.max >= 2)
@@ -162,14 +165,14 @@ impl<B: Brokers> Coordinator<B> {
             v3_and_below_topics: topics.collect(),
             ..Default::default()
         };
-        let answer = self.call(None, &request, ADD_VERSIONS, |answer| {
-            let results = answer
+        let response = self.call(None, &request, ADD_VERSIONS, |response| {
+            let results = response
                 .results_by_topic_v3_and_below
                 .iter()
                 .flat_map(|topic| &topic.results_by_partition);
-            worst(results.map(|one| one.partition_error_code), partitions.len())
+            most_severe_code(results.map(|one| one.partition_error_code), partitions.len())
         });
-        answer.await.map(drop)
+        response.await.map(drop)
     }
 
     /// Adds a group's offsets to the transaction.
@@ -192,7 +195,7 @@ impl<B: Brokers> Coordinator<B> {
                 group_id,
                 ..Default::default()
             };
-            self.call(None, &request, ANY_VERSION, |answer| answer.error_code).await?;
+            self.call(None, &request, ANY_VERSION, |response| response.error_code).await?;
         }
         let partitions = offsets.iter().map(|(key, &committed_offset)| {
             (
@@ -224,13 +227,17 @@ impl<B: Brokers> Coordinator<B> {
             topics: topics.collect(),
             ..Default::default()
         };
-        let answer = self.call(Some(&member.group), &request, self.versions(), |answer| {
-            worst(
-                answer.topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.error_code),
+        let response = self.call(Some(&member.group), &request, self.versions(), |response| {
+            most_severe_code(
+                response
+                    .topics
+                    .iter()
+                    .flat_map(|topic| &topic.partitions)
+                    .map(|one| one.error_code),
                 offsets.len(),
             )
         });
-        answer.await.map(drop)
+        response.await.map(drop)
     }
 
     /// Commits the transaction. All its batches must be acknowledged.
@@ -275,11 +282,12 @@ impl<B: Brokers> Coordinator<B> {
             committed,
             ..Default::default()
         };
-        let answer = self.call(None, &request, self.versions(), |answer| answer.error_code).await?;
-        if answer.producer_id >= 0 && self.protocol == TransactionProtocol::Second {
-            self.identity = Identity {
-                id: ProducerId(answer.producer_id),
-                epoch: ProducerEpoch(answer.producer_epoch),
+        let response =
+            self.call(None, &request, self.versions(), |response| response.error_code).await?;
+        if response.producer_id >= 0 && self.protocol == TransactionProtocol::Second {
+            self.identity = ProducerIdAndEpoch {
+                id: ProducerId(response.producer_id),
+                epoch: ProducerEpoch(response.producer_epoch),
             };
         }
         Ok(())
@@ -288,8 +296,8 @@ impl<B: Brokers> Coordinator<B> {
     /// The versions of EndTxn and TxnOffsetCommit in the present protocol.
     fn versions(&self) -> RangeInclusive<i16> {
         match self.protocol {
-            TransactionProtocol::First => 0..=SECOND_PROTOCOL_FROM - 1,
-            TransactionProtocol::Second => SECOND_PROTOCOL_FROM..=i16::MAX,
+            TransactionProtocol::First => 0..=TRANSACTION_V2_FROM - 1,
+            TransactionProtocol::Second => TRANSACTION_V2_FROM..=i16::MAX,
         }
     }
 
@@ -308,7 +316,7 @@ impl<B: Brokers> Coordinator<B> {
         self.was_repeated = false;
         loop {
             let error = match self.attempt(group, request, &versions, &code_of).await {
-                Ok(answer) => return Ok(answer),
+                Ok(response) => return Ok(response),
                 Err(error) => error,
             };
             let is_out_of_reach = matches!(error, AdminError::Call(CallError::Unroutable(_)))
@@ -317,9 +325,9 @@ impl<B: Brokers> Coordinator<B> {
                 return Err(error);
             }
             self.was_repeated = true;
-            doubt_after(&self.brokers, &error);
+            mark_suspect_after(&self.brokers, &error);
             let waited_ms = self.brokers.now_ms().saturating_sub(began_ms);
-            if waited_ms >= self.patience_ms {
+            if waited_ms >= self.call_timeout_ms {
                 return Err(CallError::TimedOut {
                     api: R::KEY,
                     waited_ms,
@@ -361,18 +369,19 @@ impl<B: Brokers> Coordinator<B> {
             let reason = "transactions need Apache Kafka 2.5 or later";
             return Err(CallError::Inexpressible { api: R::KEY, version, reason }.into());
         }
-        let answer = connection.call(request, version, self.brokers.config().request_timeout).await;
-        self.needs_new_epoch |= answer.is_err() && self.protocol == TransactionProtocol::First;
-        let answer = answer?;
+        let response =
+            connection.call(request, version, self.brokers.config().request_timeout).await;
+        self.needs_new_epoch |= response.is_err() && self.protocol == TransactionProtocol::First;
+        let response = response?;
         let subject = || match group {
             Some(group) => Subject::Group(group.to_owned()),
             None => Subject::TransactionalId(self.id.to_string()),
         };
-        match Refusal::from_code(R::KEY, subject, code_of(&answer), None) {
+        match Refusal::from_code(R::KEY, subject, code_of(&response), None) {
             Some(refusal) => {
                 Err(Refusal { broker: Some(connection.broker().clone()), ..refusal }.into())
             }
-            None => Ok(answer),
+            None => Ok(response),
         }
     }
 
@@ -397,9 +406,9 @@ fn by_topic<'a, T>(
     topics.into_iter()
 }
 
-/// The most severe error code in the response to a request for `asked` partitions. A fatal error outranks a retriable
+/// The most severe error code in the response to a request for `requested` partitions. A fatal error outranks a retriable
 /// one.
-fn worst(codes: impl Iterator<Item = i16>, asked: usize) -> i16 {
+fn most_severe_code(codes: impl Iterator<Item = i16>, requested: usize) -> i16 {
     let codes: Vec<_> = codes.collect();
     let weight = |code: &i16| match ErrorCode::from_code(*code) {
         Some(ErrorCode::None) => 0,
@@ -407,6 +416,6 @@ fn worst(codes: impl Iterator<Item = i16>, asked: usize) -> i16 {
         _ if advice_for(*code) != Advice::GiveUp => 2,
         _ => 3,
     };
-    let missing = (codes.len() < asked).then_some(ErrorCode::UnknownServerError.code());
+    let missing = (codes.len() < requested).then_some(ErrorCode::UnknownServerError.code());
     codes.into_iter().chain(missing).max_by_key(weight).unwrap_or_default()
 }

@@ -5,8 +5,8 @@ mod coordinator;
 
 pub use coordinator::Coordinator;
 
-use crate::core::{Answer, Dispatch, Identity, ProduceError};
-use headwater_client::calls::{Brokers, Link, connection, doubt};
+use crate::core::{Dispatch, ProduceError, ProduceOutcome, ProducerIdAndEpoch};
+use headwater_client::calls::{Brokers, Link, connection, mark_suspect};
 use headwater_client::core::{Broker, CallError, ConnectionError, Refusal, Route, Subject};
 use headwater_protocol::Request;
 use headwater_protocol::messages::api_versions::ApiVersionsRequest;
@@ -15,20 +15,23 @@ use headwater_protocol::messages::produce::ProduceRequest;
 use headwater_types::{ErrorCode, ProducerEpoch, ProducerId};
 use std::time::Duration;
 
+// Former names, which released programs use.
+pub use self::request_producer_id as identify;
+
 /// A Produce request that has been sent and awaits its outcome.
 pub struct Sent<L: Link> {
     connection: L,
-    end: End<L>,
+    pending: PendingResponse<L>,
     /// Makes the client avoid a broker when it next refreshes metadata.
-    doubt: Box<dyn Fn(&Broker) + Send + Sync>,
+    mark_suspect: Box<dyn Fn(&Broker) + Send + Sync>,
 }
 
-enum End<L: Link> {
+enum PendingResponse<L: Link> {
     /// The broker answers.
-    Answered(L::Pending<ProduceRequest>),
+    Expected(L::Pending<ProduceRequest>),
     /// With acks=0 there is no response. Holds the ApiVersions request sent after it, if any, whose response shows that
     /// the broker has read the Produce.
-    Unanswered(Option<L::Pending<ApiVersionsRequest>>),
+    NoAcks(Option<L::Pending<ApiVersionsRequest>>),
 }
 
 /// Sends a dispatch to its broker. Calls for the same broker must run one after the other.
@@ -45,36 +48,40 @@ pub async fn send<B: Brokers>(
     let request = dispatch.request(version);
     let timeout = brokers.config().request_timeout;
     let end = if dispatch.is_answered() {
-        End::Answered(connection.send(&request, version, timeout).await?)
+        PendingResponse::Expected(connection.send(&request, version, timeout).await?)
     } else {
         connection.send_unanswered(&request, version).await?;
         let version = connection.version::<ApiVersionsRequest>()?;
         let echo = ApiVersionsRequest::default();
-        End::Unanswered(connection.send(&echo, version, timeout).await.ok())
+        PendingResponse::NoAcks(connection.send(&echo, version, timeout).await.ok())
     };
     let brokers = brokers.clone();
-    Ok(Sent { connection, end, doubt: Box::new(move |broker| doubt(&brokers, broker)) })
+    Ok(Sent {
+        connection,
+        pending: end,
+        mark_suspect: Box::new(move |broker| mark_suspect(&brokers, broker)),
+    })
 }
 
 impl<L: Link> Sent<L> {
     /// Waits for the request's outcome.
-    pub async fn answer(self) -> Answer {
-        let answer = match self.end {
-            End::Answered(pending) => pending.await.map(|response| {
+    pub async fn answer(self) -> ProduceOutcome {
+        let answer = match self.pending {
+            PendingResponse::Expected(pending) => pending.await.map(|response| {
                 if let Ok(throttle @ 1..) = u64::try_from(response.throttle_time_ms) {
                     self.connection.throttled(Duration::from_millis(throttle));
                 }
-                Answer::Response(self.connection.broker().clone(), response)
+                ProduceOutcome::Response(self.connection.broker().clone(), response)
             }),
             // Never retry an acks=0 request once it is sent, because a retry might write it twice.
-            End::Unanswered(Some(pending)) => {
-                Ok(Answer::Unanswered { hung_up: pending.await.is_err() })
+            PendingResponse::NoAcks(Some(pending)) => {
+                Ok(ProduceOutcome::Unanswered { hung_up: pending.await.is_err() })
             }
-            End::Unanswered(None) => Ok(Answer::Unanswered { hung_up: true }),
+            PendingResponse::NoAcks(None) => Ok(ProduceOutcome::Unanswered { hung_up: true }),
         };
-        let answer = answer.unwrap_or_else(Answer::Failed);
+        let answer = answer.unwrap_or_else(ProduceOutcome::Failed);
         if has_timed_out(&answer) {
-            (self.doubt)(self.connection.broker());
+            (self.mark_suspect)(self.connection.broker());
         }
         answer
     }
@@ -82,15 +89,17 @@ impl<L: Link> Sent<L> {
 
 /// Whether the write timed out. A leader that is cut off from its followers times out every write, but still reports
 /// itself as the leader.
-fn has_timed_out(answer: &Answer) -> bool {
+fn has_timed_out(answer: &ProduceOutcome) -> bool {
     match answer {
-        Answer::Response(_, response) => (response.responses.iter())
+        ProduceOutcome::Response(_, response) => (response.responses.iter())
             .flat_map(|topic| &topic.partition_responses)
             .any(|partition| partition.error_code == ErrorCode::RequestTimedOut.code()),
-        Answer::Failed(CallError::Connection { cause, .. }) => {
+        ProduceOutcome::Failed(CallError::Connection { cause, .. }) => {
             matches!(cause, ConnectionError::TimedOut { .. })
         }
-        Answer::Failed(_) | Answer::NotSent(_) | Answer::Unanswered { .. } => false,
+        ProduceOutcome::Failed(_)
+        | ProduceOutcome::NotSent(_)
+        | ProduceOutcome::Unanswered { .. } => false,
     }
 }
 
@@ -99,14 +108,20 @@ fn has_timed_out(answer: &Answer) -> bool {
 ///
 /// # Errors
 /// The request failed, or the broker rejected it.
-pub async fn identify<B: Brokers>(brokers: &B) -> Result<Identity, ProduceError> {
+#[doc(alias = "identify")]
+pub async fn request_producer_id<B: Brokers>(
+    brokers: &B,
+) -> Result<ProducerIdAndEpoch, ProduceError> {
     let connection = connection(brokers, Route::AnyBroker).await;
     let connection = connection.map_err(|cause| ProduceError::NoProducerId { cause })?;
-    let identity = ask_for_id(&connection, brokers.config().request_timeout).await;
-    identity.inspect_err(|_| doubt(brokers, connection.broker()))
+    let identity = send_init_producer_id(&connection, brokers.config().request_timeout).await;
+    identity.inspect_err(|_| mark_suspect(brokers, connection.broker()))
 }
 
-async fn ask_for_id(connection: &impl Link, timeout: Duration) -> Result<Identity, ProduceError> {
+async fn send_init_producer_id(
+    connection: &impl Link,
+    timeout: Duration,
+) -> Result<ProducerIdAndEpoch, ProduceError> {
     let request = InitProducerIdRequest {
         transactional_id: None,
         transaction_timeout_ms: i32::MAX,
@@ -118,7 +133,7 @@ async fn ask_for_id(connection: &impl Link, timeout: Duration) -> Result<Identit
     let subject = || Subject::Request;
     match Refusal::from_code(InitProducerIdRequest::KEY, subject, answer.error_code, None) {
         Some(refusal) => Err(ProduceError::ProducerIdRefused(refusal)),
-        None => Ok(Identity {
+        None => Ok(ProducerIdAndEpoch {
             id: ProducerId(answer.producer_id),
             epoch: ProducerEpoch(answer.producer_epoch),
         }),

@@ -1,7 +1,7 @@
 //! A pending batch: collecting records, closed, in flight, or waiting for a retry.
 
 use super::error::ProduceError;
-use super::partition::Rules;
+use super::partition::PartitionSettings;
 use bytes::BytesMut;
 use headwater_protocol::records::{
     BatchBuilder, BatchError, BatchOptions, HEADER_BYTES, NewRecord, ProducerStamp, ValidBatch,
@@ -23,7 +23,7 @@ pub(super) enum Content {
     /// It could not be built.
     Broken(BatchError),
     /// Moved into a request that is in flight.
-    Away,
+    InFlight,
 }
 
 /// A batch of one partition.
@@ -47,7 +47,7 @@ pub(super) struct Batch<T> {
     /// The number of failed sends; at most `retries`.
     pub failures: u32,
     /// The most recent error.
-    pub last: Option<Arc<ProduceError>>,
+    pub last_error: Option<Arc<ProduceError>>,
     /// Whether an attempt has ended without telling if the broker wrote the batch.
     pub is_in_doubt: bool,
     /// The records with an explicit partition, indexed as in [`Batch::range`].
@@ -55,8 +55,14 @@ pub(super) struct Batch<T> {
 }
 
 impl<T> Batch<T> {
-    pub fn open(key: BatchKey, token: T, opened_ms: u64, buffer: BytesMut, rules: &Rules) -> Self {
-        let Rules { compression, transactional, .. } = *rules;
+    pub fn open(
+        key: BatchKey,
+        token: T,
+        opened_ms: u64,
+        buffer: BytesMut,
+        settings: &PartitionSettings,
+    ) -> Self {
+        let PartitionSettings { compression, transactional, .. } = *settings;
         let options = BatchOptions { compression, transactional, ..BatchOptions::default() };
         Self {
             key,
@@ -69,19 +75,19 @@ impl<T> Batch<T> {
             stamp: None,
             attempts: 0,
             failures: 0,
-            last: None,
+            last_error: None,
             is_in_doubt: false,
             pinned: Vec::new(),
         }
     }
 
     /// Whether a record of at most `bytes` fits a batch of `batch_bytes`.
-    pub fn has_room(&self, bytes: usize, batch_bytes: usize) -> bool {
+    pub fn has_capacity(&self, bytes: usize, batch_bytes: usize) -> bool {
         match &self.content {
             Content::Records(builder) => {
                 !self.closed && builder.size_bytes() + bytes <= batch_bytes
             }
-            Content::Sealed(_) | Content::Broken(_) | Content::Away => false,
+            Content::Sealed(_) | Content::Broken(_) | Content::InFlight => false,
         }
     }
 
@@ -109,18 +115,18 @@ impl<T> Batch<T> {
         match &self.content {
             Content::Records(builder) => builder.size_bytes(),
             Content::Sealed(batch) => batch.size_bytes(),
-            Content::Broken(_) | Content::Away => 0,
+            Content::Broken(_) | Content::InFlight => 0,
         }
     }
 
-    pub fn is_under_way(&self) -> bool {
-        matches!(self.content, Content::Away)
+    pub fn is_in_flight(&self) -> bool {
+        matches!(self.content, Content::InFlight)
     }
 
     /// The time at which the batch stops lingering. Other conditions may still delay sending it.
-    pub fn due_ms(&self, rules: &Rules) -> u64 {
-        let waits = !self.closed && self.key.0 >= rules.hurried;
-        if waits { self.opened_ms.saturating_add(rules.linger_ms) } else { 0 }
+    pub fn linger_deadline_ms(&self, settings: &PartitionSettings) -> u64 {
+        let waits = !self.closed && self.key.0 >= settings.flush_before_serial;
+        if waits { self.opened_ms.saturating_add(settings.linger_ms) } else { 0 }
     }
 
     /// The indexes of its records among all records of its token.
@@ -130,7 +136,12 @@ impl<T> Batch<T> {
 
     /// Splits a batch that the broker rejected as too large in two. Returns `None` if it has only one record, or its
     /// records cannot be read.
-    pub fn split(&self, sealed: &ValidBatch, rules: &Rules, limit_bytes: usize) -> Option<[Self; 2]>
+    pub fn split(
+        &self,
+        sealed: &ValidBatch,
+        settings: &PartitionSettings,
+        limit_bytes: usize,
+    ) -> Option<[Self; 2]>
     where
         T: Clone,
     {
@@ -143,7 +154,7 @@ impl<T> Batch<T> {
         let part = |from: u32, count: u32| {
             let key = (self.key.0, self.key.1.saturating_add(from));
             let buffer = BytesMut::with_capacity(sealed.size_bytes() / 2 + HEADER_BYTES);
-            let mut part = Self::open(key, token.clone(), self.opened_ms, buffer, rules);
+            let mut part = Self::open(key, token.clone(), self.opened_ms, buffer, settings);
             let views = records.views().skip(usize::try_from(from).ok()?);
             for view in views.take(usize::try_from(count).ok()?) {
                 let view = view.ok()?;
@@ -160,7 +171,7 @@ impl<T> Batch<T> {
             part.pinned.clone_from(&self.pinned);
             // The batch was never written, so its records keep their sequence numbers, and so do all later batches.
             part.stamp = self.stamp.map(|stamp| ProducerStamp {
-                base_sequence: advance(stamp.base_sequence, from),
+                base_sequence: increment_sequence(stamp.base_sequence, from),
                 ..stamp
             });
             // Treat the part as a retry, so that later batches cannot overtake it.
@@ -172,7 +183,7 @@ impl<T> Batch<T> {
 }
 
 /// Advances a sequence number by `count`, wrapping to 0 after `i32::MAX`.
-pub(super) fn advance(sequence: i32, count: u32) -> i32 {
+pub(super) fn increment_sequence(sequence: i32, count: u32) -> i32 {
     let sum = i64::from(sequence) + i64::from(count);
     i32::try_from(sum % (i64::from(i32::MAX) + 1)).unwrap_or(0)
 }
@@ -183,9 +194,9 @@ mod tests {
 
     #[test]
     fn sequence_numbers_wrap_after_the_maximum() {
-        assert_eq!(advance(0, 10), 10);
-        assert_eq!(advance(i32::MAX - 1, 1), i32::MAX);
-        assert_eq!(advance(i32::MAX, 1), 0);
-        assert_eq!(advance(i32::MAX, 5), 4);
+        assert_eq!(increment_sequence(0, 10), 10);
+        assert_eq!(increment_sequence(i32::MAX - 1, 1), i32::MAX);
+        assert_eq!(increment_sequence(i32::MAX, 1), 0);
+        assert_eq!(increment_sequence(i32::MAX, 5), 4);
     }
 }

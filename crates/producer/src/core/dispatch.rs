@@ -6,7 +6,7 @@
 use super::batch::{BatchKey, Content};
 use super::config::Acks;
 use super::producer::TransactionProtocol;
-use super::topics::Place;
+use super::topics::PartitionSlot;
 use headwater_protocol::messages::produce::{
     PartitionProduceData, ProduceRequest, TopicProduceData,
 };
@@ -18,9 +18,9 @@ use headwater_types::{BrokerId, TopicId};
 const LAST_VERSION_WITH_NAMES: i16 = 12;
 
 /// The last version of Produce that does not add its partitions to a transaction.
-const LAST_VERSION_OF_FIRST_PROTOCOL: i16 = 11;
+const LAST_VERSION_OF_TRANSACTION_V1: i16 = 11;
 
-/// Batches for one broker. Always return it through [`Producer::answered`](super::Producer::answered), even after a
+/// Batches for one broker. Always return it through [`Producer::handle_response`](super::Producer::handle_response), even after a
 /// failure.
 #[derive(Debug)]
 pub struct Dispatch {
@@ -28,7 +28,7 @@ pub struct Dispatch {
     pub(super) acks: Acks,
     pub(super) timeout_ms: u64,
     /// Sorted by topic, so that the request lists each topic once.
-    pub(super) batches: Vec<Outgoing>,
+    pub(super) batches: Vec<OutgoingBatch>,
     pub(super) sealed: Sealed,
     /// The transactional id, if the batches belong to a transaction.
     pub(super) transaction: Option<(Str, TransactionProtocol)>,
@@ -53,8 +53,8 @@ pub struct Sealed {
 
 /// One batch of a dispatch.
 #[derive(Debug)]
-pub(super) struct Outgoing {
-    pub place: Place,
+pub(super) struct OutgoingBatch {
+    pub slot: PartitionSlot,
     pub key: BatchKey,
     pub topic: Str,
     pub topic_id: TopicId,
@@ -81,7 +81,7 @@ impl Dispatch {
     pub fn seal(&mut self) {
         let mut all = Sealed::default();
         for batch in &mut self.batches {
-            let content = std::mem::replace(&mut batch.content, Content::Away);
+            let content = std::mem::replace(&mut batch.content, Content::InFlight);
             let again = matches!(content, Content::Sealed(_));
             let sealed = match content {
                 Content::Records(mut builder) => {
@@ -95,7 +95,7 @@ impl Dispatch {
                     Some(_) | None => Ok(sealed),
                 },
                 Content::Broken(error) => Err(error),
-                Content::Away => continue,
+                Content::InFlight => continue,
             };
             batch.content = match sealed {
                 Ok(sealed) => {
@@ -122,7 +122,7 @@ impl Dispatch {
     /// The highest Produce version that it can use. A topic without an id needs a version with topic names.
     pub fn version_max(&self) -> i16 {
         if matches!(self.transaction, Some((_, TransactionProtocol::First))) {
-            return LAST_VERSION_OF_FIRST_PROTOCOL;
+            return LAST_VERSION_OF_TRANSACTION_V1;
         }
         let named = self.batches.iter().any(|batch| batch.topic_id.is_zero());
         if named { LAST_VERSION_WITH_NAMES } else { i16::MAX }
@@ -134,8 +134,8 @@ impl Dispatch {
         let mut current = None;
         for batch in &self.batches {
             let Content::Sealed(sealed) = &batch.content else { continue };
-            if current != Some(batch.place.topic) {
-                current = Some(batch.place.topic);
+            if current != Some(batch.slot.topic) {
+                current = Some(batch.slot.topic);
                 let named = version <= LAST_VERSION_WITH_NAMES;
                 topics.push(TopicProduceData {
                     name: if named { batch.topic.clone() } else { Str::new() },

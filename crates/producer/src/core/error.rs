@@ -13,7 +13,7 @@ use std::sync::Arc;
 pub enum ProduceError {
     /// The record waited for its acknowledgement for the whole delivery timeout. It may have been
     /// written all the same.
-    #[error("{topic}-{partition}: not acknowledged within {waited_ms} ms{}", because(.last.as_deref()))]
+    #[error("{topic}-{partition}: not acknowledged within {waited_ms} ms{}", cause_text(.last.as_deref()))]
     NotAcknowledged {
         /// The topic's name.
         topic: String,
@@ -77,7 +77,7 @@ pub enum ProduceError {
         limit_bytes: usize,
     },
     /// The topic did not appear in the metadata in time.
-    #[error("topic {topic} is not known after {waited_ms} ms{}", because(.last.as_deref()))]
+    #[error("topic {topic} is not known after {waited_ms} ms{}", cause_text(.last.as_deref()))]
     UnknownTopic {
         /// The topic's name.
         topic: String,
@@ -318,6 +318,6 @@ impl ProduceError {
     }
 }
 
-fn because(last: Option<&ProduceError>) -> String {
+fn cause_text(last: Option<&ProduceError>) -> String {
     last.map(|last| format!("; last failure: {last}")).unwrap_or_default()
 }

@@ -6,6 +6,7 @@
 //! interprets the response for each batch.
 
 mod batch;
+mod buffer_pool;
 mod config;
 mod dispatch;
 mod error;
@@ -16,7 +17,6 @@ mod partitioner;
 mod producer;
 mod properties;
 mod record;
-mod spare;
 mod topics;
 mod transactional_config;
 mod verdict;
@@ -27,10 +27,16 @@ pub use error::ProduceError;
 pub use interceptor::{Draft, DraftHeader, ProducerInterceptor, TraceHeader};
 pub use partitioner::{CustomPartitioner, murmur2};
 pub use producer::{
-    Accepted, Action, Answer, Identity, Opening, Producer, Refused, TransactionProtocol,
+    Accepted, Action, Opening, ProduceOutcome, Producer, ProducerIdAndEpoch, Refused,
+    TransactionProtocol,
 };
-pub use record::{Record, RecordPlace, Written};
+pub use record::{Record, RecordMetadata, Written};
 pub use transactional_config::TransactionalConfig;
+
+// Former names, which released programs use.
+pub use self::ProduceOutcome as Answer;
+pub use self::ProducerIdAndEpoch as Identity;
+pub use self::RecordMetadata as RecordPlace;
 
 #[cfg(test)]
 mod tests;

@@ -16,9 +16,9 @@
 //! * A transactional producer never raises an epoch itself. A lost batch fails its transaction, and the coordinator gives
 //!   the next one a new epoch.
 
-use super::batch::{Batch, BatchKey, Content, advance};
+use super::batch::{Batch, BatchKey, Content, increment_sequence};
 use super::limits::FIRST_BATCH_BYTES;
-use super::producer::Identity;
+use super::producer::ProducerIdAndEpoch;
 use bytes::BytesMut;
 use headwater_client::core::{Backoff, BackoffPolicy};
 use headwater_protocol::records::{Compression, HEADER_BYTES, ProducerStamp};
@@ -27,19 +27,19 @@ use std::collections::VecDeque;
 
 /// Why a partition must reset its sequence numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Anew {
+pub(super) enum SequenceReset {
     /// The broker found a sequence gap, or has no state for the producer.
-    NextEpoch,
+    BumpEpoch,
     /// The broker has a higher epoch for the producer, so a new producer id is needed.
-    NextId,
+    NewProducerId,
 }
 
 /// The settings that all partitions of a producer share.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Rules {
+pub(super) struct PartitionSettings {
     pub linger_ms: u64,
     /// Batches with a lower serial number do not linger, because of a flush or a full buffer.
-    pub hurried: u64,
+    pub flush_before_serial: u64,
     pub delivery_timeout_ms: u64,
     /// A partition counts as lagging once its oldest batch has waited this long for its broker. `u64::MAX` disables the
     /// check.
@@ -57,24 +57,24 @@ pub(super) struct Partition<T> {
     /// Oldest first; only the last one may be open.
     pub batches: VecDeque<Batch<T>>,
     /// The broker whose ready queue holds this partition.
-    pub listed_at: Option<BrokerId>,
+    pub queued_at: Option<BrokerId>,
     /// The time of its timer in the producer's `agenda`.
-    pub reminder_ms: Option<u64>,
+    pub timer_ms: Option<u64>,
     /// Whether its broker is slow, so that the partitioner prefers other partitions.
     pub lags: bool,
     /// No batch is sent before this time.
     pub resume_ms: u64,
     pub backoff: Backoff,
-    identity: Option<Identity>,
+    identity: Option<ProducerIdAndEpoch>,
     next_sequence: i32,
     /// Set when the sequence numbers must be reset, because the broker's sequence does not match the oldest batch.
-    pub anew: Option<Anew>,
+    pub sequence_reset: Option<SequenceReset>,
     /// Whether the broker has accepted a batch since the sequence started at 0.
     pub established: bool,
     /// Whether its batches wait until the coordinator has added it to the transaction.
     pub awaits_coordinator: bool,
     /// The number of batches in flight.
-    under_way: usize,
+    in_flight: usize,
     /// The broker that the in-flight batches were sent to.
     sent_to: Option<BrokerId>,
     /// The size of the last batch, rounded up, as an estimate for the next one.
@@ -86,30 +86,30 @@ impl<T> Partition<T> {
         Self {
             leader: None,
             batches: VecDeque::new(),
-            listed_at: None,
-            reminder_ms: None,
+            queued_at: None,
+            timer_ms: None,
             lags: false,
             resume_ms: 0,
             backoff: Backoff::new(policy, seed),
             identity: None,
             next_sequence: 0,
-            anew: None,
+            sequence_reset: None,
             established: false,
             awaits_coordinator: false,
-            under_way: 0,
+            in_flight: 0,
             sent_to: None,
             capacity_bytes: FIRST_BATCH_BYTES,
         }
     }
 
     /// The producer id and epoch of its sequence numbers, once it has sent a batch.
-    pub fn identity(&self) -> Option<Identity> {
+    pub fn identity(&self) -> Option<ProducerIdAndEpoch> {
         self.identity
     }
 
     /// Whether a record fits the batch that is open.
-    pub fn has_room(&self, bytes: usize, batch_bytes: usize) -> bool {
-        self.batches.back().is_some_and(|batch| batch.has_room(bytes, batch_bytes))
+    pub fn has_capacity(&self, bytes: usize, batch_bytes: usize) -> bool {
+        self.batches.back().is_some_and(|batch| batch.has_capacity(bytes, batch_bytes))
     }
 
     /// Closes the batch that is open, if there is one.
@@ -121,7 +121,7 @@ impl<T> Partition<T> {
     }
 
     /// The buffer capacity for a new batch whose first record has `bytes` bytes.
-    pub fn wanted_bytes(&self, bytes: usize) -> usize {
+    pub fn new_batch_capacity(&self, bytes: usize) -> usize {
         self.capacity_bytes.max(HEADER_BYTES + bytes)
     }
 
@@ -132,34 +132,38 @@ impl<T> Partition<T> {
         token: T,
         opened_ms: u64,
         buffer: BytesMut,
-        rules: &Rules,
+        settings: &PartitionSettings,
     ) {
-        self.batches.push_back(Batch::open(key, token, opened_ms, buffer, rules));
+        self.batches.push_back(Batch::open(key, token, opened_ms, buffer, settings));
     }
 
     /// The index of the batch that may be sent now, if any.
-    pub fn next(&self, now_ms: u64, rules: &Rules) -> Option<usize> {
-        let elsewhere = self.under_way > 0 && self.sent_to != self.leader;
+    pub fn next_sendable(&self, now_ms: u64, settings: &PartitionSettings) -> Option<usize> {
+        let elsewhere = self.in_flight > 0 && self.sent_to != self.leader;
         let in_flight_max =
-            if rules.idempotent && !self.established { 1 } else { rules.in_flight_max };
+            if settings.idempotent && !self.established { 1 } else { settings.in_flight_max };
         if self.leader.is_none()
             || elsewhere
             || now_ms < self.resume_ms
-            || self.anew.is_some()
+            || self.sequence_reset.is_some()
             || self.awaits_coordinator
-            || self.under_way >= in_flight_max
+            || self.in_flight >= in_flight_max
         {
             return None;
         }
         // The broker remembers a producer's last five batches. A retried batch may be one of them, and later batches
         // must not evict it.
-        let repeats = |batch: &Batch<T>| batch.is_under_way() && batch.attempts > 1;
-        if rules.idempotent && self.batches.front().is_some_and(repeats) {
+        let repeats = |batch: &Batch<T>| batch.is_in_flight() && batch.attempts > 1;
+        if settings.idempotent && self.batches.front().is_some_and(repeats) {
             return None;
         }
-        let index = self.batches.iter().position(|batch| !batch.is_under_way())?;
+        let index = self.batches.iter().position(|batch| !batch.is_in_flight())?;
         let batch = self.batches.get(index)?;
-        let may = if batch.attempts > 0 { index == 0 } else { batch.due_ms(rules) <= now_ms };
+        let may = if batch.attempts > 0 {
+            index == 0
+        } else {
+            batch.linger_deadline_ms(settings) <= now_ms
+        };
         may.then_some(index)
     }
 
@@ -168,11 +172,11 @@ impl<T> Partition<T> {
     pub fn take(
         &mut self,
         index: usize,
-        identity: Option<Identity>,
-        rules: &Rules,
+        identity: Option<ProducerIdAndEpoch>,
+        settings: &PartitionSettings,
     ) -> Option<(BatchKey, Option<ProducerStamp>, Content)> {
-        let is_outdated = rules.transactional && self.identity != identity;
-        if rules.idempotent && (self.identity.is_none() || is_outdated) {
+        let is_outdated = settings.transactional && self.identity != identity;
+        if settings.idempotent && (self.identity.is_none() || is_outdated) {
             self.identity = Some(identity?);
             self.next_sequence = 0;
             self.established = false;
@@ -182,39 +186,39 @@ impl<T> Partition<T> {
             batch.closed = true;
             self.capacity_bytes = batch.size_bytes().next_power_of_two();
         }
-        if let Some(Identity { id, epoch }) = self.identity
+        if let Some(ProducerIdAndEpoch { id, epoch }) = self.identity
             && batch.stamp.is_none()
         {
             batch.stamp = Some(ProducerStamp { id, epoch, base_sequence: self.next_sequence });
-            self.next_sequence = advance(self.next_sequence, batch.records);
+            self.next_sequence = increment_sequence(self.next_sequence, batch.records);
         }
         batch.attempts += 1;
-        self.under_way += 1;
+        self.in_flight += 1;
         self.sent_to = self.leader;
-        Some((batch.key, batch.stamp, std::mem::replace(&mut batch.content, Content::Away)))
+        Some((batch.key, batch.stamp, std::mem::replace(&mut batch.content, Content::InFlight)))
     }
 
     /// Puts a batch's records back after a request, and returns the batch's index in the queue.
-    pub fn back(&mut self, key: BatchKey, content: Content) -> Option<usize> {
+    pub fn put_back(&mut self, key: BatchKey, content: Content) -> Option<usize> {
         let index = self.batches.iter().position(|batch| batch.key == key)?;
         let batch = self.batches.get_mut(index)?;
-        if batch.is_under_way() {
+        if batch.is_in_flight() {
             batch.content = content;
-            self.under_way -= 1;
+            self.in_flight -= 1;
         }
         Some(index)
     }
 
     /// Resets the sequence numbers if that is pending and nothing is in flight. Returns whether the producer needs a
     /// new id.
-    pub fn begin_anew(&mut self) -> bool {
-        if self.under_way > 0 {
+    pub fn reset_sequence(&mut self) -> bool {
+        if self.in_flight > 0 {
             return false;
         }
-        let Some(anew) = self.anew.take() else { return false };
-        self.identity = match anew {
-            Anew::NextEpoch => self.identity.and_then(Identity::next),
-            Anew::NextId => None,
+        let Some(reset) = self.sequence_reset.take() else { return false };
+        self.identity = match reset {
+            SequenceReset::BumpEpoch => self.identity.and_then(ProducerIdAndEpoch::bump_epoch),
+            SequenceReset::NewProducerId => None,
         };
         self.next_sequence = 0;
         self.established = false;
@@ -225,28 +229,28 @@ impl<T> Partition<T> {
     }
 
     /// The time at which the partition will count as lagging, unless it makes progress first.
-    fn lags_from_ms(&self, rules: &Rules) -> u64 {
-        let lingered = |batch: &Batch<T>| batch.opened_ms.saturating_add(rules.linger_ms);
+    fn lags_from_ms(&self, settings: &PartitionSettings) -> u64 {
+        let lingered = |batch: &Batch<T>| batch.opened_ms.saturating_add(settings.linger_ms);
         let due_ms = self.batches.front().map_or(u64::MAX, lingered);
-        due_ms.saturating_add(rules.availability_timeout_ms)
+        due_ms.saturating_add(settings.availability_timeout_ms)
     }
 
     /// Updates `lags`.
-    pub fn note_lag(&mut self, now_ms: u64, rules: &Rules) {
-        self.lags = self.lags_from_ms(rules) <= now_ms;
+    pub fn update_lag(&mut self, now_ms: u64, settings: &PartitionSettings) {
+        self.lags = self.lags_from_ms(settings) <= now_ms;
     }
 
     /// The time at which the partition must be checked again, unless an event comes first.
-    pub fn next_look_ms(&self, now_ms: u64, rules: &Rules) -> Option<u64> {
+    pub fn next_check_ms(&self, now_ms: u64, settings: &PartitionSettings) -> Option<u64> {
         let untold = self.batches.iter().find(|batch| batch.token.is_some())?;
-        let given_up = untold.opened_ms.saturating_add(rules.delivery_timeout_ms);
-        let waiting = self.batches.iter().find(|batch| !batch.is_under_way());
+        let given_up = untold.opened_ms.saturating_add(settings.delivery_timeout_ms);
+        let waiting = self.batches.iter().find(|batch| !batch.is_in_flight());
         let due = waiting.and_then(|batch| {
-            let due = batch.due_ms(rules).max(self.resume_ms);
+            let due = batch.linger_deadline_ms(settings).max(self.resume_ms);
             // A batch that is already due is blocked by something else, so it needs no timer.
             (due > now_ms).then_some(due)
         });
-        let lags_from = self.lags_from_ms(rules);
+        let lags_from = self.lags_from_ms(settings);
         let lags = if lags_from > now_ms { lags_from } else { u64::MAX };
         Some(due.unwrap_or(u64::MAX).min(given_up).min(lags))
     }

@@ -51,14 +51,14 @@ pub fn murmur2(key: &[u8]) -> i32 {
 }
 
 /// The partition for a key. `partitions` is at least 1.
-pub(super) fn of_key(key: &[u8], partitions: usize) -> usize {
+pub(super) fn partition_for_key(key: &[u8], partitions: usize) -> usize {
     let positive = (murmur2(key) & i32::MAX) as usize;
     positive.checked_rem(partitions).unwrap_or(0)
 }
 
 /// Where records without a key go at the moment.
 #[derive(Debug, Default)]
-pub(super) struct Sticky {
+pub(super) struct StickyPartition {
     /// The partition; `None` before the first record.
     pub partition: Option<usize>,
     /// Bytes that went there since it was chosen.
@@ -69,7 +69,7 @@ pub(super) struct Sticky {
 /// leader.
 ///
 /// Without `adaptive`, all partitions with a leader are equally likely. If none has a leader, any may be picked.
-pub(super) fn draw(
+pub(super) fn random_partition(
     loads: impl ExactSizeIterator<Item = Option<usize>> + Clone,
     adaptive: bool,
     random: &mut SplitMix64,
@@ -82,9 +82,9 @@ pub(super) fn draw(
     };
     let total: usize = loads.clone().map(weight).sum();
     if total == 0 {
-        return below(random, loads.len());
+        return random_below(random, loads.len());
     }
-    let mut drawn = below(random, total);
+    let mut drawn = random_below(random, total);
     for (index, load) in loads.enumerate() {
         let weight = weight(load);
         if drawn < weight {
@@ -96,7 +96,7 @@ pub(super) fn draw(
 }
 
 /// A random number below `end`, or 0 if `end` is 0.
-fn below(random: &mut SplitMix64, end: usize) -> usize {
+fn random_below(random: &mut SplitMix64, end: usize) -> usize {
     usize::try_from(random.draw() >> 1).unwrap_or(0).checked_rem(end).unwrap_or(0)
 }
 
@@ -124,7 +124,7 @@ mod tests {
         let mut drawn = [0; 4];
         for _ in 0..10_000 {
             let loads = [Some(0), Some(9), None, Some(0)];
-            drawn[draw(loads.into_iter(), true, &mut random)] += 1;
+            drawn[random_partition(loads.into_iter(), true, &mut random)] += 1;
         }
         assert_eq!(drawn[2], 0);
         assert!(drawn[1] > 200 && drawn[1] < 800, "1 of 21: {drawn:?}");
@@ -136,7 +136,7 @@ mod tests {
         let mut random = SplitMix64::new(1);
         let mut drawn = [0; 2];
         for _ in 0..100 {
-            drawn[draw([None, None].into_iter(), true, &mut random)] += 1;
+            drawn[random_partition([None, None].into_iter(), true, &mut random)] += 1;
         }
         assert!(drawn[0] > 20 && drawn[1] > 20, "{drawn:?}");
     }

@@ -1,25 +1,25 @@
 //! The producer's state and its steps.
 //!
-//! A partition that must act at a certain time has a timer in `agenda`. One with a sendable batch is in its leader's
+//! A partition that must act at a certain time has a timer in `timers`. One with a sendable batch is in its leader's
 //! ready queue, which is served round-robin. So the cost of a step depends on the number of events, not on the number
 //! of partitions.
 
+mod complete;
 mod recreated;
-mod serve;
-mod settle;
+mod schedule;
 mod transaction;
 
 pub use transaction::TransactionProtocol;
 
 use super::batch::Content;
+use super::buffer_pool::BufferPool;
 use super::config::ProducerConfig;
 use super::dispatch::Dispatch;
 use super::error::ProduceError;
-use super::partition::Rules;
+use super::partition::PartitionSettings;
 use super::record::{Record, Written};
-use super::spare::Spare;
-use super::topics::{Chooser, IN_USE, Place, Topics};
-use super::verdict::{Answered, Attempt, Verdict, may_help_to_try_again, without_answer};
+use super::topics::{IN_USE, PartitionSlot, Partitioner, Topics};
+use super::verdict::{Attempt, IndexedResponse, Verdict, is_retriable, without_response};
 use headwater_client::core::{Backoff, Broker, CallError, Cluster, LeaderHint};
 use headwater_protocol::messages::produce::ProduceResponse;
 use headwater_protocol::records::{HEADER_BYTES, NewRecord};
@@ -32,16 +32,17 @@ use transaction::Transaction;
 
 /// The producer id and epoch of an idempotent producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Identity {
+#[doc(alias = "Identity")]
+pub struct ProducerIdAndEpoch {
     /// Its id.
     pub id: ProducerId,
     /// The id's epoch.
     pub epoch: ProducerEpoch,
 }
 
-impl Identity {
+impl ProducerIdAndEpoch {
     /// The same id with the next epoch; `None` if the epoch would overflow.
-    pub(super) fn next(self) -> Option<Self> {
+    pub(super) fn bump_epoch(self) -> Option<Self> {
         Some(Self { epoch: ProducerEpoch(self.epoch.0.checked_add(1)?), ..self })
     }
 }
@@ -85,14 +86,14 @@ pub enum Refused {
 /// An action for the shell to perform.
 #[derive(Debug)]
 pub enum Action<T> {
-    /// Send it and hand it back by [`Producer::answered`]. Requests for one broker must arrive in
+    /// Send it and hand it back by [`Producer::handle_response`]. Requests for one broker must arrive in
     /// this order.
     Send(Dispatch),
     /// Ask for the metadata of these topics, then call [`Producer::refreshed`].
     Refresh(Vec<String>),
-    /// Ask any broker for a producer id, then call [`Producer::identified`].
+    /// Ask any broker for a producer id, then call [`Producer::handle_producer_id`].
     Identify,
-    /// A response named a newer leader. Update the cached metadata, then call [`Producer::learned`].
+    /// A response named a newer leader. Update the cached metadata, then call [`Producer::update_metadata`].
     Hint(LeaderHint),
     /// Report the outcome of some records.
     Settle {
@@ -107,7 +108,8 @@ pub enum Action<T> {
 
 /// The outcome of a [`Dispatch`].
 #[derive(Debug)]
-pub enum Answer {
+#[doc(alias = "Answer")]
+pub enum ProduceOutcome {
     /// The broker answered.
     Response(Broker, ProduceResponse),
     /// The request was sent with acks=0, so there is no response.
@@ -123,15 +125,15 @@ pub enum Answer {
 
 /// One broker's queue of ready partitions, and its count of requests in flight.
 #[derive(Debug, Default)]
-struct Lane {
-    ready: VecDeque<Place>,
+struct BrokerQueue {
+    ready: VecDeque<PartitionSlot>,
     requests: usize,
 }
 
 /// The retry state of a request that can go to any broker. Only one is in flight at a time.
 #[derive(Debug)]
-struct Question {
-    under_way: bool,
+struct RequestState {
+    in_flight: bool,
     not_before_ms: u64,
     backoff: Backoff,
 }
@@ -140,17 +142,17 @@ struct Question {
 #[derive(Debug)]
 pub struct Producer<T> {
     config: ProducerConfig,
-    rules: Rules,
+    settings: PartitionSettings,
     random: SplitMix64,
     topics: Topics<T>,
-    lanes: BTreeMap<BrokerId, Lane>,
+    queues: BTreeMap<BrokerId, BrokerQueue>,
     /// Timers for checking partitions, at most one per partition.
-    agenda: BTreeSet<(u64, Place)>,
-    identity: Option<Identity>,
+    timers: BTreeSet<(u64, PartitionSlot)>,
+    identity: Option<ProducerIdAndEpoch>,
     /// The open transaction of a transactional producer.
     transaction: Option<Transaction>,
-    identifying: Question,
-    refreshing: Question,
+    producer_id_request: RequestState,
+    metadata_request: RequestState,
     /// Metadata is needed before the next periodic refresh.
     refresh_wanted: bool,
     /// A new topic needs metadata, so the refresh skips the backoff.
@@ -160,14 +162,14 @@ pub struct Producer<T> {
     /// The size of the records that have no outcome yet.
     used_bytes: usize,
     /// The batches that have no outcome yet.
-    unsettled: BTreeSet<(u64, u32)>,
+    incomplete: BTreeSet<(u64, u32)>,
     next_serial: u64,
     /// The number of metadata responses so far.
-    answers: u64,
+    metadata_responses: u64,
     /// The latest error from fetching metadata or a producer id.
-    trouble: Option<Arc<ProduceError>>,
+    last_error: Option<Arc<ProduceError>>,
     closed: bool,
-    spare: Spare,
+    buffer_pool: BufferPool,
     actions: Vec<Action<T>>,
 }
 
@@ -176,17 +178,17 @@ impl<T: Clone> Producer<T> {
     pub fn new(mut config: ProducerConfig, seed: u64) -> Self {
         config.batch_bytes = config.batch_bytes.min(config.request_bytes_max);
         let mut random = SplitMix64::new(seed);
-        let mut question = || Question {
-            under_way: false,
+        let mut question = || RequestState {
+            in_flight: false,
             not_before_ms: 0,
             backoff: Backoff::new(config.backoff, random.draw()),
         };
         Self {
-            identifying: question(),
-            refreshing: question(),
-            rules: Rules {
+            producer_id_request: question(),
+            metadata_request: question(),
+            settings: PartitionSettings {
                 linger_ms: millis(config.linger),
-                hurried: 0,
+                flush_before_serial: 0,
                 delivery_timeout_ms: millis(config.delivery_timeout),
                 availability_timeout_ms: match millis(config.availability_timeout) {
                     timeout_ms @ 1.. if config.adaptive_partitioning => timeout_ms,
@@ -199,20 +201,20 @@ impl<T: Clone> Producer<T> {
             },
             random,
             topics: Topics::new(),
-            lanes: BTreeMap::new(),
-            agenda: BTreeSet::new(),
+            queues: BTreeMap::new(),
+            timers: BTreeSet::new(),
             identity: None,
             transaction: None,
             refresh_wanted: false,
             new_topic: false,
             refresh_due_ms: u64::MAX,
             used_bytes: 0,
-            unsettled: BTreeSet::new(),
+            incomplete: BTreeSet::new(),
             next_serial: 0,
-            answers: 0,
-            trouble: None,
+            metadata_responses: 0,
+            last_error: None,
             closed: false,
-            spare: Spare::default(),
+            buffer_pool: BufferPool::default(),
             actions: Vec::new(),
             config,
         }
@@ -229,19 +231,19 @@ impl<T: Clone> Producer<T> {
         now_ms: i64,
         open: impl FnOnce() -> Opening<T>,
     ) -> Result<Accepted<T>, Refused> {
-        let (place, bytes) = self.admit(record)?;
+        let (slot, bytes) = self.admit(record)?;
         if self.used_bytes + bytes > self.config.buffer_bytes {
-            if self.lanes.values().all(|lane| lane.requests == 0) {
+            if self.queues.values().all(|queue| queue.requests == 0) {
                 // No request is in flight to free memory, so send the lingering batches now.
-                self.hurry();
+                self.skip_linger();
             }
             return Err(Refused::Full);
         }
-        let Some(topic) = self.topics.get_mut(place) else { return Err(Refused::Full) };
-        let chooser = Chooser { config: &self.config, random: &mut self.random };
-        let index = match topic.choose(record, bytes, chooser) {
+        let Some(topic) = self.topics.get_mut(slot) else { return Err(Refused::Full) };
+        let partitioner = Partitioner { config: &self.config, random: &mut self.random };
+        let index = match topic.choose_partition(record, bytes, partitioner) {
             Ok(index) => index,
-            Err(partition) if topic.lacks(partition, self.answers) => {
+            Err(partition) if topic.lacks_partition(partition, self.metadata_responses) => {
                 let (topic, partitions) = (topic.name.to_string(), topic.count);
                 let error = ProduceError::UnknownPartition { topic, partition, partitions };
                 return Err(Refused::Error(error));
@@ -249,26 +251,26 @@ impl<T: Clone> Producer<T> {
             // The partition may have just been added, so refresh the metadata first.
             Err(_) => {
                 self.refresh_wanted = true;
-                return Err(Refused::NotKnown { problem: None, answers: self.answers });
+                return Err(Refused::NotKnown { problem: None, answers: self.metadata_responses });
             }
         };
         let batch_bytes = topic.batch_bytes;
         let Some(partition) = topic.partitions.get_mut(index) else { return Err(Refused::Full) };
-        let place = Place { topic: place, partition: index };
+        let slot = PartitionSlot { topic: slot, partition: index };
         let mut look_ms = None;
-        if !partition.has_room(bytes, batch_bytes) {
+        if !partition.has_capacity(bytes, batch_bytes) {
             let Opening { token, now_ms } = open();
             // If there was an open batch, it is full and can be sent at once.
-            let due_ms = if partition.close_last() { 0 } else { self.rules.linger_ms };
+            let due_ms = if partition.close_last() { 0 } else { self.settings.linger_ms };
             let key = (self.next_serial, 0);
             self.next_serial += 1;
-            let buffer = self.spare.take(partition.wanted_bytes(bytes));
-            partition.open(key, token, now_ms, buffer, &self.rules);
+            let buffer = self.buffer_pool.take(partition.new_batch_capacity(bytes));
+            partition.open(key, token, now_ms, buffer, &self.settings);
             if let Some(transaction) = &mut self.transaction {
-                partition.awaits_coordinator |= transaction.join(place);
+                partition.awaits_coordinator |= transaction.add_partition(slot);
             }
             topic.used_ms = now_ms;
-            self.unsettled.insert(key);
+            self.incomplete.insert(key);
             look_ms = Some(now_ms.saturating_add(due_ms));
         }
         let Some(batch) = partition.batches.back_mut() else { return Err(Refused::Full) };
@@ -284,7 +286,7 @@ impl<T: Clone> Producer<T> {
             Ok(bytes) => self.used_bytes += bytes,
             // Not expected: a record is smaller than a request, which is below the size limit of a batch.
             Err(cause) => {
-                let (topic, partition) = (record.topic.to_owned(), index_of(place));
+                let (topic, partition) = (record.topic.to_owned(), index_of(slot));
                 return Err(Refused::Error(ProduceError::Batch { topic, partition, cause }));
             }
         }
@@ -292,7 +294,7 @@ impl<T: Clone> Producer<T> {
             batch.pin(index);
         }
         if let Some(at_ms) = look_ms {
-            self.remind(place, at_ms);
+            self.set_timer(slot, at_ms);
         }
         Ok(Accepted { token, index, poll: look_ms.is_some() })
     }
@@ -319,61 +321,67 @@ impl<T: Clone> Producer<T> {
             let (topic, bytes) = (record.topic.to_owned(), batch_bytes);
             return Err(Refused::Error(ProduceError::RecordTooLarge { topic, bytes, limit_bytes }));
         }
-        let Some(place) = self.topics.find(record.topic) else {
+        let Some(slot) = self.topics.find(record.topic) else {
             self.topics.add(record.topic, self.config.batch_bytes);
             self.new_topic = true;
-            return Err(Refused::NotKnown { problem: None, answers: self.answers });
+            return Err(Refused::NotKnown { problem: None, answers: self.metadata_responses });
         };
-        match self.topics.get_mut(place) {
+        match self.topics.get_mut(slot) {
             Some(topic) if topic.count == 0 => {
                 topic.used_ms = IN_USE;
                 self.refresh_wanted = true;
-                Err(Refused::NotKnown { problem: topic.problem, answers: self.answers })
+                Err(Refused::NotKnown {
+                    problem: topic.error_code,
+                    answers: self.metadata_responses,
+                })
             }
-            Some(_) | None => Ok((place, bytes)),
+            Some(_) | None => Ok((slot, bytes)),
         }
     }
 
     /// Appends the actions that are due to `actions`, and returns the deadline for the next poll.
     pub fn poll(&mut self, now_ms: u64, actions: &mut Vec<Action<T>>) -> u64 {
-        while let Some(&(at_ms, place)) = self.agenda.first()
+        while let Some(&(at_ms, slot)) = self.timers.first()
             && at_ms <= now_ms
         {
-            self.agenda.pop_first();
-            if let Some(partition) = self.topics.partition_mut(place) {
-                partition.reminder_ms = None;
+            self.timers.pop_first();
+            if let Some(partition) = self.topics.partition_mut(slot) {
+                partition.timer_ms = None;
             }
-            self.look(now_ms, place);
+            self.check_partition(now_ms, slot);
         }
         let waiting: Vec<BrokerId> = self
-            .lanes
+            .queues
             .iter()
-            .filter(|(_, lane)| !lane.ready.is_empty())
+            .filter(|(_, queue)| !queue.ready.is_empty())
             .map(|(&broker, _)| broker)
             .collect();
         for broker in waiting {
-            self.serve(now_ms, broker);
+            self.send_ready(now_ms, broker);
         }
-        self.note_failed_batches();
-        let tidy_ms = self.spare.tidy(now_ms, self.unsettled.is_empty());
-        let question_ms = self.ask(now_ms);
+        self.check_failed_batches();
+        let tidy_ms = self.buffer_pool.free_if_idle(now_ms, self.incomplete.is_empty());
+        let question_ms = self.request_metadata_and_id(now_ms);
         actions.append(&mut self.actions);
-        self.agenda.first().map_or(u64::MAX, |&(at_ms, _)| at_ms).min(question_ms).min(tidy_ms)
+        self.timers.first().map_or(u64::MAX, |&(at_ms, _)| at_ms).min(question_ms).min(tidy_ms)
     }
 
     /// Handles the outcome of a dispatch.
-    pub fn answered(&mut self, now_ms: u64, dispatch: Dispatch, answer: Answer) {
-        if let Some(lane) = self.lanes.get_mut(&dispatch.broker) {
-            lane.requests = lane.requests.saturating_sub(1);
+    #[doc(alias = "answered")]
+    pub fn handle_response(&mut self, now_ms: u64, dispatch: Dispatch, answer: ProduceOutcome) {
+        if let Some(queue) = self.queues.get_mut(&dispatch.broker) {
+            queue.requests = queue.requests.saturating_sub(1);
         }
         let mut answered = match answer {
-            Answer::Response(broker, response) => Ok(Answered::new(broker, response)),
-            Answer::Unanswered { hung_up } => {
+            ProduceOutcome::Response(broker, response) => {
+                Ok(IndexedResponse::new(broker, response))
+            }
+            ProduceOutcome::Unanswered { hung_up } => {
                 self.refresh_wanted |= hung_up;
                 Err(None)
             }
-            Answer::NotSent(error) => Err(Some((error, Attempt::None))),
-            Answer::Failed(error) => Err(Some((error, Attempt::Made))),
+            ProduceOutcome::NotSent(error) => Err(Some((error, Attempt::NotSent))),
+            ProduceOutcome::Failed(error) => Err(Some((error, Attempt::Sent))),
         };
         for mut sent in dispatch.batches {
             let (verdict, hint) = match (&sent.content, &mut answered) {
@@ -382,8 +390,10 @@ impl<T: Clone> Producer<T> {
                     let error = ProduceError::Batch { topic, partition, cause: cause.clone() };
                     (Verdict::final_error(error), None)
                 }
-                (_, Ok(answered)) => answered.judge(&sent),
-                (_, Err(Some((error, attempt)))) => (without_answer(&sent, error, *attempt), None),
+                (_, Ok(answered)) => answered.verdict_and_hint(&sent),
+                (_, Err(Some((error, attempt)))) => {
+                    (without_response(&sent, error, *attempt), None)
+                }
                 (_, Err(None)) => {
                     let written = Written {
                         topic: sent.topic.clone(),
@@ -395,97 +405,103 @@ impl<T: Clone> Producer<T> {
                 }
             };
             self.actions.extend(hint.map(Action::Hint));
-            let content = std::mem::replace(&mut sent.content, Content::Away);
-            self.settle(now_ms, &sent, content, verdict);
-            self.look(now_ms, sent.place);
+            let content = std::mem::replace(&mut sent.content, Content::InFlight);
+            self.apply_verdict(now_ms, &sent, content, verdict);
+            self.check_partition(now_ms, sent.slot);
         }
     }
 
     /// Handles the outcome of a metadata refresh.
     pub fn refreshed(&mut self, now_ms: u64, outcome: Result<&Cluster, &CallError>) {
-        self.refreshing.under_way = false;
+        self.metadata_request.in_flight = false;
         match outcome {
             Ok(cluster) => {
-                self.refreshing.backoff.succeeded();
-                self.refreshing.not_before_ms =
+                self.metadata_request.backoff.succeeded();
+                self.metadata_request.not_before_ms =
                     now_ms.saturating_add(self.config.backoff.initial_ms);
                 self.refresh_due_ms = now_ms.saturating_add(millis(self.config.metadata_max_age));
-                self.answers += 1;
-                self.trouble = None;
-                self.learned(now_ms, cluster);
+                self.metadata_responses += 1;
+                self.last_error = None;
+                self.update_metadata(now_ms, cluster);
             }
             Err(cause) => {
-                self.trouble = Some(Arc::new(ProduceError::NoMetadata { cause: cause.clone() }));
+                self.last_error = Some(Arc::new(ProduceError::NoMetadata { cause: cause.clone() }));
                 self.refresh_wanted = true;
-                let wait_ms = self.refreshing.backoff.failed();
-                self.refreshing.not_before_ms = now_ms.saturating_add(wait_ms);
+                let wait_ms = self.metadata_request.backoff.failed();
+                self.metadata_request.not_before_ms = now_ms.saturating_add(wait_ms);
             }
         }
     }
 
     /// How often the cluster has answered a request for metadata.
     #[cfg(feature = "net")]
-    pub(crate) fn answers(&self) -> u64 {
-        self.answers
+    pub(crate) fn metadata_responses(&self) -> u64 {
+        self.metadata_responses
     }
 
     /// Applies updated cluster metadata.
-    pub fn learned(&mut self, now_ms: u64, cluster: &Cluster) {
-        for topic in self.topics.learn(cluster, self.config.backoff, &mut self.random) {
+    #[doc(alias = "learned")]
+    pub fn update_metadata(&mut self, now_ms: u64, cluster: &Cluster) {
+        for topic in self.topics.update_metadata(cluster, self.config.backoff, &mut self.random) {
             self.repartition(topic);
         }
-        self.lanes.retain(|&broker, lane| {
-            lane.requests > 0 || !lane.ready.is_empty() || cluster.broker(broker).is_some()
+        self.queues.retain(|&broker, queue| {
+            queue.requests > 0 || !queue.ready.is_empty() || cluster.broker(broker).is_some()
         });
-        for place in self.topics.places() {
-            self.look(now_ms, place);
+        for slot in self.topics.slots() {
+            self.check_partition(now_ms, slot);
         }
     }
 
     /// Handles the outcome of a request for a producer id.
-    pub fn identified(&mut self, now_ms: u64, outcome: Result<Identity, ProduceError>) {
-        self.identifying.under_way = false;
+    #[doc(alias = "identified")]
+    pub fn handle_producer_id(
+        &mut self,
+        now_ms: u64,
+        outcome: Result<ProducerIdAndEpoch, ProduceError>,
+    ) {
+        self.producer_id_request.in_flight = false;
         match outcome {
             Ok(identity) => {
-                self.identifying.backoff.succeeded();
+                self.producer_id_request.backoff.succeeded();
                 self.identity = Some(identity);
             }
             Err(error) => {
-                let wait_ms = self.identifying.backoff.failed();
-                self.identifying.not_before_ms = now_ms.saturating_add(wait_ms);
+                let wait_ms = self.producer_id_request.backoff.failed();
+                self.producer_id_request.not_before_ms = now_ms.saturating_add(wait_ms);
                 let again = match &error {
-                    ProduceError::NoProducerId { cause } => may_help_to_try_again(cause),
+                    ProduceError::NoProducerId { cause } => is_retriable(cause),
                     other => other.disposition() == headwater_client::core::Disposition::Retriable,
                 };
                 if !again {
                     // Fail only the queued records. Later ones trigger a new request, because permissions may be
                     // granted meanwhile.
-                    self.give_up(&error);
+                    self.fail_all(&error);
                 }
-                self.trouble = Some(Arc::new(error));
+                self.last_error = Some(Arc::new(error));
             }
         }
-        for place in self.topics.places() {
-            self.look(now_ms, place);
+        for slot in self.topics.slots() {
+            self.check_partition(now_ms, slot);
         }
     }
 
     /// Sends all accepted records without lingering. Pass the returned number to [`Producer::is_settled`] to check
     /// whether the flush is complete.
     pub fn flush(&mut self) -> u64 {
-        self.hurry();
+        self.skip_linger();
         self.next_serial
     }
 
     /// Whether every batch with a serial number below `end` has its outcome.
     pub fn is_settled(&self, end: u64) -> bool {
-        self.unsettled.first().is_none_or(|&(serial, _)| serial >= end)
+        self.incomplete.first().is_none_or(|&(serial, _)| serial >= end)
     }
 
     /// Stops accepting records, and sends those already accepted.
     pub fn close(&mut self) {
         self.closed = true;
-        self.hurry();
+        self.skip_linger();
     }
 
     /// Whether the producer was closed.
@@ -495,13 +511,13 @@ impl<T: Clone> Producer<T> {
 
     /// Whether the producer was closed and has nothing left to do.
     pub fn is_over(&self) -> bool {
-        self.closed && self.unsettled.is_empty()
+        self.closed && self.incomplete.is_empty()
     }
 
     /// Closes the producer, fails all pending records, and returns their number.
     pub fn abandon(&mut self) -> u64 {
         self.closed = true;
-        self.give_up(&ProduceError::Closed)
+        self.fail_all(&ProduceError::Closed)
     }
 
     /// The size of the records that have no outcome yet.
@@ -510,8 +526,9 @@ impl<T: Clone> Producer<T> {
     }
 
     /// The current error from fetching metadata or a producer id, if any.
-    pub fn trouble(&self) -> Option<&Arc<ProduceError>> {
-        self.trouble.as_ref()
+    #[doc(alias = "trouble")]
+    pub fn last_error(&self) -> Option<&Arc<ProduceError>> {
+        self.last_error.as_ref()
     }
 
     /// The producer's configuration.
@@ -521,8 +538,7 @@ impl<T: Clone> Producer<T> {
 
     /// A topic's partition count. If it is unknown, requests metadata and returns `None`.
     pub fn partitions(&mut self, topic: &str) -> Option<usize> {
-        let Some(known) = self.topics.find(topic).and_then(|place| self.topics.get_mut(place))
-        else {
+        let Some(known) = self.topics.find(topic).and_then(|slot| self.topics.get_mut(slot)) else {
             self.topics.add(topic, self.config.batch_bytes);
             self.new_topic = true;
             return None;
@@ -536,8 +552,8 @@ impl<T: Clone> Producer<T> {
     }
 }
 
-fn index_of(place: Place) -> i32 {
-    i32::try_from(place.partition).unwrap_or(i32::MAX)
+fn index_of(slot: PartitionSlot) -> i32 {
+    i32::try_from(slot.partition).unwrap_or(i32::MAX)
 }
 
 fn millis(duration: Duration) -> u64 {

@@ -44,7 +44,7 @@ const KEYS: [&str; 31] = [
 ];
 
 /// Java client settings that do not apply here. They are accepted so that existing files work unchanged.
-const WITHOUT_SUBJECT: &[&str] =
+const IGNORED_SETTINGS: &[&str] =
     &["auto.include.jmx.reporter", "key.serializer", "transaction.timeout.ms", "value.serializer"];
 
 /// Reads the text of a `producer.properties`, as [`ProducerConfig::from_properties`].
@@ -129,7 +129,7 @@ impl ProducerConfig {
                     "1" => Acks::Leader,
                     "-1" => Acks::All,
                     all if all.eq_ignore_ascii_case("all") => Acks::All,
-                    _ => return Err(setting.expects("0, 1 or all")),
+                    _ => return Err(setting.invalid_value("0, 1 or all")),
                 }
             }
             "batch.size" => self.batch_bytes = setting.number()?,
@@ -139,7 +139,7 @@ impl ProducerConfig {
             "compression.gzip.level" => self.set_level(Codec::Gzip, setting)?,
             "compression.type" => {
                 let codec = Codec::from_name(setting.value)
-                    .ok_or_else(|| setting.expects("none, gzip, snappy, lz4 or zstd"))?;
+                    .ok_or_else(|| setting.invalid_value("none, gzip, snappy, lz4 or zstd"))?;
                 if codec != self.compression.codec {
                     self.compression = codec.into();
                 }
@@ -147,15 +147,16 @@ impl ProducerConfig {
             "compression.zstd.level" => self.set_level(Codec::Zstd, setting)?,
             "compression.lz4.level" => warn_without_effect(key),
             "connections.max.idle.ms" => {
-                let ms = idle_ms(setting.value).map_err(|expected| setting.expects(expected))?;
+                let ms =
+                    idle_ms(setting.value).map_err(|expected| setting.invalid_value(expected))?;
                 self.connection_idle_max =
                     if ms == u64::MAX { Duration::MAX } else { Duration::from_millis(ms) };
             }
             "delivery.timeout.ms" => self.delivery_timeout = setting.millis()?,
-            "enable.idempotence" => self.idempotence = setting.switch()?,
+            "enable.idempotence" => self.idempotence = setting.boolean()?,
             "interceptor.classes" if setting.value.is_empty() => {}
             "interceptor.classes" => {
-                return Err(setting.lacks(
+                return Err(setting.not_supported(
                     "Java's classes cannot be loaded; ProducerConfig::interceptors takes them in Rust",
                 ));
             }
@@ -166,12 +167,12 @@ impl ProducerConfig {
             "metadata.max.age.ms" => self.metadata_max_age = setting.millis()?,
             "metadata.max.idle.ms" => self.metadata_max_idle = setting.millis()?,
             "partitioner.adaptive.partitioning.enable" => {
-                self.adaptive_partitioning = setting.switch()?;
+                self.adaptive_partitioning = setting.boolean()?;
             }
             "partitioner.availability.timeout.ms" => {
                 self.availability_timeout = setting.millis()?
             }
-            "partitioner.ignore.keys" => self.ignore_keys = setting.switch()?,
+            "partitioner.ignore.keys" => self.ignore_keys = setting.boolean()?,
             "reconnect.backoff.max.ms" => self.reconnect_backoff.max_ms = setting.number()?,
             "reconnect.backoff.ms" => self.reconnect_backoff.initial_ms = setting.number()?,
             "request.timeout.ms" => self.request_timeout = setting.millis()?,
@@ -183,19 +184,20 @@ impl ProducerConfig {
             }
             "socket.connection.setup.timeout.ms" => self.connect_timeout = setting.millis()?,
             "transactional.id" => {
-                return Err(setting
-                    .lacks("a plain producer has no transactions; TransactionalConfig takes it"));
+                return Err(setting.not_supported(
+                    "a plain producer has no transactions; TransactionalConfig takes it",
+                ));
             }
-            "transaction.two.phase.commit.enable" if setting.switch() == Ok(false) => {}
+            "transaction.two.phase.commit.enable" if setting.boolean() == Ok(false) => {}
             "transaction.two.phase.commit.enable" => {
-                return Err(setting.lacks("there is no two-phase commit"));
+                return Err(setting.not_supported("there is no two-phase commit"));
             }
             "partitioner.class" => {
-                return Err(setting.lacks(
+                return Err(setting.not_supported(
                     "Java's classes cannot be loaded; ProducerConfig::partitioner takes one in Rust",
                 ));
             }
-            _ if WITHOUT_SUBJECT.contains(&key) => {}
+            _ if IGNORED_SETTINGS.contains(&key) => {}
             _ => {
                 return setting_without_effect(key, setting.value)
                     .unwrap_or_else(|| Err(ConfigError::unknown(key, KEYS)));
@@ -221,25 +223,25 @@ struct Setting<'a> {
 }
 
 impl Setting<'_> {
-    fn expects(self, expected: &'static str) -> ConfigError {
+    fn invalid_value(self, expected: &'static str) -> ConfigError {
         ConfigError::value(self.key, self.value, expected)
     }
 
-    fn lacks(self, missing: &'static str) -> ConfigError {
+    fn not_supported(self, missing: &'static str) -> ConfigError {
         ConfigError::not_supported(self.key, missing)
     }
 
     fn number<N: std::str::FromStr>(self) -> Result<N, ConfigError> {
-        self.value.parse().map_err(|_| self.expects("a number"))
+        self.value.parse().map_err(|_| self.invalid_value("a number"))
     }
 
     fn millis(self) -> Result<Duration, ConfigError> {
         self.number().map(Duration::from_millis)
     }
 
-    fn switch(self) -> Result<bool, ConfigError> {
+    fn boolean(self) -> Result<bool, ConfigError> {
         let value = self.value.to_ascii_lowercase();
-        value.parse().map_err(|_| self.expects("true or false"))
+        value.parse().map_err(|_| self.invalid_value("true or false"))
     }
 }
 

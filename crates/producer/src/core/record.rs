@@ -86,7 +86,8 @@ fn length_bytes(length: usize) -> usize {
 
 /// Where a record was written.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RecordPlace {
+#[doc(alias = "RecordPlace")]
+pub struct RecordMetadata {
     /// The topic's name.
     pub topic: Str,
     /// The partition index.
@@ -106,7 +107,7 @@ pub struct Written {
     pub topic: Str,
     /// The partition index.
     pub partition: i32,
-    /// The offset of the first record, see [`RecordPlace::offset`].
+    /// The offset of the first record, see [`RecordMetadata::offset`].
     pub base_offset: Option<Offset>,
     /// The broker's append time, if it replaces the records' own timestamps.
     pub log_append_time_ms: Option<i64>,
@@ -114,8 +115,9 @@ pub struct Written {
 
 impl Written {
     /// The position of the record at `index`, counted from the first.
-    pub fn place(&self, index: u32, timestamp_ms: i64) -> RecordPlace {
-        RecordPlace {
+    #[doc(alias = "place")]
+    pub fn metadata(&self, index: u32, timestamp_ms: i64) -> RecordMetadata {
+        RecordMetadata {
             topic: self.topic.clone(),
             partition: self.partition,
             offset: self.base_offset.map(|base| Offset(base.0.saturating_add(i64::from(index)))),

@@ -2,8 +2,8 @@
 
 use super::batch::Batch;
 use super::partition::Partition;
-use super::partitioner::{Sticky, draw, of_key};
-use super::producer::Identity;
+use super::partitioner::{StickyPartition, partition_for_key, random_partition};
+use super::producer::ProducerIdAndEpoch;
 use super::record::Record;
 use super::{CustomPartitioner, ProducerConfig};
 use headwater_client::core::{BackoffPolicy, Cluster};
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 /// A partition's indexes in [`Topics`]. The indexes of forgotten topics are reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
+pub(super) struct PartitionSlot {
     pub topic: usize,
     pub partition: usize,
 }
@@ -35,12 +35,12 @@ pub(super) struct Topic<T> {
     /// An unknown partition that a record named, and the number of metadata responses at that time.
     missing: Option<(i32, u64)>,
     /// The topic's error code in the last metadata response, if any.
-    pub problem: Option<i16>,
+    pub error_code: Option<i16>,
     /// When the last batch was opened; [`IN_USE`] while a sender waits for the topic's metadata.
     pub used_ms: u64,
     /// The size at which a batch is full. It drops below `batch.size` once a broker rejects a batch as too large.
     pub batch_bytes: usize,
-    sticky: Sticky,
+    sticky: StickyPartition,
 }
 
 #[derive(Debug)]
@@ -63,8 +63,8 @@ impl<T> Topics<T> {
         self.all.get_mut(topic)?.as_mut()
     }
 
-    pub fn partition_mut(&mut self, place: Place) -> Option<&mut Partition<T>> {
-        self.get_mut(place.topic)?.partitions.get_mut(place.partition)
+    pub fn partition_mut(&mut self, partition_slot: PartitionSlot) -> Option<&mut Partition<T>> {
+        self.get_mut(partition_slot.topic)?.partitions.get_mut(partition_slot.partition)
     }
 
     pub fn is_empty(&self) -> bool {
@@ -76,12 +76,12 @@ impl<T> Topics<T> {
     }
 
     /// Every partition that is known.
-    pub fn places(&self) -> Vec<Place> {
+    pub fn slots(&self) -> Vec<PartitionSlot> {
         let topics = self.all.iter().enumerate();
         let partitions = topics.filter_map(|(topic, known)| Some((topic, known.as_ref()?)));
         partitions
             .flat_map(|(topic, known)| {
-                (0..known.partitions.len()).map(move |partition| Place { topic, partition })
+                (0..known.partitions.len()).map(move |partition| PartitionSlot { topic, partition })
             })
             .collect()
     }
@@ -96,28 +96,28 @@ impl<T> Topics<T> {
             count: 0,
             last_count: 0,
             missing: None,
-            problem: None,
+            error_code: None,
             used_ms: IN_USE,
             batch_bytes,
-            sticky: Sticky::default(),
+            sticky: StickyPartition::default(),
         };
-        let place = self.free.pop().unwrap_or(self.all.len());
-        match self.all.get_mut(place) {
+        let partition_slot = self.free.pop().unwrap_or(self.all.len());
+        match self.all.get_mut(partition_slot) {
             Some(free) => *free = Some(topic),
             None => self.all.push(Some(topic)),
         }
-        self.names.insert(name, place);
+        self.names.insert(name, partition_slot);
     }
 
     /// Forgets topics that have been idle for `idle_ms` and have no queued batches. Returns the producer ids and epochs
     /// that their partitions used.
-    pub fn forget_idle(&mut self, now_ms: u64, idle_ms: u64) -> Vec<Identity> {
+    pub fn forget_idle(&mut self, now_ms: u64, idle_ms: u64) -> Vec<ProducerIdAndEpoch> {
         let mut used = Vec::new();
-        for (place, slot) in self.all.iter_mut().enumerate() {
+        for (partition_slot, slot) in self.all.iter_mut().enumerate() {
             if let Some(topic) = slot.take_if(|topic| topic.is_idle(now_ms, idle_ms)) {
                 used.extend(topic.partitions.iter().filter_map(Partition::identity));
                 self.names.remove(&topic.name);
-                self.free.push(place);
+                self.free.push(partition_slot);
             }
         }
         used
@@ -132,14 +132,14 @@ impl<T> Topics<T> {
     }
 
     /// Updates the topics from the metadata. Returns those that were recreated with a different partition count.
-    pub fn learn(
+    pub fn update_metadata(
         &mut self,
         cluster: &Cluster,
         backoff: BackoffPolicy,
         random: &mut SplitMix64,
     ) -> Vec<usize> {
         let mut resized = Vec::new();
-        for (place, topic) in self.all.iter_mut().enumerate() {
+        for (partition_slot, topic) in self.all.iter_mut().enumerate() {
             let Some(topic) = topic else { continue };
             let described = cluster.topic(&topic.name);
             let is_recreated = described
@@ -147,8 +147,8 @@ impl<T> Topics<T> {
             // A recreated topic counts as missing while batches for the old one are in flight, so that none is
             // overtaken.
             let mut batches = topic.partitions.iter().flat_map(|partition| &partition.batches);
-            let must_wait = is_recreated && batches.any(Batch::is_under_way);
-            topic.problem = cluster.topic_error(&topic.name);
+            let must_wait = is_recreated && batches.any(Batch::is_in_flight);
+            topic.error_code = cluster.topic_error(&topic.name);
             // A missing topic accepts no more records, because they would fill the buffer that all topics share. Its
             // queued batches wait until the delivery timeout.
             let Some(described) = described.filter(|it| !must_wait && !it.partitions.is_empty())
@@ -163,7 +163,7 @@ impl<T> Topics<T> {
             topic.count = described.partitions.len();
             if std::mem::replace(&mut topic.last_count, topic.count) != topic.count && is_recreated
             {
-                resized.push(place);
+                resized.push(partition_slot);
             }
             // Partitions are numbered from 0 without gaps.
             while topic.partitions.len() < topic.count {
@@ -186,7 +186,7 @@ impl<T> Topics<T> {
 }
 
 /// How partitions are chosen.
-pub(super) struct Chooser<'a> {
+pub(super) struct Partitioner<'a> {
     pub config: &'a ProducerConfig,
     pub random: &'a mut SplitMix64,
 }
@@ -201,15 +201,15 @@ impl<T> Topic<T> {
     }
 
     /// Whether the partition is still missing after a metadata response that arrived since a record first named it.
-    pub fn lacks(&mut self, partition: i32, answers: u64) -> bool {
+    pub fn lacks_partition(&mut self, partition: i32, metadata_responses: u64) -> bool {
         match self.missing {
-            Some((missing, since)) if missing == partition && since < answers => {
+            Some((missing, since)) if missing == partition && since < metadata_responses => {
                 self.missing = None;
                 true
             }
             Some((missing, _)) if missing == partition => false,
             Some(_) | None => {
-                self.missing = Some((partition, answers));
+                self.missing = Some((partition, metadata_responses));
                 partition < 0
             }
         }
@@ -219,15 +219,15 @@ impl<T> Topic<T> {
     ///
     /// # Errors
     /// The partition that the record or the custom partitioner chose, if it does not exist.
-    pub fn choose(
+    pub fn choose_partition(
         &mut self,
         record: &Record<'_>,
         bytes: usize,
-        chooser: Chooser<'_>,
+        partitioner: Partitioner<'_>,
     ) -> Result<usize, i32> {
         let count = self.count;
         let named = record.partition.or_else(|| {
-            let custom: &dyn CustomPartitioner = chooser.config.partitioner.as_deref()?;
+            let custom: &dyn CustomPartitioner = partitioner.config.partitioner.as_deref()?;
             let partitions = i32::try_from(count).unwrap_or(i32::MAX);
             custom.partition(&self.name, record.key, record.value, partitions)
         });
@@ -235,19 +235,19 @@ impl<T> Topic<T> {
             return usize::try_from(named).ok().filter(|&index| index < count).ok_or(named);
         }
         match record.key {
-            Some(key) if !chooser.config.ignore_keys => Ok(of_key(key, count)),
-            Some(_) | None => Ok(self.stick(bytes, chooser)),
+            Some(key) if !partitioner.config.ignore_keys => Ok(partition_for_key(key, count)),
+            Some(_) | None => Ok(self.sticky_partition(bytes, partitioner)),
         }
     }
 
-    fn stick(&mut self, bytes: usize, chooser: Chooser<'_>) -> usize {
+    fn sticky_partition(&mut self, bytes: usize, partitioner: Partitioner<'_>) -> usize {
         let all = self.partitions.get(..self.count).unwrap_or_default();
         let is_fine = |partition: &Partition<T>| partition.leader.is_some() && !partition.lags;
         let spent = self.sticky.bytes + bytes > self.batch_bytes;
         let stays = self.sticky.partition.filter(|&index| index < self.count).filter(|&index| {
             let Some(partition) = self.partitions.get(index) else { return false };
             // A batch is filled before another partition gets its turn.
-            let fills = !spent || partition.has_room(bytes, self.batch_bytes);
+            let fills = !spent || partition.has_capacity(bytes, self.batch_bytes);
             // Stay on a lagging partition if no healthy one exists.
             fills && (is_fine(partition) || partition.lags && !all.iter().any(is_fine))
         });
@@ -260,8 +260,9 @@ impl<T> Topic<T> {
             let takes = if any_is_fine { is_fine(partition) } else { partition.leader.is_some() };
             takes.then_some(partition.batches.len())
         });
-        let drawn = draw(loads, chooser.config.adaptive_partitioning, chooser.random);
-        self.sticky = Sticky { partition: Some(drawn), bytes };
+        let drawn =
+            random_partition(loads, partitioner.config.adaptive_partitioning, partitioner.random);
+        self.sticky = StickyPartition { partition: Some(drawn), bytes };
         drawn
     }
 }

@@ -1,8 +1,8 @@
 //! Decides the fate of each sent batch from the response, or from the lack of one.
 
-use super::dispatch::Outgoing;
+use super::dispatch::OutgoingBatch;
 use super::error::ProduceError;
-use super::partition::Anew;
+use super::partition::SequenceReset;
 use super::record::Written;
 use headwater_client::core::{
     Advice, Broker, BrokerAddress, CallError, Disposition, LeaderHint, Refusal, Subject, advice_for,
@@ -19,9 +19,9 @@ use std::collections::BTreeMap;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Attempt {
     /// The batch was sent, which counts against `retries`.
-    Made,
+    Sent,
     /// The batch was not sent. This does not count, because a broker restart must not use up the retries.
-    None,
+    NotSent,
 }
 
 /// The decision for a batch after an attempt.
@@ -30,7 +30,7 @@ pub(super) enum Verdict {
     /// The batch was written.
     Written(Written),
     /// Retry the batch after a backoff.
-    Again {
+    Retry {
         error: ProduceError,
         /// Whether to refresh the metadata to find the leader.
         refresh: bool,
@@ -38,45 +38,45 @@ pub(super) enum Verdict {
     },
     /// The broker expected another sequence number or epoch. If this is the oldest batch, its partition must reset its
     /// sequence. Otherwise it only failed because an earlier batch did.
-    OutOfCount { error: ProduceError, anew: Anew },
+    OutOfSequence { error: ProduceError, reset: SequenceReset },
     /// The batch is too large, but may fit if it is split.
     TooLarge(ProduceError),
     /// The batch has failed permanently.
     Refused {
         error: ProduceError,
         /// The invalid records, if the broker names them (KIP-467): each one's index in the batch and its own error.
-        at_fault: BTreeMap<u32, ProduceError>,
+        record_errors: BTreeMap<u32, ProduceError>,
     },
 }
 
 impl Verdict {
     pub fn final_error(error: ProduceError) -> Self {
-        Self::Refused { error, at_fault: BTreeMap::new() }
+        Self::Refused { error, record_errors: BTreeMap::new() }
     }
 }
 
 /// A topic as an answer names it: by name up to version 12, by id from 13 on.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Named {
+enum TopicKey {
     Name(Str),
     Id(TopicId),
 }
 
 /// A Produce response, indexed by partition.
-pub(super) struct Answered {
+pub(super) struct IndexedResponse {
     broker: Broker,
-    partitions: BTreeMap<(Named, i32), PartitionProduceResponse>,
+    partitions: BTreeMap<(TopicKey, i32), PartitionProduceResponse>,
     endpoints: Vec<NodeEndpoint>,
 }
 
-impl Answered {
+impl IndexedResponse {
     pub fn new(broker: Broker, response: ProduceResponse) -> Self {
         let mut partitions = BTreeMap::new();
         for topic in response.responses {
             let named = if topic.topic_id.is_zero() {
-                Named::Name(topic.name)
+                TopicKey::Name(topic.name)
             } else {
-                Named::Id(topic.topic_id)
+                TopicKey::Id(topic.topic_id)
             };
             for partition in topic.partition_responses {
                 partitions.insert((named.clone(), partition.index), partition);
@@ -86,21 +86,22 @@ impl Answered {
     }
 
     /// The verdict for a batch, and a leader hint if the response has one (KIP-951).
-    pub fn judge(&mut self, sent: &Outgoing) -> (Verdict, Option<LeaderHint>) {
-        let by_id = (Named::Id(sent.topic_id), sent.partition);
+    pub fn verdict_and_hint(&mut self, sent: &OutgoingBatch) -> (Verdict, Option<LeaderHint>) {
+        let by_id = (TopicKey::Id(sent.topic_id), sent.partition);
         let found = self.partitions.remove(&by_id);
-        let found = found
-            .or_else(|| self.partitions.remove(&(Named::Name(sent.topic.clone()), sent.partition)));
+        let found = found.or_else(|| {
+            self.partitions.remove(&(TopicKey::Name(sent.topic.clone()), sent.partition))
+        });
         let Some(answer) = found else {
             let (topic, partition) = (sent.topic.to_string(), sent.partition);
             let error = ProduceError::NotAnswered { topic, partition };
-            return (Verdict::Again { error, refresh: true, attempt: Attempt::Made }, None);
+            return (Verdict::Retry { error, refresh: true, attempt: Attempt::Sent }, None);
         };
         let hint = self.hint(sent, &answer);
         (self.verdict(sent, &answer), hint)
     }
 
-    fn verdict(&self, sent: &Outgoing, answer: &PartitionProduceResponse) -> Verdict {
+    fn verdict(&self, sent: &OutgoingBatch, answer: &PartitionProduceResponse) -> Verdict {
         let code = ErrorCode::from_code(answer.error_code);
         // A duplicate counts as written, even if it is so old that the broker no longer knows its offset.
         if matches!(code, Some(ErrorCode::None | ErrorCode::DuplicateSequenceNumber)) {
@@ -119,23 +120,23 @@ impl Answered {
             Some(ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId)
                 if sent.stamp.is_some() =>
             {
-                Verdict::OutOfCount { error, anew: Anew::NextEpoch }
+                Verdict::OutOfSequence { error, reset: SequenceReset::BumpEpoch }
             }
             Some(ErrorCode::InvalidProducerEpoch | ErrorCode::InvalidProducerIdMapping)
                 if sent.stamp.is_some() =>
             {
-                Verdict::OutOfCount { error, anew: Anew::NextId }
+                Verdict::OutOfSequence { error, reset: SequenceReset::NewProducerId }
             }
             // Refresh the metadata, because an isolated leader returns these errors for as long as it is cut off.
             Some(
                 ErrorCode::RequestTimedOut
                 | ErrorCode::NotEnoughReplicas
                 | ErrorCode::NotEnoughReplicasAfterAppend,
-            ) => Verdict::Again { error, refresh: true, attempt: Attempt::Made },
+            ) => Verdict::Retry { error, refresh: true, attempt: Attempt::Sent },
             _ => match advice_for(answer.error_code) {
-                Advice::Again => Verdict::Again { error, refresh: false, attempt: Attempt::Made },
+                Advice::Again => Verdict::Retry { error, refresh: false, attempt: Attempt::Sent },
                 Advice::RefreshAndAgain => {
-                    Verdict::Again { error, refresh: true, attempt: Attempt::Made }
+                    Verdict::Retry { error, refresh: true, attempt: Attempt::Sent }
                 }
                 Advice::GiveUp => self.refused(sent, answer, refusal),
             },
@@ -144,26 +145,26 @@ impl Answered {
 
     fn refused(
         &self,
-        sent: &Outgoing,
+        sent: &OutgoingBatch,
         answer: &PartitionProduceResponse,
         refusal: Refusal,
     ) -> Verdict {
-        let mut at_fault = BTreeMap::new();
+        let mut record_errors = BTreeMap::new();
         for record in &answer.record_errors {
             let Ok(index) = u32::try_from(record.batch_index) else { continue };
             let message = record.batch_index_error_message.as_deref();
             let own = self.refusal(sent, answer.error_code, message);
-            at_fault.insert(index, ProduceError::Refused(own));
+            record_errors.insert(index, ProduceError::Refused(own));
         }
-        let error = if at_fault.is_empty() {
+        let error = if record_errors.is_empty() {
             ProduceError::Refused(refusal)
         } else {
             ProduceError::RefusedWithOthers(refusal)
         };
-        Verdict::Refused { error, at_fault }
+        Verdict::Refused { error, record_errors }
     }
 
-    fn refusal(&self, sent: &Outgoing, code: i16, message: Option<&str>) -> Refusal {
+    fn refusal(&self, sent: &OutgoingBatch, code: i16, message: Option<&str>) -> Refusal {
         Refusal {
             api: ApiKey::Produce,
             broker: Some(self.broker.clone()),
@@ -176,7 +177,7 @@ impl Answered {
         }
     }
 
-    fn hint(&self, sent: &Outgoing, answer: &PartitionProduceResponse) -> Option<LeaderHint> {
+    fn hint(&self, sent: &OutgoingBatch, answer: &PartitionProduceResponse) -> Option<LeaderHint> {
         let leader = &answer.current_leader;
         if leader.leader_id < 0 {
             return None;
@@ -201,11 +202,15 @@ impl Answered {
 }
 
 /// The verdict for a batch that got no response.
-pub(super) fn without_answer(sent: &Outgoing, cause: &CallError, attempt: Attempt) -> Verdict {
+pub(super) fn without_response(
+    sent: &OutgoingBatch,
+    cause: &CallError,
+    attempt: Attempt,
+) -> Verdict {
     let (topic, partition) = (sent.topic.to_string(), sent.partition);
     let error = ProduceError::Call { topic, partition, cause: cause.clone() };
-    if may_help_to_try_again(cause) {
-        Verdict::Again { error, refresh: true, attempt }
+    if is_retriable(cause) {
+        Verdict::Retry { error, refresh: true, attempt }
     } else {
         Verdict::final_error(error)
     }
@@ -213,7 +218,7 @@ pub(super) fn without_answer(sent: &Outgoing, cause: &CallError, attempt: Attemp
 
 /// Whether a retry may succeed. That includes a broker that is currently unknown, or that sent something that broke the
 /// connection.
-pub(super) fn may_help_to_try_again(error: &CallError) -> bool {
+pub(super) fn is_retriable(error: &CallError) -> bool {
     match error {
         CallError::Unroutable(_) | CallError::Connection { .. } => true,
         // As in Java, retry authentication errors, so that accepted records survive a rotation of passwords or

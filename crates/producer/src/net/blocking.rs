@@ -1,6 +1,6 @@
 //! A producer for programs without a runtime: the same producer, with a thread of its own.
 
-use super::shared::Threads;
+use super::shared::ThreadOwner;
 use super::{CloseError, Delivery, Producer, Transaction, TransactionalProducer};
 use crate::core::{ProduceError, ProducerConfig, Record, TransactionalConfig};
 use headwater_client::core::ConfigError;
@@ -49,7 +49,7 @@ impl BlockingProducer {
         let runtime = OwnRuntime::start("headwater-producer")?;
         let producer = {
             let _inside = runtime.enter();
-            Producer::start(config, Box::new(security), Threads::Own)?
+            Producer::start(config, Box::new(security), ThreadOwner::Producer)?
         };
         Ok(Self { producer, runtime })
     }
@@ -96,7 +96,7 @@ impl BlockingProducer {
 impl Drop for BlockingProducer {
     fn drop(&mut self) {
         // Fail the pending records before the runtime is dropped, so that their waiters are notified.
-        self.producer.give_up();
+        self.producer.force_close();
     }
 }
 
@@ -151,8 +151,11 @@ impl BlockingTransactionalProducer {
         security: Security,
     ) -> Result<Self, ConfigError> {
         let runtime = OwnRuntime::start("headwater-producer")?;
-        let producer =
-            runtime.wait(TransactionalProducer::start(config, Box::new(security), Threads::Own))?;
+        let producer = runtime.wait(TransactionalProducer::start(
+            config,
+            Box::new(security),
+            ThreadOwner::Producer,
+        ))?;
         Ok(Self { producer, runtime })
     }
 

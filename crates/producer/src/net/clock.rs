@@ -3,7 +3,7 @@
 
 use headwater_client::environment;
 
-const MS_NS: u32 = 1_000_000;
+const NS_PER_MS: u32 = 1_000_000;
 
 /// A safe upper bound on one tick of the CPU's counter: none runs as slowly as 500 MHz.
 const TICK_NS_MAX: u32 = 2;
@@ -15,29 +15,30 @@ pub(super) struct WallClock {
     counter: Option<fn() -> u64>,
     now_ms: i64,
     /// The counter's value just before the system clock was last read.
-    asked: u64,
-    /// The number of ticks after `asked` for which `now_ms` is certain to be current.
-    ticks: u64,
+    read_at_tick: u64,
+    /// The number of ticks after `read_at_tick` for which `now_ms` is certain to be current.
+    valid_ticks: u64,
 }
 
 impl WallClock {
     pub fn new() -> Self {
         let counter = if environment::simulated().is_some() { None } else { steady_counter() };
-        Self { counter, now_ms: 0, asked: 0, ticks: 0 }
+        Self { counter, now_ms: 0, read_at_tick: 0, valid_ticks: 0 }
     }
 
     pub fn now_ms(&mut self) -> i64 {
         let count = self.counter.map(|counter| counter());
         if let Some(count) = count
-            && count.wrapping_sub(self.asked) < self.ticks
+            && count.wrapping_sub(self.read_at_tick) < self.valid_ticks
         {
             return self.now_ms;
         }
         let now = environment::wall_time();
         self.now_ms = i64::try_from(now.as_millis()).unwrap_or(i64::MAX);
         if let Some(count) = count {
-            self.asked = count;
-            self.ticks = u64::from((MS_NS - now.subsec_nanos() % MS_NS) / TICK_NS_MAX);
+            self.read_at_tick = count;
+            self.valid_ticks =
+                u64::from((NS_PER_MS - now.subsec_nanos() % NS_PER_MS) / TICK_NS_MAX);
         }
         self.now_ms
     }

@@ -1,6 +1,6 @@
 //! The outcome of a batch, shared by the deliveries of all its records.
 
-use crate::core::{ProduceError, RecordPlace, Written};
+use crate::core::{ProduceError, RecordMetadata, Written};
 use parking_lot::Mutex;
 use std::fmt;
 use std::future::Future;
@@ -19,20 +19,20 @@ pub(super) struct Completion {
 #[derive(Default)]
 struct State {
     /// Usually one entry; several if the batch was split or the broker rejected individual records.
-    settled: Vec<(Range<u32>, Result<Written, ProduceError>)>,
+    outcomes: Vec<(Range<u32>, Result<Written, ProduceError>)>,
     /// The waiting tasks, each with the index of its record.
     waiting: Vec<(u32, Waker)>,
 }
 
 impl Completion {
     /// Stores an outcome, and returns the wakers that the caller must wake.
-    pub fn settle(
+    pub fn complete(
         &self,
         records: Range<u32>,
         outcome: Result<Written, ProduceError>,
     ) -> impl Iterator<Item = Waker> + use<> {
         let mut state = self.state.lock();
-        state.settled.push((records, outcome));
+        state.outcomes.push((records, outcome));
         std::mem::take(&mut state.waiting).into_iter().map(|(_, waker)| waker)
     }
 }
@@ -63,22 +63,23 @@ impl Delivery {
     }
 
     /// The outcome, if it is known already.
-    pub fn try_place(&self) -> Option<Result<RecordPlace, ProduceError>> {
+    #[doc(alias = "try_place")]
+    pub fn try_metadata(&self) -> Option<Result<RecordMetadata, ProduceError>> {
         self.outcome(&self.batch.state.lock())
     }
 
-    fn outcome(&self, state: &State) -> Option<Result<RecordPlace, ProduceError>> {
+    fn outcome(&self, state: &State) -> Option<Result<RecordMetadata, ProduceError>> {
         let (records, outcome) =
-            state.settled.iter().find(|(records, _)| records.contains(&self.index))?;
+            state.outcomes.iter().find(|(records, _)| records.contains(&self.index))?;
         Some(match outcome {
-            Ok(written) => Ok(written.place(self.index - records.start, self.timestamp_ms)),
+            Ok(written) => Ok(written.metadata(self.index - records.start, self.timestamp_ms)),
             Err(error) => Err(error.clone()),
         })
     }
 }
 
 impl Future for Delivery {
-    type Output = Result<RecordPlace, ProduceError>;
+    type Output = Result<RecordMetadata, ProduceError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let batch = Arc::clone(&self.batch);
@@ -86,7 +87,7 @@ impl Future for Delivery {
         if let Some(outcome) = self.outcome(&state) {
             drop(state);
             if let Some(span) = self.span.take() {
-                note(&span, &outcome);
+                record_in_span(&span, &outcome);
             }
             return Poll::Ready(outcome);
         }
@@ -104,11 +105,11 @@ impl Future for Delivery {
     }
 }
 
-fn note(span: &Span, outcome: &Result<RecordPlace, ProduceError>) {
+fn record_in_span(span: &Span, outcome: &Result<RecordMetadata, ProduceError>) {
     match outcome {
-        Ok(place) => {
-            span.record("partition", place.partition);
-            if let Some(offset) = place.offset {
+        Ok(metadata) => {
+            span.record("partition", metadata.partition);
+            if let Some(offset) = metadata.offset {
                 span.record("offset", offset.0);
             }
         }
@@ -120,6 +121,6 @@ fn note(span: &Span, outcome: &Result<RecordPlace, ProduceError>) {
 
 impl fmt::Debug for Delivery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Delivery").field("settled", &self.try_place()).finish_non_exhaustive()
+        f.debug_struct("Delivery").field("settled", &self.try_metadata()).finish_non_exhaustive()
     }
 }

@@ -18,9 +18,9 @@ use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot, watch};
 
 /// A command for the task, and the channel for its result.
-pub(super) type Order = (Work, oneshot::Sender<Result<(), ProduceError>>);
+pub(super) type QueuedCommand = (Command, oneshot::Sender<Result<(), ProduceError>>);
 
-pub(super) enum Work {
+pub(super) enum Command {
     CommitOffsets(GroupMember, BTreeMap<PartitionKey, i64>),
     Commit,
     Abort,
@@ -41,16 +41,16 @@ pub(super) fn abortable(cause: AdminError) -> ProduceError {
 pub(super) async fn serve(
     shared: Arc<Shared>,
     coordinator: Coordinator<Client>,
-    mut orders: mpsc::UnboundedReceiver<Order>,
+    mut commands: mpsc::UnboundedReceiver<QueuedCommand>,
     progress: watch::Sender<Progress>,
     outage: watch::Sender<Outage>,
 ) {
-    let mut task = Task { shared, coordinator, outage, has_offsets: false, unanswered_abort: None };
+    let mut task = Task { shared, coordinator, outage, has_offsets: false, timed_out_abort: None };
     for number in 1.. {
         let outcome = match task.begin().await {
             Ok(()) => {
                 progress.send_modify(|progress| *progress = Ok(number));
-                task.run_transaction(&mut orders).await
+                task.run_transaction(&mut commands).await
             }
             Err(cause) => Err(ProduceError::Fenced { cause }),
         };
@@ -68,21 +68,21 @@ struct Task {
     /// Whether a group's coordinator may have offsets of the open transaction.
     has_offsets: bool,
     /// The error of an abort that timed out. The task retries that abort before the next transaction.
-    unanswered_abort: Option<AdminError>,
+    timed_out_abort: Option<AdminError>,
     outage: watch::Sender<Outage>,
 }
 
 impl Task {
     async fn begin(&mut self) -> Result<(), AdminError> {
-        while let Some(cause) = self.unanswered_abort.take() {
-            if !self.waits_out(&cause) {
+        while let Some(cause) = self.timed_out_abort.take() {
+            if !self.report_if_timeout(&cause) {
                 return Err(cause);
             }
-            self.unanswered_abort = self.coordinator.abort().await.err();
+            self.timed_out_abort = self.coordinator.abort().await.err();
         }
         let (identity, protocol) = loop {
             match self.coordinator.prepare().await {
-                Err(cause) if self.waits_out(&cause) => {}
+                Err(cause) if self.report_if_timeout(&cause) => {}
                 outcome => break outcome?,
             }
         };
@@ -93,7 +93,7 @@ impl Task {
     }
 
     /// Reports a timeout as an outage. Returns whether the request is to be repeated.
-    fn waits_out(&self, cause: &AdminError) -> bool {
+    fn report_if_timeout(&self, cause: &AdminError) -> bool {
         is_timeout(cause) && self.outage.send(Some(cause.clone())).is_ok()
     }
 
@@ -104,19 +104,19 @@ impl Task {
     /// Runs the commands of one transaction. An error ends the producer.
     async fn run_transaction(
         &mut self,
-        orders: &mut mpsc::UnboundedReceiver<Order>,
+        commands: &mut mpsc::UnboundedReceiver<QueuedCommand>,
     ) -> Result<(), ProduceError> {
         loop {
             let (work, reply) =
-                self.add_partitions_until(orders.recv()).await.ok_or(ProduceError::Closed)?;
+                self.add_partitions_until(commands.recv()).await.ok_or(ProduceError::Closed)?;
             let outcome = match work {
-                Work::CommitOffsets(member, offsets) => {
+                Command::CommitOffsets(member, offsets) => {
                     // The caller may have stopped waiting.
                     drop(reply.send(self.commit_offsets(&member, &offsets).await));
                     continue;
                 }
-                Work::Commit => self.commit().await,
-                Work::Abort => self.abort().await,
+                Command::Commit => self.commit().await,
+                Command::Abort => self.abort().await,
             };
             self.end_outage();
             drop(reply.send(outcome.clone()));
@@ -134,7 +134,7 @@ impl Task {
             tokio::select! {
                 biased;
                 outcome = &mut until => return outcome,
-                () = self.shared.unadded.notified() => {}
+                () = self.shared.partitions_pending.notified() => {}
             }
             let partitions = self.shared.with(|core, _| core.partitions_to_add());
             if partitions.is_empty() {
@@ -168,11 +168,12 @@ impl Task {
     async fn commit(&mut self) -> Result<(), ProduceError> {
         let shared = Arc::clone(&self.shared);
         let end = shared.with(|core, _| core.flush());
-        self.add_partitions_until(shared.told(end)).await;
+        self.add_partitions_until(shared.wait_for_outcomes(end)).await;
         let outcome = match self.check() {
             Ok(()) if self.has_begun() => loop {
                 match self.coordinator.commit().await {
-                    Err(ProduceError::CommitInDoubt { cause }) if self.waits_out(&cause) => {}
+                    Err(ProduceError::CommitInDoubt { cause })
+                        if self.report_if_timeout(&cause) => {}
                     outcome => break outcome,
                 }
             },
@@ -190,13 +191,13 @@ impl Task {
         self.shared.with(|core, _| core.fail_transaction(ProduceError::Aborted));
         // Wait for the batches in flight. Before Kafka 3.6, a batch that arrives after the abort marker opens a hanging
         // transaction.
-        self.shared.quiet().await;
+        self.shared.wait_until_idle().await;
         if !self.has_begun() {
             return Ok(());
         }
         match self.coordinator.abort().await {
             Err(cause) if is_timeout(&cause) => {
-                self.unanswered_abort = Some(cause.clone());
+                self.timed_out_abort = Some(cause.clone());
                 Err(abortable(cause))
             }
             outcome => outcome.map_err(|cause| ProduceError::Fenced { cause }),
@@ -205,7 +206,7 @@ impl Task {
 
     /// Whether the coordinator may know of the transaction.
     fn has_begun(&self) -> bool {
-        self.has_offsets || self.shared.look(|core| core.has_records_in_transaction())
+        self.has_offsets || self.shared.read_core(|core| core.has_records_in_transaction())
     }
 
     fn check(&self) -> Result<(), ProduceError> {

@@ -1,8 +1,8 @@
 //! The handle that programs use.
 
 use super::completion::Delivery;
-use super::queue::Place;
-use super::shared::{Beneath, Shared, Threads, Token};
+use super::queue::Waiter;
+use super::shared::{Shared, ThreadOwner, Token, UnderlyingClient};
 use crate::core::{self, Draft, ProduceError, ProducerConfig, Record, Refused};
 use headwater_client::core::{ConfigError, ConnectionConfig};
 use headwater_client::metrics::Metrics;
@@ -100,13 +100,13 @@ impl Producer {
         config: ProducerConfig,
         transport: Box<dyn Transport>,
     ) -> Result<Self, ConfigError> {
-        Self::start(config, transport, Threads::Lent)
+        Self::start(config, transport, ThreadOwner::Application)
     }
 
     pub(super) fn start(
         config: ProducerConfig,
         transport: Box<dyn Transport>,
-        threads: Threads,
+        threads: ThreadOwner,
     ) -> Result<Self, ConfigError> {
         config.check()?;
         Self::start_with(
@@ -124,7 +124,7 @@ impl Producer {
         call_timeout: Option<Duration>,
         core: impl FnOnce(u64) -> core::Producer<Token>,
         transport: Box<dyn Transport>,
-        threads: Threads,
+        threads: ThreadOwner,
     ) -> Result<Self, ConfigError> {
         let runtime = Handle::try_current().map_err(|_| ConfigError::NoRuntime)?;
         let bootstrap = parse_bootstrap(&config.bootstrap_servers)?;
@@ -146,7 +146,7 @@ impl Producer {
             ..defaults
         };
         let client = Client::with_transport(client, transport);
-        let shared = Shared::start(core(seed), Beneath::Own(client), runtime, threads);
+        let shared = Shared::start(core(seed), UnderlyingClient::Own(client), runtime, threads);
         Ok(Self { inner: Arc::new(Inner { shared }) })
     }
 
@@ -166,7 +166,12 @@ impl Producer {
         core: core::Producer<Token>,
     ) -> Result<Self, ConfigError> {
         let runtime = Handle::try_current().map_err(|_| ConfigError::NoRuntime)?;
-        let shared = Shared::start(core, Beneath::Lent(client), runtime, Threads::Lent);
+        let shared = Shared::start(
+            core,
+            UnderlyingClient::Shared(client),
+            runtime,
+            ThreadOwner::Application,
+        );
         Ok(Self { inner: Arc::new(Inner { shared }) })
     }
 
@@ -189,7 +194,7 @@ impl Producer {
         }
         match self.inner.shared.push(&record, None) {
             Ok(delivery) => Ok(delivery),
-            Err(refused) => self.send_later(&record, refused).await,
+            Err(refused) => self.wait_and_send(&record, refused).await,
         }
     }
 
@@ -198,10 +203,10 @@ impl Producer {
         let record = draft.record(&headers);
         let sent = match self.inner.shared.push(&record, None) {
             Ok(delivery) => Ok(delivery),
-            Err(refused) => self.send_later(&record, refused).await,
+            Err(refused) => self.wait_and_send(&record, refused).await,
         };
         if let Err(error) = &sent {
-            self.inner.shared.tell_interceptors(1, Err(error));
+            self.inner.shared.notify_interceptors(1, Err(error));
         }
         sent
     }
@@ -213,7 +218,7 @@ impl Producer {
             return None;
         }
         let mut draft = Draft::new(record);
-        shared.call_out(|| {
+        shared.run_callback(|| {
             shared.interceptors.iter().for_each(|interceptor| interceptor.on_send(&mut draft));
         });
         Some(draft)
@@ -228,7 +233,7 @@ impl Producer {
         let headers = draft.headers();
         let sent = self.try_send_as_is(draft.record(&headers));
         if let Err(TrySendError::Failed(error)) = &sent {
-            self.inner.shared.tell_interceptors(1, Err(error));
+            self.inner.shared.notify_interceptors(1, Err(error));
         }
         sent
     }
@@ -237,8 +242,8 @@ impl Producer {
         self.inner.shared.push(&record, None).map_err(|refused| match refused {
             Refused::Full => TrySendError::NotNow,
             Refused::NotKnown { problem, .. } => {
-                let problem = self.inner.shared.topic_problem(record.topic, problem);
-                let problem = problem.or_else(|| self.check_admitted(None).err());
+                let problem = self.inner.shared.fatal_topic_error(record.topic, problem);
+                let problem = problem.or_else(|| self.check_authentication(None).err());
                 problem.map_or(TrySendError::NotNow, TrySendError::Failed)
             }
             Refused::Error(error) => TrySendError::Failed(error),
@@ -252,7 +257,7 @@ impl Producer {
     pub async fn flush(&self) {
         let shared = &self.inner.shared;
         let end = shared.with(|core, _| core.flush());
-        shared.told(end).await;
+        shared.wait_for_outcomes(end).await;
     }
 
     /// Stops accepting records, on all clones, and waits until the accepted ones are acknowledged or have failed.
@@ -267,14 +272,14 @@ impl Producer {
         if timeout(within, self.flush()).await.is_ok() {
             return Ok(());
         }
-        match self.give_up() {
+        match self.force_close() {
             0 => Ok(()),
             records => Err(CloseError { records }),
         }
     }
 
     /// Closes the producer, fails all unacknowledged records, and returns their number.
-    pub(super) fn give_up(&self) -> u64 {
+    pub(super) fn force_close(&self) -> u64 {
         self.inner.shared.with(|core, _| core.abandon())
     }
 
@@ -302,31 +307,31 @@ impl Producer {
     pub async fn partitions(&self, topic: &str) -> Result<usize, ProduceError> {
         let shared = &self.inner.shared;
         let started = Instant::now();
-        let block_max = shared.look(|core| core.config().block_max);
+        let block_max = shared.read_core(|core| core.config().block_max);
         let (trouble_before, answers_before) =
-            (self.trouble(), shared.look(core::Producer::answers));
+            (self.last_error(), shared.read_core(core::Producer::metadata_responses));
         loop {
-            let mut news = pin!(shared.news.notified());
-            news.as_mut().enable();
+            let mut progress = pin!(shared.progress.notified());
+            progress.as_mut().enable();
             if let Some(partitions) = shared.with(|core, _| core.partitions(topic)) {
                 return Ok(partitions);
             }
-            self.check_admitted(trouble_before.as_ref())?;
-            if shared.look(core::Producer::answers) > answers_before
+            self.check_authentication(trouble_before.as_ref())?;
+            if shared.read_core(core::Producer::metadata_responses) > answers_before
                 && let Some(error) =
-                    shared.topic_problem(topic, shared.client.cluster().topic_error(topic))
+                    shared.fatal_topic_error(topic, shared.client.cluster().topic_error(topic))
             {
                 return Err(error);
             }
-            if timeout(block_max.saturating_sub(started.elapsed()), news).await.is_err() {
-                return Err(self.unknown(topic, started));
+            if timeout(block_max.saturating_sub(started.elapsed()), progress).await.is_err() {
+                return Err(self.unknown_topic_error(topic, started));
             }
         }
     }
 
     /// Bytes of records that wait for their acknowledgements.
     pub fn buffered_bytes(&self) -> usize {
-        self.inner.shared.look(core::Producer::used_bytes)
+        self.inner.shared.read_core(core::Producer::used_bytes)
     }
 
     /// The producer's metrics, named as in Java's client: records, batches, bytes, errors, and the memory in use. See
@@ -340,15 +345,15 @@ impl Producer {
     /// ```
     pub fn metrics(&self) -> Metrics {
         let shared = &self.inner.shared;
-        shared.look(|core| {
+        shared.read_core(|core| {
             let config = core.config();
-            shared.figures.snapshot(&config.client_id, config.buffer_bytes, core.used_bytes())
+            shared.metrics.snapshot(&config.client_id, config.buffer_bytes, core.used_bytes())
         })
     }
 
     /// Retries a record that was not accepted at first, waiting for buffer space or metadata. A permanent error is
     /// returned at once.
-    async fn send_later(
+    async fn wait_and_send(
         &self,
         record: &Record<'_>,
         refused: Refused,
@@ -359,56 +364,56 @@ impl Producer {
         let shared = &self.inner.shared;
         let started = Instant::now();
         let (block_max, limit_bytes) =
-            shared.look(|core| (core.config().block_max, core.config().buffer_bytes));
+            shared.read_core(|core| (core.config().block_max, core.config().buffer_bytes));
         let mut answers_before = None;
-        let trouble_before = self.trouble();
-        let mut place: Option<Place> = None;
+        let trouble_before = self.last_error();
+        let mut waiter: Option<Waiter> = None;
         loop {
             // Register before the attempt, so that no notification is missed in between.
-            let mut news = pin!(shared.news.notified());
-            news.as_mut().enable();
-            match shared.push(record, place.as_ref()) {
+            let mut progress = pin!(shared.progress.notified());
+            progress.as_mut().enable();
+            match shared.push(record, waiter.as_ref()) {
                 Ok(delivery) => return Ok(delivery),
                 Err(Refused::Error(error)) => return Err(error),
-                Err(Refused::Full) if place.is_none() => {
-                    place = Some(Place::take(shared));
+                Err(Refused::Full) if waiter.is_none() => {
+                    waiter = Some(Waiter::enqueue(shared));
                     continue;
                 }
                 Err(Refused::Full) => {}
                 Err(Refused::NotKnown { problem, answers }) => {
                     // Leave the queue, so that other senders do not wait for this topic's metadata.
-                    place = None;
-                    self.check_admitted(trouble_before.as_ref())?;
+                    waiter = None;
+                    self.check_authentication(trouble_before.as_ref())?;
                     // Ignore an error from old metadata, because the topic may have been created since.
                     let is_new = *answers_before.get_or_insert(answers) < answers;
-                    let problem = shared.topic_problem(record.topic, problem);
+                    let problem = shared.fatal_topic_error(record.topic, problem);
                     if let Some(error) = problem.filter(|_| is_new) {
                         return Err(error);
                     }
                 }
             }
             let left = block_max.saturating_sub(started.elapsed());
-            match &place {
-                Some(place) if timeout(left, place.turn()).await.is_err() => {
+            match &waiter {
+                Some(waiter) if timeout(left, waiter.wait()).await.is_err() => {
                     let waited_ms = millis(started.elapsed());
                     return Err(ProduceError::Full { limit_bytes, waited_ms });
                 }
-                None if timeout(left, news).await.is_err() => {
-                    return Err(self.unknown(record.topic, started));
+                None if timeout(left, progress).await.is_err() => {
+                    return Err(self.unknown_topic_error(record.topic, started));
                 }
                 Some(_) | None => {}
             }
         }
     }
 
-    fn trouble(&self) -> Option<Arc<ProduceError>> {
-        self.inner.shared.look(|core| core.trouble().cloned())
+    fn last_error(&self) -> Option<Arc<ProduceError>> {
+        self.inner.shared.read_core(|core| core.last_error().cloned())
     }
 
     /// Fails if there is a TLS or login error newer than `before`. An older one may have been fixed.
-    fn check_admitted(&self, before: Option<&Arc<ProduceError>>) -> Result<(), ProduceError> {
+    fn check_authentication(&self, before: Option<&Arc<ProduceError>>) -> Result<(), ProduceError> {
         let new =
-            self.trouble().filter(|now| before.is_none_or(|before| !Arc::ptr_eq(before, now)));
+            self.last_error().filter(|now| before.is_none_or(|before| !Arc::ptr_eq(before, now)));
         match new.as_deref() {
             Some(
                 error @ (ProduceError::NoMetadata { cause } | ProduceError::NoProducerId { cause }),
@@ -417,11 +422,11 @@ impl Producer {
         }
     }
 
-    fn unknown(&self, topic: &str, since: Instant) -> ProduceError {
+    fn unknown_topic_error(&self, topic: &str, since: Instant) -> ProduceError {
         ProduceError::UnknownTopic {
             topic: topic.to_owned(),
             waited_ms: millis(since.elapsed()),
-            last: self.trouble(),
+            last: self.last_error(),
         }
     }
 }

@@ -8,17 +8,17 @@ use tokio::sync::Notify;
 
 /// The waiting senders, oldest first. Only the first is woken; it wakes the next when it leaves.
 #[derive(Default)]
-pub(super) struct Queue {
+pub(super) struct WaitQueue {
     waiting: VecDeque<Arc<Notify>>,
     /// The bytes in use when the first sender was rejected. It may retry once usage drops below this.
     pub full_bytes: usize,
 }
 
-impl Queue {
-    /// Whether another sender is ahead of `place`. `None` stands for a sender that has not queued yet.
-    pub fn is_ahead_of(&self, place: Option<&Place>) -> bool {
+impl WaitQueue {
+    /// Whether another sender is ahead of `waiter`. `None` stands for a sender that has not queued yet.
+    pub fn is_ahead_of(&self, waiter: Option<&Waiter>) -> bool {
         let first = self.waiting.front();
-        first.is_some_and(|first| place.is_none_or(|place| !Arc::ptr_eq(first, &place.turn)))
+        first.is_some_and(|first| waiter.is_none_or(|waiter| !Arc::ptr_eq(first, &waiter.wake)))
     }
 
     /// The sender to wake when there is space.
@@ -36,28 +36,28 @@ impl Queue {
 
 /// A position in the queue. Dropping the first one wakes the next sender, even if its owner was woken and then
 /// cancelled.
-pub(super) struct Place {
+pub(super) struct Waiter {
     shared: Arc<Shared>,
-    turn: Arc<Notify>,
+    wake: Arc<Notify>,
 }
 
-impl Place {
+impl Waiter {
     /// Joins the queue. The caller must retry once before it waits, because space may have just been freed.
-    pub fn take(shared: &Arc<Shared>) -> Self {
+    pub fn enqueue(shared: &Arc<Shared>) -> Self {
         let turn = Arc::new(Notify::new());
         shared.queue(|queue| queue.waiting.push_back(Arc::clone(&turn)));
-        Self { shared: Arc::clone(shared), turn }
+        Self { shared: Arc::clone(shared), wake: turn }
     }
 
     /// Waits until this sender is woken to retry.
-    pub async fn turn(&self) {
-        self.turn.notified().await;
+    pub async fn wait(&self) {
+        self.wake.notified().await;
     }
 }
 
-impl Drop for Place {
+impl Drop for Waiter {
     fn drop(&mut self) {
-        if let Some(next) = self.shared.queue(|queue| queue.leave(&self.turn)) {
+        if let Some(next) = self.shared.queue(|queue| queue.leave(&self.wake)) {
             next.notify_one();
         }
     }

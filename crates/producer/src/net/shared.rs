@@ -2,13 +2,13 @@
 
 use super::clock::WallClock;
 use super::completion::{Completion, Delivery};
-use super::figures::Figures;
-use super::lane;
-use super::queue::{Place, Queue};
+use super::metrics::ProducerMetrics;
+use super::queue::{WaitQueue, Waiter};
+use super::sender;
 use crate::calls;
 use crate::core::{
-    self, Accepted, Action, Answer, Dispatch, Opening, ProduceError, ProducerInterceptor, Record,
-    Refused, Written,
+    self, Accepted, Action, Dispatch, Opening, ProduceError, ProduceOutcome, ProducerInterceptor,
+    Record, Refused, Written,
 };
 use headwater_client::Client;
 use headwater_client::core::{LeaderHint, MetadataRequestFor, Refusal, Subject};
@@ -35,20 +35,20 @@ pub(super) struct Shared {
     state: Mutex<State>,
     pub client: Client,
     pub interceptors: Vec<Arc<dyn ProducerInterceptor>>,
-    pub figures: Figures,
+    pub metrics: ProducerMetrics,
     runtime: Handle,
-    threads: Threads,
+    threads: ThreadOwner,
     /// Whether the client's metadata cache has other users.
     shares_metadata: bool,
     /// Whether a broker may create a missing topic for this producer.
     pub creates_topics: AtomicBool,
     started: Instant,
     /// Wakes the timer task when its deadline has moved earlier.
-    earlier: Notify,
+    timer_changed: Notify,
     /// Notified after a metadata refresh, and when batches complete.
-    pub news: Notify,
+    pub progress: Notify,
     /// Notified when batches need the coordinator to add their partitions to the transaction.
-    pub unadded: Notify,
+    pub partitions_pending: Notify,
 }
 
 struct State {
@@ -56,36 +56,36 @@ struct State {
     /// The clock for records without a timestamp.
     clock: WallClock,
     /// The channel to each broker's send task. Dispatches are enqueued under the lock, which keeps them in order.
-    lanes: BTreeMap<BrokerId, mpsc::UnboundedSender<Dispatch>>,
+    senders: BTreeMap<BrokerId, mpsc::UnboundedSender<Dispatch>>,
     /// The time at which the timer task wakes next.
     timer_ms: u64,
-    queue: Queue,
+    queue: WaitQueue,
     /// The serial numbers of the interceptor notifications in progress.
-    telling: BTreeSet<u64>,
-    next_telling: u64,
+    notifying: BTreeSet<u64>,
+    next_notification: u64,
 }
 
 /// The owner of the runtime's threads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Threads {
+pub(super) enum ThreadOwner {
     /// The application, which also runs other work on them.
-    Lent,
+    Application,
     /// The producer, so an interceptor may block one.
-    Own,
+    Producer,
 }
 
 /// A producer's underlying client.
-pub(super) enum Beneath {
+pub(super) enum UnderlyingClient {
     Own(Client),
     /// Others use it too, so the producer must not make it forget topics.
-    Lent(Client),
+    Shared(Client),
 }
 
 /// The task that polls the core.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Caller {
     /// The timer task, which then sleeps until the core's next deadline.
-    Timekeeper,
+    Timer,
     /// Any other caller. It wakes the timer task if the deadline has moved earlier.
     Other,
 }
@@ -94,23 +94,23 @@ impl Shared {
     /// Starts the producer's tasks.
     pub fn start(
         core: core::Producer<Token>,
-        client: Beneath,
+        client: UnderlyingClient,
         runtime: Handle,
-        threads: Threads,
+        threads: ThreadOwner,
     ) -> Arc<Self> {
-        let shares_metadata = matches!(client, Beneath::Lent(_));
-        let (Beneath::Own(client) | Beneath::Lent(client)) = client;
+        let shares_metadata = matches!(client, UnderlyingClient::Shared(_));
+        let (UnderlyingClient::Own(client) | UnderlyingClient::Shared(client)) = client;
         let shared = Arc::new(Self {
             interceptors: core.config().interceptors.clone(),
-            figures: Figures::new(),
+            metrics: ProducerMetrics::new(),
             state: Mutex::new(State {
                 core,
                 clock: WallClock::new(),
-                lanes: BTreeMap::new(),
+                senders: BTreeMap::new(),
                 timer_ms: 0,
-                queue: Queue::default(),
-                telling: BTreeSet::new(),
-                next_telling: 0,
+                queue: WaitQueue::default(),
+                notifying: BTreeSet::new(),
+                next_notification: 0,
             }),
             client,
             runtime,
@@ -118,34 +118,34 @@ impl Shared {
             shares_metadata,
             creates_topics: AtomicBool::new(true),
             started: Instant::now(),
-            earlier: Notify::new(),
-            news: Notify::new(),
-            unadded: Notify::new(),
+            timer_changed: Notify::new(),
+            progress: Notify::new(),
+            partitions_pending: Notify::new(),
         });
-        shared.runtime.spawn(keep_time(LastRites(Arc::clone(&shared))));
+        shared.runtime.spawn(run_timer(CloseGuard(Arc::clone(&shared))));
         shared
     }
 
-    /// Appends a record to its batch, if the core accepts it and no sender ahead of `place` is waiting for buffer
+    /// Appends a record to its batch, if the core accepts it and no sender ahead of `waiter` is waiting for buffer
     /// space.
     pub fn push(
         self: &Arc<Self>,
         record: &Record<'_>,
-        place: Option<&Place>,
+        waiter: Option<&Waiter>,
     ) -> Result<Delivery, Refused> {
         let opening = || Opening { token: Token::default(), now_ms: self.now_ms() };
         let mut guard = self.state.lock();
         let state = &mut *guard;
-        if state.queue.is_ahead_of(place) {
+        if state.queue.is_ahead_of(waiter) {
             let refused = state.core.stand_back(record);
-            self.turn(guard, Caller::Other);
+            self.poll_core(guard, Caller::Other);
             return Err(refused);
         }
         let timestamp_ms = record.timestamp_ms.unwrap_or_else(|| state.clock.now_ms());
         match state.core.push(record, timestamp_ms, opening) {
             Ok(Accepted { token, index, poll }) => {
                 if poll {
-                    self.turn(guard, Caller::Other);
+                    self.poll_core(guard, Caller::Other);
                 } else {
                     drop(guard);
                 }
@@ -154,7 +154,7 @@ impl Shared {
             Err(refused) => {
                 state.queue.full_bytes = state.core.used_bytes();
                 if !matches!(refused, Refused::Error(_)) {
-                    self.turn(guard, Caller::Other);
+                    self.poll_core(guard, Caller::Other);
                 }
                 Err(refused)
             }
@@ -168,53 +168,54 @@ impl Shared {
     ) -> R {
         let mut state = self.state.lock();
         let changed = change(&mut state.core, self.now_ms());
-        self.turn(state, Caller::Other);
+        self.poll_core(state, Caller::Other);
         changed
     }
 
     /// Reads the core's state under the lock.
-    pub fn look<R>(&self, look: impl FnOnce(&core::Producer<Token>) -> R) -> R {
+    pub fn read_core<R>(&self, look: impl FnOnce(&core::Producer<Token>) -> R) -> R {
         look(&self.state.lock().core)
     }
 
     /// Modifies the queue of senders that wait for buffer space.
-    pub fn queue<R>(&self, change: impl FnOnce(&mut Queue) -> R) -> R {
+    pub fn queue<R>(&self, change: impl FnOnce(&mut WaitQueue) -> R) -> R {
         change(&mut self.state.lock().queue)
     }
 
     /// Waits until every batch with a serial number below `end` has its outcome, and the interceptors have been
     /// notified.
-    pub async fn told(&self, end: u64) {
-        self.until(|state| state.core.is_settled(end)).await;
+    pub async fn wait_for_outcomes(&self, end: u64) {
+        self.wait_until(|state| state.core.is_settled(end)).await;
         // Wait only for the interceptor notifications that have already started, which include those for these batches.
         // Under load, a later one is always in progress.
-        let tellings = self.state.lock().next_telling;
-        self.until(|state| state.telling.first().is_none_or(|&first| first >= tellings)).await;
+        let tellings = self.state.lock().next_notification;
+        self.wait_until(|state| state.notifying.first().is_none_or(|&first| first >= tellings))
+            .await;
     }
 
     /// Waits until no batch is queued or in flight.
-    pub async fn quiet(&self) {
-        self.until(|state| state.core.is_quiet()).await;
+    pub async fn wait_until_idle(&self) {
+        self.wait_until(|state| state.core.is_quiet()).await;
     }
 
-    async fn until(&self, is_so: impl Fn(&State) -> bool) {
+    async fn wait_until(&self, is_so: impl Fn(&State) -> bool) {
         loop {
-            let mut news = pin!(self.news.notified());
-            news.as_mut().enable();
+            let mut progress = pin!(self.progress.notified());
+            progress.as_mut().enable();
             if is_so(&self.state.lock()) {
                 return;
             }
-            news.await;
+            progress.await;
         }
     }
 
     /// Passes a dispatch's outcome to the core.
-    pub fn answered(self: &Arc<Self>, dispatch: Dispatch, answer: Answer) {
-        self.with(|core, now_ms| core.answered(now_ms, dispatch, answer));
+    pub fn handle_response(self: &Arc<Self>, dispatch: Dispatch, outcome: ProduceOutcome) {
+        self.with(|core, now_ms| core.handle_response(now_ms, dispatch, outcome));
     }
 
     /// Polls the core and executes its actions. Returns the deadline for the next poll.
-    fn turn(self: &Arc<Self>, mut guard: MutexGuard<'_, State>, caller: Caller) -> u64 {
+    fn poll_core(self: &Arc<Self>, mut guard: MutexGuard<'_, State>, caller: Caller) -> u64 {
         let mut actions = Vec::new();
         let state = &mut *guard;
         let next_ms = state.core.poll(self.now_ms(), &mut actions);
@@ -224,23 +225,23 @@ impl Shared {
         let mut hints = Vec::new();
         for action in actions {
             match action {
-                Action::Send(dispatch) => self.dispatch(&mut state.lanes, dispatch),
+                Action::Send(dispatch) => self.dispatch(&mut state.senders, dispatch),
                 Action::Refresh(topics) => {
                     self.runtime.spawn(refresh(Arc::clone(self), topics));
                 }
                 Action::Identify => {
-                    self.runtime.spawn(identify(Arc::clone(self)));
+                    self.runtime.spawn(obtain_producer_id(Arc::clone(self)));
                 }
                 Action::Hint(hint) => hints.push(hint),
                 Action::Settle { token, records, outcome } => {
                     let count = records.end.saturating_sub(records.start);
-                    self.figures.settled(count, &outcome);
+                    self.metrics.record_outcome(count, &outcome);
                     if !self.interceptors.is_empty() {
                         told.push((count, outcome.clone()));
                     }
                     // Store the outcome under the lock, so that any thread that sees the batch as complete also finds
                     // its outcome.
-                    wakers.extend(token.settle(records, outcome));
+                    wakers.extend(token.complete(records, outcome));
                     settled = true;
                 }
             }
@@ -249,13 +250,13 @@ impl Shared {
         // connections.
         let sleeps_too_long = next_ms < state.timer_ms || state.core.is_over();
         let wake = caller == Caller::Other && sleeps_too_long;
-        if wake || caller == Caller::Timekeeper {
+        if wake || caller == Caller::Timer {
             state.timer_ms = next_ms;
         }
-        let telling = state.next_telling;
+        let notification = state.next_notification;
         if !told.is_empty() {
-            state.next_telling += 1;
-            state.telling.insert(telling);
+            state.next_notification += 1;
+            state.notifying.insert(notification);
         }
         let has_room = state.core.used_bytes() < state.queue.full_bytes || state.core.is_closed();
         let first = if has_room { state.queue.first() } else { None };
@@ -265,35 +266,35 @@ impl Shared {
         let has_unadded = state.core.has_partitions_to_add();
         drop(guard);
         if has_unadded {
-            self.unadded.notify_one();
+            self.partitions_pending.notify_one();
         }
         if let Some(first) = first {
             first.notify_one();
         }
         if wake {
-            self.earlier.notify_one();
+            self.timer_changed.notify_one();
         }
         wakers.into_iter().for_each(Waker::wake);
         if settled {
-            self.news.notify_waiters();
+            self.progress.notify_waiters();
         }
         if !told.is_empty() {
             for (count, outcome) in told {
-                self.tell_interceptors(count, outcome.as_ref());
+                self.notify_interceptors(count, outcome.as_ref());
             }
-            self.state.lock().telling.remove(&telling);
-            self.news.notify_waiters();
+            self.state.lock().notifying.remove(&notification);
+            self.progress.notify_waiters();
         }
         if !hints.is_empty() {
-            self.take_hints(&hints);
+            self.apply_leader_hints(&hints);
         }
         next_ms
     }
 
     /// Reports the outcome of `records` records to the interceptors. Catches their panics to protect the producer's
     /// tasks.
-    pub fn tell_interceptors(&self, records: u32, outcome: Result<&Written, &ProduceError>) {
-        self.call_out(|| {
+    pub fn notify_interceptors(&self, records: u32, outcome: Result<&Written, &ProduceError>) {
+        self.run_callback(|| {
             for interceptor in &self.interceptors {
                 let told = AssertUnwindSafe(|| interceptor.on_acknowledgement(records, outcome));
                 if catch_unwind(told).is_err() {
@@ -304,41 +305,41 @@ impl Shared {
     }
 
     /// Runs application code. On the producer's own runtime, that code may block or use another runtime.
-    pub fn call_out(&self, call: impl FnOnce()) {
+    pub fn run_callback(&self, call: impl FnOnce()) {
         // A producer handle may also be used from another runtime, where `block_in_place` could panic.
         let is_within = || Handle::try_current().is_ok_and(|now| now.id() == self.runtime.id());
-        if self.threads == Threads::Own && is_within() {
+        if self.threads == ThreadOwner::Producer && is_within() {
             tokio::task::block_in_place(call);
         } else {
             call();
         }
     }
 
-    fn take_hints(self: &Arc<Self>, hints: &[LeaderHint]) {
+    fn apply_leader_hints(self: &Arc<Self>, hints: &[LeaderHint]) {
         for hint in hints {
             self.client.update_cluster(|cluster| cluster.after_hint(hint));
         }
         let cluster = self.client.cluster();
-        self.with(|core, now_ms| core.learned(now_ms, &cluster));
+        self.with(|core, now_ms| core.update_metadata(now_ms, &cluster));
     }
 
     fn dispatch(
         self: &Arc<Self>,
-        lanes: &mut BTreeMap<BrokerId, mpsc::UnboundedSender<Dispatch>>,
+        senders: &mut BTreeMap<BrokerId, mpsc::UnboundedSender<Dispatch>>,
         dispatch: Dispatch,
     ) {
         let broker = dispatch.broker();
-        let lane = lanes.entry(broker).or_insert_with(|| {
+        let broker_sender = senders.entry(broker).or_insert_with(|| {
             let (sender, dispatches) = mpsc::unbounded_channel();
-            self.runtime.spawn(lane::serve(Arc::clone(self), dispatches));
+            self.runtime.spawn(sender::serve(Arc::clone(self), dispatches));
             sender
         });
         // The send only fails when the runtime shuts down, which ends the whole producer.
-        let _ = lane.send(dispatch);
+        let _ = broker_sender.send(dispatch);
     }
 
     /// Converts a topic's metadata error code into an error, if the code is fatal.
-    pub fn topic_problem(&self, topic: &str, code: Option<i16>) -> Option<ProduceError> {
+    pub fn fatal_topic_error(&self, topic: &str, code: Option<i16>) -> Option<ProduceError> {
         let refusal = Refusal {
             api: ApiKey::Metadata,
             broker: None,
@@ -356,11 +357,11 @@ impl Shared {
 }
 
 /// The timer task. It polls the core at each deadline until the producer has finished.
-async fn keep_time(rites: LastRites) {
-    let shared = &rites.0;
+async fn run_timer(close_guard: CloseGuard) {
+    let shared = &close_guard.0;
     loop {
-        let next_ms = shared.turn(shared.state.lock(), Caller::Timekeeper);
-        if shared.look(core::Producer::is_over) {
+        let next_ms = shared.poll_core(shared.state.lock(), Caller::Timer);
+        if shared.read_core(core::Producer::is_over) {
             return;
         }
         // Cap a distant deadline, which never expires anyway, so that it cannot overflow.
@@ -368,20 +369,20 @@ async fn keep_time(rites: LastRites) {
         tokio::select! {
             biased;
             () = tokio::time::sleep_until(shared.started + wait) => {}
-            () = shared.earlier.notified() => {}
+            () = shared.timer_changed.notified() => {}
         }
     }
 }
 
 /// Fails all pending records when the timer task ends, even at runtime shutdown, so that no caller waits forever.
-struct LastRites(Arc<Shared>);
+struct CloseGuard(Arc<Shared>);
 
-impl Drop for LastRites {
+impl Drop for CloseGuard {
     fn drop(&mut self) {
         let shared = &self.0;
         shared.with(|core, _| core.abandon());
-        shared.state.lock().lanes.clear();
-        shared.news.notify_waiters();
+        shared.state.lock().senders.clear();
+        shared.progress.notify_waiters();
     }
 }
 
@@ -400,15 +401,15 @@ async fn refresh(shared: Arc<Shared>, topics: Vec<String>) {
     }
     let cluster = shared.client.cluster();
     shared.with(|core, now_ms| core.refreshed(now_ms, outcome.as_ref().map(|()| &*cluster)));
-    shared.news.notify_waiters();
+    shared.progress.notify_waiters();
 }
 
-async fn identify(shared: Arc<Shared>) {
-    let outcome = calls::identify(&shared.client).await;
+async fn obtain_producer_id(shared: Arc<Shared>) {
+    let outcome = calls::request_producer_id(&shared.client).await;
     if let Err(error) = &outcome {
         tracing::debug!(%error, "no producer id");
     }
-    shared.with(|core, now_ms| core.identified(now_ms, outcome));
+    shared.with(|core, now_ms| core.handle_producer_id(now_ms, outcome));
 }
 
 /// A tracing span from a record's send to its acknowledgement, or `None` if tracing is disabled.

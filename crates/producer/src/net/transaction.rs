@@ -7,8 +7,8 @@ mod owned;
 
 pub use owned::OwnedTransaction;
 
-use super::coordination::{self, Order, Outage, Progress, Work, abortable};
-use super::shared::Threads;
+use super::coordination::{self, Command, Outage, Progress, QueuedCommand, abortable};
+use super::shared::ThreadOwner;
 use super::{Delivery, Producer};
 use crate::calls::Coordinator;
 use crate::core::{self, ProduceError, ProducerConfig, Record, TransactionalConfig};
@@ -48,7 +48,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 #[derive(Debug)]
 pub struct TransactionalProducer {
     producer: Producer,
-    orders: mpsc::UnboundedSender<Order>,
+    commands: mpsc::UnboundedSender<QueuedCommand>,
     progress: watch::Receiver<Progress>,
     outage: watch::Receiver<Outage>,
     /// The pending result of the last commit, until the application has received it.
@@ -110,13 +110,13 @@ impl TransactionalProducer {
         config: TransactionalConfig,
         transport: Box<dyn Transport>,
     ) -> Result<Self, ConfigError> {
-        Self::start(config, transport, Threads::Lent).await
+        Self::start(config, transport, ThreadOwner::Application).await
     }
 
     pub(super) async fn start(
         config: TransactionalConfig,
         transport: Box<dyn Transport>,
-        threads: Threads,
+        threads: ThreadOwner,
     ) -> Result<Self, ConfigError> {
         config.check()?;
         let core = |seed| core::Producer::transactional(config.clone(), seed);
@@ -124,7 +124,7 @@ impl TransactionalProducer {
         let call_timeout = config.producer.request_timeout.min(config.producer.block_max);
         let producer =
             Producer::start_with(&config.producer, Some(call_timeout), core, transport, threads)?;
-        Self::around(producer, config).await
+        Self::from_producer(producer, config).await
     }
 
     /// Starts a transactional producer on an existing client, like [`Producer::on`].
@@ -135,10 +135,13 @@ impl TransactionalProducer {
         config.check()?;
         let seed = config.producer.seed.unwrap_or_else(headwater_client::environment::seed);
         let core = core::Producer::transactional(config.clone(), seed);
-        Self::around(Producer::start_on(client, core)?, config).await
+        Self::from_producer(Producer::start_on(client, core)?, config).await
     }
 
-    async fn around(producer: Producer, config: TransactionalConfig) -> Result<Self, ConfigError> {
+    async fn from_producer(
+        producer: Producer,
+        config: TransactionalConfig,
+    ) -> Result<Self, ConfigError> {
         // Requests to a coordinator must not wait behind batches.
         let client = producer.client().with_own_connections();
         let coordinator = Coordinator::start(client, &config).await;
@@ -156,7 +159,7 @@ impl TransactionalProducer {
         ));
         Ok(Self {
             producer,
-            orders,
+            commands: orders,
             progress,
             outage,
             open_commit: None,
@@ -175,7 +178,7 @@ impl TransactionalProducer {
         // Open no transaction while the last commit is in doubt, because resending its records could duplicate them.
         self.is_open = !self.is_in_doubt();
         let turn = if self.is_open { OnceLock::new() } else { self.last_commit.clone().into() };
-        Transaction { producer: self, turn }
+        Transaction { producer: self, previous_ended: turn }
     }
 
     /// Returns the outcome of the last commit. After [`ProduceError::CommitInDoubt`] it waits indefinitely until the
@@ -190,7 +193,7 @@ impl TransactionalProducer {
             self.last_commit = match order.await {
                 Ok(outcome) => outcome,
                 Err(_) if self.is_in_doubt() => self.last_commit.clone(),
-                Err(_) => Err(self.reason_of_end()),
+                Err(_) => Err(self.fatal_error()),
             };
             self.open_commit = None;
         }
@@ -209,7 +212,7 @@ impl TransactionalProducer {
         let outage = self.outage.borrow().clone();
         let outcome = match outage {
             Some(cause) => Err(cause),
-            None => unless_away(self.outage.clone(), self.turn()).await,
+            None => unless_outage(self.outage.clone(), self.wait_for_previous()).await,
         };
         outcome.map_err(|cause| match self.open_commit {
             Some(_) => ProduceError::CommitInDoubt { cause },
@@ -238,28 +241,28 @@ impl TransactionalProducer {
     }
 
     /// Waits until all earlier transactions have ended.
-    async fn turn(&self) -> Result<(), ProduceError> {
+    async fn wait_for_previous(&self) -> Result<(), ProduceError> {
         let mut progress = self.progress.clone();
         let reached =
             progress.wait_for(|now| !matches!(now, Ok(number) if *number <= self.ended)).await;
         reached.map_or(Err(ProduceError::Closed), |now| now.clone().map(drop))
     }
 
-    fn end(&mut self, work: Work) -> oneshot::Receiver<Result<(), ProduceError>> {
+    fn end(&mut self, work: Command) -> oneshot::Receiver<Result<(), ProduceError>> {
         (self.ended, self.is_open) = (self.ended + 1, false);
-        self.order(work)
+        self.send_command(work)
     }
 
     fn abort_open(&mut self) {
         if self.is_open {
-            drop(self.end(Work::Abort));
+            drop(self.end(Command::Abort));
         }
     }
 
-    fn order(&self, work: Work) -> oneshot::Receiver<Result<(), ProduceError>> {
+    fn send_command(&self, work: Command) -> oneshot::Receiver<Result<(), ProduceError>> {
         let (reply, outcome) = oneshot::channel();
         // If the task has ended, the returned receiver yields an error.
-        drop(self.orders.send((work, reply)));
+        drop(self.commands.send((work, reply)));
         outcome
     }
 
@@ -267,17 +270,17 @@ impl TransactionalProducer {
         &self,
         order: oneshot::Receiver<Result<(), ProduceError>>,
     ) -> Result<(), ProduceError> {
-        order.await.unwrap_or_else(|_| Err(self.reason_of_end()))
+        order.await.unwrap_or_else(|_| Err(self.fatal_error()))
     }
 
     /// The error that ended the task. The task publishes it before it drops any command.
-    fn reason_of_end(&self) -> ProduceError {
+    fn fatal_error(&self) -> ProduceError {
         self.progress.borrow().clone().err().unwrap_or(ProduceError::Closed)
     }
 }
 
 /// Waits for `work`, or until the task reports the next timeout.
-async fn unless_away<T>(
+async fn unless_outage<T>(
     mut outage: watch::Receiver<Outage>,
     work: impl Future<Output = T>,
 ) -> Result<T, AdminError> {
@@ -306,7 +309,7 @@ async fn unless_away<T>(
 pub struct Transaction<'a> {
     producer: &'a mut TransactionalProducer,
     /// The outcome of the wait for all earlier transactions. After an error the transaction cannot be committed.
-    turn: OnceLock<Result<(), ProduceError>>,
+    previous_ended: OnceLock<Result<(), ProduceError>>,
 }
 
 impl Transaction<'_> {
@@ -318,9 +321,9 @@ impl Transaction<'_> {
     /// # Errors
     /// The record was not accepted. If the record itself is invalid, the transaction continues without it.
     pub async fn send(&self, record: Record<'_>) -> Result<Delivery, ProduceError> {
-        match self.turn.get() {
+        match self.previous_ended.get() {
             Some(turn) => turn.clone()?,
-            None => self.take_turn().await?,
+            None => self.wait_for_previous().await?,
         }
         self.producer.producer.send(record).await
     }
@@ -338,8 +341,8 @@ impl Transaction<'_> {
         offsets: BTreeMap<PartitionKey, i64>,
     ) -> Result<(), ProduceError> {
         self.check()?;
-        let order = self.producer.order(Work::CommitOffsets(member.clone(), offsets));
-        self.take_turn().await?;
+        let order = self.producer.send_command(Command::CommitOffsets(member.clone(), offsets));
+        self.wait_for_previous().await?;
         self.producer.outcome_of(order).await
     }
 
@@ -357,8 +360,8 @@ impl Transaction<'_> {
             return Err(error);
         }
         let producer = &mut *self.producer;
-        producer.open_commit = Some(producer.end(Work::Commit));
-        if let Err(cause) = unless_away(producer.outage.clone(), producer.settle_commit()).await {
+        producer.open_commit = Some(producer.end(Command::Commit));
+        if let Err(cause) = unless_outage(producer.outage.clone(), producer.settle_commit()).await {
             producer.last_commit = Err(ProduceError::CommitInDoubt { cause });
         }
         producer.last_commit.clone()
@@ -374,8 +377,8 @@ impl Transaction<'_> {
     /// the next producer.
     pub async fn abort(self) -> Result<(), ProduceError> {
         self.check()?;
-        let order = self.producer.end(Work::Abort);
-        unless_away(self.producer.outage.clone(), self.producer.outcome_of(order))
+        let order = self.producer.end(Command::Abort);
+        unless_outage(self.producer.outage.clone(), self.producer.outcome_of(order))
             .await
             .map_err(abortable)?
     }
@@ -417,13 +420,14 @@ impl Transaction<'_> {
     }
 
     /// Waits until all earlier transactions have ended.
-    async fn take_turn(&self) -> Result<(), ProduceError> {
-        let turn = unless_away(self.producer.outage.clone(), self.producer.turn()).await;
-        self.turn.get_or_init(|| turn.map_err(abortable)?).clone()
+    async fn wait_for_previous(&self) -> Result<(), ProduceError> {
+        let turn =
+            unless_outage(self.producer.outage.clone(), self.producer.wait_for_previous()).await;
+        self.previous_ended.get_or_init(|| turn.map_err(abortable)?).clone()
     }
 
     fn check(&self) -> Result<(), ProduceError> {
-        self.turn.get().cloned().unwrap_or(Ok(()))
+        self.previous_ended.get().cloned().unwrap_or(Ok(()))
     }
 }
 

@@ -79,13 +79,13 @@ impl<K: Serialize + ?Sized, V: Serialize + ?Sized> TypedProducer<K, V> {
         key: &K,
         value: &V,
     ) -> Result<Delivery, ProduceError> {
-        let key = self.written(Part::Key, key.serialize())?;
-        let value = self.written(Part::Value, value.serialize())?;
+        let key = self.map_format_error(Part::Key, key.serialize())?;
+        let value = self.map_format_error(Part::Value, value.serialize())?;
         let (key, value) = (key.as_bytes(), value.as_bytes());
         self.producer.send(Record { topic: &self.topic, key, value, ..record }).await
     }
 
-    fn written<'a>(
+    fn map_format_error<'a>(
         &self,
         part: Part,
         written: Result<Encoded<'a>, headwater_client::typed::FormatError>,

@@ -57,9 +57,9 @@ async fn in_order_with_every_codec(bootstrap: &str) {
         }
         producer.close(PATIENCE).await.unwrap();
         for (delivery, offset) in deliveries.into_iter().zip(0..) {
-            let place = delivery.await.unwrap();
-            assert_eq!((&*place.topic, place.partition), (&*topic, 0));
-            assert_eq!(place.offset.unwrap().0, offset);
+            let metadata = delivery.await.unwrap();
+            assert_eq!((&*metadata.topic, metadata.partition), (&*topic, 0));
+            assert_eq!(metadata.offset.unwrap().0, offset);
         }
         let expected: Vec<_> = (0..1_000).map(|number| number.to_string()).collect();
         assert_eq!(values(bootstrap, &topic, 0, 1_000).await, expected, "{codec}");
@@ -72,8 +72,8 @@ async fn headers_keys_and_times(bootstrap: &str) {
     let topic = "created-by-writing";
     let headers = [Header { key: b"a", value: Some(b"1") }, Header { key: b"a", value: None }];
     let record = Record::to(topic).key("k").headers(&headers).partition(0).timestamp_ms(7);
-    let place = producer.send(record).await.unwrap().await.unwrap();
-    assert_eq!((place.partition, place.timestamp_ms), (0, 7));
+    let metadata = producer.send(record).await.unwrap().await.unwrap();
+    assert_eq!((metadata.partition, metadata.timestamp_ms), (0, 7));
     let read = records(bootstrap, topic, 0, 1).await;
     assert_eq!(read[0].key.as_deref(), Some(&b"k"[..]));
     assert_eq!(read[0].value, None);
@@ -87,8 +87,8 @@ async fn fewer_acks(bootstrap: &str) {
         let producer = Producer::new(settings).unwrap();
         let topic = format!("acks-{}", acks.code());
         create_topic(bootstrap, &topic, 1).await;
-        let place = producer.send(Record::to(&topic).value("1")).await.unwrap().await.unwrap();
-        assert_eq!(place.offset.is_some(), acks == Acks::Leader);
+        let metadata = producer.send(Record::to(&topic).value("1")).await.unwrap().await.unwrap();
+        assert_eq!(metadata.offset.is_some(), acks == Acks::Leader);
         drop(producer.send(Record::to(&topic).value("2")).await.unwrap());
         producer.close(PATIENCE).await.unwrap();
         assert_eq!(values(bootstrap, &topic, 0, 2).await, ["1", "2"]);
@@ -169,9 +169,9 @@ async fn no_call_hangs_when_no_broker_is_reachable() {
 }
 
 /// A TCP transport whose `Arc` lets a test see when it is dropped.
-struct Mortal(Arc<()>);
+struct DropTrackedTransport(Arc<()>);
 
-impl Transport for Mortal {
+impl Transport for DropTrackedTransport {
     fn connect<'a>(&'a self, address: &'a Address, timeout: Duration) -> ConnectFuture<'a> {
         TcpTransport.connect(address, timeout)
     }
@@ -182,7 +182,7 @@ async fn a_dropped_producer_sends_its_records_and_frees_its_resources() {
     let broker = broker().await;
     let bootstrap = broker.bootstrap();
     create_topic(&bootstrap, "dropped", 1).await;
-    let transport = Mortal(Arc::default());
+    let transport = DropTrackedTransport(Arc::default());
     let life = Arc::downgrade(&transport.0);
     let settings = ProducerConfig { linger: Duration::from_secs(60), ..config(&bootstrap) };
     let producer = Producer::with_transport(settings, Box::new(transport)).unwrap();
@@ -207,7 +207,7 @@ fn a_program_without_a_runtime_can_produce() {
     assert_eq!(producer.wait(first).unwrap().offset.map(|offset| offset.0), Some(0));
     let second = producer.send(Record::to("t").partition(0).value("2")).unwrap();
     producer.flush();
-    assert!(matches!(second.try_place(), Some(Ok(_))));
+    assert!(matches!(second.try_metadata(), Some(Ok(_))));
     producer.close(PATIENCE).unwrap();
     runtime.block_on(broker.shutdown()).unwrap();
 }
@@ -267,6 +267,6 @@ fn a_delivery_fails_when_its_runtime_shuts_down() {
         (producer, delivery, broker)
     });
     drop(runtime);
-    assert_eq!(delivery.try_place(), Some(Err(ProduceError::Closed)));
+    assert_eq!(delivery.try_metadata(), Some(Err(ProduceError::Closed)));
     drop((producer, broker));
 }

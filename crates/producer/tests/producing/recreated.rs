@@ -40,11 +40,14 @@ async fn keys_follow_the_new_number_of_partitions_in_order() {
         }
         let mut last = [None; 8];
         for (key, value, delivery) in sent {
-            let place = delivery.await.unwrap();
-            assert_eq!(place.partition, (murmur2(&[key]) & i32::MAX) % count);
-            let offset = usize::try_from(place.offset.unwrap().0).unwrap();
+            let metadata = delivery.await.unwrap();
+            assert_eq!(metadata.partition, (murmur2(&[key]) & i32::MAX) % count);
+            let offset = usize::try_from(metadata.offset.unwrap().0).unwrap();
             assert!(last[usize::from(key)].replace(offset) < Some(offset));
-            assert_eq!(values(&bootstrap, "t", place.partition, offset + 1).await[offset], value);
+            assert_eq!(
+                values(&bootstrap, "t", metadata.partition, offset + 1).await[offset],
+                value
+            );
         }
         assert_eq!(producer.buffered_bytes(), 0);
     }

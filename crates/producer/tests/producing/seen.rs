@@ -14,9 +14,9 @@ const CONTEXT: TraceContext = TraceContext { trace_id: [1; 16], parent_id: [2; 8
 
 /// Converts values to upper case, and records outcomes.
 #[derive(Default)]
-struct Loud(Mutex<Vec<(u32, Result<i32, String>)>>);
+struct UppercaseInterceptor(Mutex<Vec<(u32, Result<i32, String>)>>);
 
-impl ProducerInterceptor for Loud {
+impl ProducerInterceptor for UppercaseInterceptor {
     fn on_send(&self, record: &mut Draft<'_>) {
         let value = record.value.take().map(|value| value.to_ascii_uppercase().into());
         record.value = value;
@@ -28,9 +28,9 @@ impl ProducerInterceptor for Loud {
     }
 }
 
-struct Clumsy;
+struct PanickingInterceptor;
 
-impl ProducerInterceptor for Clumsy {
+impl ProducerInterceptor for PanickingInterceptor {
     #[expect(clippy::panic, reason = "that is what it is for")]
     fn on_acknowledgement(&self, _records: u32, _outcome: Result<&Written, &ProduceError>) {
         panic!("it stumbles");
@@ -42,11 +42,11 @@ async fn a_panicking_interceptor_loses_no_record() {
     let broker = Broker::start(BrokerOptions::ephemeral().unwrap()).await.unwrap();
     let mut config = ProducerConfig::new(broker.bootstrap());
     config.block_max = Duration::MAX;
-    config.interceptors = vec![Arc::new(Clumsy)];
+    config.interceptors = vec![Arc::new(PanickingInterceptor)];
     let producer = Producer::new(config).unwrap();
     for offset in 0..2 {
-        let place = producer.send(Record::to("t").value("a")).await.unwrap().await.unwrap();
-        assert_eq!(place.offset.unwrap().0, offset);
+        let metadata = producer.send(Record::to("t").value("a")).await.unwrap().await.unwrap();
+        assert_eq!(metadata.offset.unwrap().0, offset);
     }
     producer.flush().await;
     broker.shutdown().await.unwrap();
@@ -56,10 +56,11 @@ async fn a_panicking_interceptor_loses_no_record() {
 async fn interceptors_modify_records_and_receive_their_outcomes() {
     let broker = Broker::start(BrokerOptions::ephemeral().unwrap()).await.unwrap();
     let bootstrap = broker.bootstrap();
-    let loud = Arc::new(Loud::default());
+    let loud = Arc::new(UppercaseInterceptor::default());
     let mut config = ProducerConfig::new(&*bootstrap);
     config.linger = PATIENCE / 2;
-    config.interceptors = vec![Arc::<Loud>::clone(&loud), Arc::new(TraceHeader(|| Some(CONTEXT)))];
+    config.interceptors =
+        vec![Arc::<UppercaseInterceptor>::clone(&loud), Arc::new(TraceHeader(|| Some(CONTEXT)))];
     let producer = Producer::new(config).unwrap();
 
     drop(producer.send(Record::to("t").value("a")).await.unwrap());

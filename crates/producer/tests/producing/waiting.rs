@@ -82,29 +82,29 @@ async fn a_cancelled_wait_for_buffer_space_wakes_the_next_sender() {
 
 /// An interceptor that blocks in each callback except the first, until the next callback starts or the test releases
 /// it.
-struct Talkative {
+struct BlockingInterceptor {
     told: AtomicUsize,
     /// The number of callbacks that have been released.
     may_go: Mutex<usize>,
     news: Condvar,
 }
 
-impl Talkative {
+impl BlockingInterceptor {
     fn new() -> Self {
         Self { told: AtomicUsize::new(0), may_go: Mutex::new(1), news: Condvar::new() }
     }
 
-    fn let_go(&self, number: usize) {
+    fn unblock(&self, number: usize) {
         let mut may_go = self.may_go.lock().unwrap();
         *may_go = number.max(*may_go);
         self.news.notify_all();
     }
 }
 
-impl ProducerInterceptor for Talkative {
+impl ProducerInterceptor for BlockingInterceptor {
     fn on_acknowledgement(&self, _records: u32, _outcome: Result<&Written, &ProduceError>) {
         let number = self.told.fetch_add(1, Ordering::Relaxed);
-        self.let_go(number);
+        self.unblock(number);
         // Use `block_in_place`, so that the runtime's timers keep running.
         tokio::task::block_in_place(|| {
             let waiting = self.may_go.lock().unwrap();
@@ -117,13 +117,13 @@ impl ProducerInterceptor for Talkative {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_flush_waits_for_no_later_records() {
     let broker = TestBroker::start();
-    let talkative = Arc::new(Talkative::new());
+    let talkative = Arc::new(BlockingInterceptor::new());
     let config = ProducerConfig {
         linger: Duration::ZERO,
         // The last record waits this long. The others must not time out, even on a busy machine.
         request_timeout: PATIENCE / 6,
         delivery_timeout: PATIENCE / 6,
-        interceptors: vec![Arc::<Talkative>::clone(&talkative)],
+        interceptors: vec![Arc::<BlockingInterceptor>::clone(&talkative)],
         ..ProducerConfig::new(broker.bootstrap())
     };
     let producer = Producer::new(config).unwrap();
@@ -135,6 +135,6 @@ async fn a_flush_waits_for_no_later_records() {
     // is always in progress.
     drop(producer.send(Record::to("t").value("2")).await.unwrap());
     let ended = tokio::time::timeout(PATIENCE / 2, flushed).await;
-    talkative.let_go(usize::MAX);
+    talkative.unblock(usize::MAX);
     assert!(ended.is_ok(), "a later record holds it up");
 }

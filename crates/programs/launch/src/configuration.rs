@@ -55,7 +55,7 @@ pub fn load_with_services(
 fn load_for(arguments: &BrokerArguments, reader: Reader) -> Result<(Loaded, Settings), String> {
     let builder = gather(arguments)?.strict(arguments.strict);
     let names = reader.of_services(&builder.names());
-    let mut server = builder.unchecked(names.clone()).build_or_faults().map_err(|faults| {
+    let mut server = builder.unchecked(names.clone()).build_or_errors().map_err(|faults| {
         let lines: Vec<String> = faults.all().map(ToString::to_string).collect();
         lines.join("\n")
     })?;

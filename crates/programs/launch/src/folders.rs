@@ -37,7 +37,7 @@ pub fn check_folders(server: &ServerConfig) -> Result<StartCheck, String> {
 pub fn check_new_folders(server: &ServerConfig) -> Result<(), String> {
     let is_new = |folder: &PathBuf| !folder.join("meta.properties").exists();
     if server.metadata_log_dir.join(METADATA_LOG).exists() && server.log_dirs.iter().any(is_new) {
-        headwater_broker::check_log_folders(server)
+        headwater_broker::check_log_dirs(server)
             .map_err(|error| advice::with_remedy(&error, server))?;
     }
     Ok(())

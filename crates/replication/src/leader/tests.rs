@@ -79,8 +79,8 @@ fn the_high_watermark_never_moves_back() {
 }
 
 const EPOCH: LeaderEpoch = LeaderEpoch(4);
-const LIMITS: InSyncLimits =
-    InSyncLimits { silence_max_ms: 9_000, lag_max_ms: 30_000, join_lag_max_ms: 2_000 };
+const LIMITS: IsrLimits =
+    IsrLimits { silence_max_ms: 9_000, lag_max_ms: 30_000, join_lag_max_ms: 2_000 };
 
 /// The follower has everything before `end`, synced, and fetches.
 fn fetch(leader: &mut Leader, replica: BrokerId, end: i64, now_ms: u64) {
@@ -100,49 +100,49 @@ fn fetch_with(leader: &mut Leader, report: FollowerReport, now_ms: u64) {
         latest_epoch: LeaderEpoch::NONE,
     };
     let run = FollowerRun { replica, broker_epoch: 7, fetch_number: now_ms };
-    let fetched = leader.fetched(run, &FollowerFetch { epoch: EPOCH, log }, None, now_ms);
+    let fetched = leader.handle_fetch(run, &FollowerFetch { epoch: EPOCH, log }, None, now_ms);
     assert!(matches!(fetched, Ok(Fetched::InStep { .. })));
 }
 
 /// The members of the ISR that the leader requests, if it requests a change.
-fn review(leader: &mut Leader, now_ms: u64) -> Option<Vec<(i32, i64)>> {
-    let wish = leader.review_in_sync(now_ms, &LIMITS, |_, _| true)?;
-    Some(wish.members.iter().map(|(id, epoch)| (id.0, *epoch)).collect())
+fn proposed_isr(leader: &mut Leader, now_ms: u64) -> Option<Vec<(i32, i64)>> {
+    let proposal = leader.propose_isr_change(now_ms, &LIMITS, |_, _| true)?;
+    Some(proposal.members.iter().map(|(id, epoch)| (id.0, *epoch)).collect())
 }
 
-fn decided(in_sync: &[BrokerId]) -> InSyncAnswer {
-    InSyncAnswer::Decided { in_sync: in_sync.to_vec(), partition_epoch: 1 }
+fn decided(in_sync: &[BrokerId]) -> IsrResponse {
+    IsrResponse::Decided { in_sync: in_sync.to_vec(), partition_epoch: 1 }
 }
 
 #[test]
 fn a_silent_follower_counts_until_the_controller_removes_it_from_the_isr() {
     let mut leader = leader(Durability::Fsync, &[ME, OTHER]);
-    assert_eq!(review(&mut leader, 1_000), None);
-    assert_eq!(review(&mut leader, 10_000), None, "it may just have started");
+    assert_eq!(proposed_isr(&mut leader, 1_000), None);
+    assert_eq!(proposed_isr(&mut leader, 10_000), None, "it may just have started");
     fetch(&mut leader, OTHER, 10, 10_000);
     leader.appended(EndOffset(12));
     leader.synced(EndOffset(12));
-    assert_eq!(review(&mut leader, 19_000), None);
-    assert_eq!(review(&mut leader, 19_001), Some(vec![(1, -1)]));
+    assert_eq!(proposed_isr(&mut leader, 19_000), None);
+    assert_eq!(proposed_isr(&mut leader, 19_001), Some(vec![(1, -1)]));
     assert_eq!(leader.high_watermark(), EndOffset(10));
-    assert_eq!(leader.in_sync_answered(EPOCH, 0, &InSyncAnswer::Unknown), None);
-    assert_eq!(review(&mut leader, 20_000), Some(vec![(1, -1)]), "it asks again");
-    let moved = leader.in_sync_answered(EPOCH, 0, &decided(&[ME]));
+    assert_eq!(leader.handle_isr_response(EPOCH, 0, &IsrResponse::Unknown), None);
+    assert_eq!(proposed_isr(&mut leader, 20_000), Some(vec![(1, -1)]), "it asks again");
+    let moved = leader.handle_isr_response(EPOCH, 0, &decided(&[ME]));
     assert_eq!(moved, Some(EndOffset(12)));
-    assert_eq!(review(&mut leader, 21_000), None);
+    assert_eq!(proposed_isr(&mut leader, 21_000), None);
 }
 
 #[test]
 fn a_follower_that_lags_too_long_leaves_the_isr() {
     let mut leader = leader(Durability::Fsync, &[ME, OTHER]);
     fetch(&mut leader, OTHER, 10, 0);
-    assert_eq!(review(&mut leader, 0), None);
+    assert_eq!(proposed_isr(&mut leader, 0), None);
     leader.appended(EndOffset(99));
     for now_ms in (5_000..=30_000).step_by(5_000) {
         fetch(&mut leader, OTHER, 10, now_ms);
-        assert_eq!(review(&mut leader, now_ms), None);
+        assert_eq!(proposed_isr(&mut leader, now_ms), None);
     }
-    assert_eq!(review(&mut leader, 30_001), Some(vec![(1, -1)]));
+    assert_eq!(proposed_isr(&mut leader, 30_001), Some(vec![(1, -1)]));
 }
 
 #[test]
@@ -153,7 +153,7 @@ fn a_follower_of_a_busy_leader_keeps_up_though_it_is_always_behind() {
         leader.appended(EndOffset(10 + 10 * second));
         let now_ms = u64::try_from(second).expect("no second is negative") * 1_000;
         fetch(&mut leader, OTHER, 10 + 10 * (second - 5).max(0), now_ms);
-        assert_eq!(review(&mut leader, now_ms), None, "after {second} s");
+        assert_eq!(proposed_isr(&mut leader, now_ms), None, "after {second} s");
     }
 }
 
@@ -161,16 +161,16 @@ fn a_follower_of_a_busy_leader_keeps_up_though_it_is_always_behind() {
 fn the_high_watermark_waits_for_a_follower_that_is_joining_the_isr() {
     let mut leader = leader(Durability::Fsync, &[ME]);
     fetch(&mut leader, OTHER, 4, 1_000);
-    assert_eq!(review(&mut leader, 1_000), None, "it has never had all records");
+    assert_eq!(proposed_isr(&mut leader, 1_000), None, "it has never had all records");
     leader.appended(EndOffset(11));
     assert_eq!(leader.synced(EndOffset(11)), Some(EndOffset(11)), "so it is not waited for");
     fetch(&mut leader, OTHER, 10, 2_000);
-    assert_eq!(review(&mut leader, 2_000), None, "it has what there was at its last fetch");
+    assert_eq!(proposed_isr(&mut leader, 2_000), None, "it has what there was at its last fetch");
     leader.appended(EndOffset(12));
     assert_eq!(leader.synced(EndOffset(12)), None, "it is waited for");
     fetch(&mut leader, OTHER, 11, 2_500);
-    assert_eq!(review(&mut leader, 3_000), Some(vec![(1, -1), (2, 7)]));
-    leader.in_sync_answered(EPOCH, 0, &InSyncAnswer::Refused);
+    assert_eq!(proposed_isr(&mut leader, 3_000), Some(vec![(1, -1), (2, 7)]));
+    leader.handle_isr_response(EPOCH, 0, &IsrResponse::Refused);
     assert_eq!(leader.in_sync_count(), 1);
 }
 
@@ -189,9 +189,9 @@ fn a_follower_below_the_leader_epoch_start_offset_does_not_join_the_isr() {
     assert!(leader.lags_behind_its_start());
     fetch(&mut leader, OTHER, 10, 0);
     fetch(&mut leader, OTHER, 9, 1);
-    assert_eq!(review(&mut leader, 1), None);
+    assert_eq!(proposed_isr(&mut leader, 1), None);
     fetch(&mut leader, OTHER, 10, 2);
-    assert_eq!(review(&mut leader, 2), Some(vec![(1, -1), (3, -1), (2, 7)]));
+    assert_eq!(proposed_isr(&mut leader, 2), Some(vec![(1, -1), (3, -1), (2, 7)]));
 }
 
 #[test]
@@ -199,13 +199,17 @@ fn with_fsync_a_follower_joins_only_when_it_has_synced_the_committed_records() {
     let both = Some(vec![(1, -1), (2, 7)]);
     let mut strict = leader(Durability::Fsync, &[ME]);
     fetch_with(&mut strict, report(OTHER, 10, 5), 0);
-    assert_eq!(review(&mut strict, 0), None, "a power cut would take committed records from it");
+    assert_eq!(
+        proposed_isr(&mut strict, 0),
+        None,
+        "a power cut would take committed records from it"
+    );
     fetch_with(&mut strict, report(OTHER, 10, 10), 1);
-    assert_eq!(review(&mut strict, 1), both);
+    assert_eq!(proposed_isr(&mut strict, 1), both);
 
     let mut relaxed = leader(Durability::Replicated, &[ME]);
     fetch_with(&mut relaxed, report(OTHER, 10, 5), 0);
-    assert_eq!(review(&mut relaxed, 0), both, "the written end counts");
+    assert_eq!(proposed_isr(&mut relaxed, 0), both, "the written end counts");
 }
 
 #[test]
@@ -215,8 +219,8 @@ fn the_leader_resets_the_state_of_a_restarted_follower() {
     let log = LogPosition { latest_epoch: LeaderEpoch::NONE, ..LogPosition::default() };
     let run = |broker_epoch| FollowerRun { replica: OTHER, broker_epoch, fetch_number: 0 };
     let fetch = FollowerFetch { epoch: EPOCH, log };
-    assert!(leader.fetched(run(8), &fetch, None, 1).is_ok());
-    assert_eq!(leader.fetched(run(7), &fetch, None, 2), Err(FetchRefused::Restarted));
+    assert!(leader.handle_fetch(run(8), &fetch, None, 1).is_ok());
+    assert_eq!(leader.handle_fetch(run(7), &fetch, None, 2), Err(FetchRefused::Restarted));
     assert!(leader.waits_for_others(EndOffset(1)), "what it had before does not count");
 }
 
@@ -231,8 +235,8 @@ fn nothing_is_committed_with_too_few_in_sync() {
         durable_end: EndOffset(10),
         high_watermark: EndOffset(5),
     };
-    let terms = |min| InSyncTerms { min, ..InSyncTerms::default() };
-    let mut leader = Leader::with_terms(start, terms(2));
+    let terms = |min| IsrMetadata { min, ..IsrMetadata::default() };
+    let mut leader = Leader::with_isr_metadata(start, terms(2));
     assert_eq!(leader.appended(EndOffset(12)), None);
     assert!(leader.waits_for_others(EndOffset(6)));
     assert!(!leader.is_alone());
@@ -243,7 +247,7 @@ fn nothing_is_committed_with_too_few_in_sync() {
 fn nothing_is_committed_while_a_replica_outside_the_isr_is_eligible_to_lead() {
     let mut leader = leader(Durability::Replicated, &[ME]);
     let terms =
-        |partition_epoch, has_eligible| InSyncTerms { partition_epoch, min: 1, has_eligible };
+        |partition_epoch, has_eligible| IsrMetadata { partition_epoch, min: 1, has_eligible };
     leader.follow_metadata(&[ME], terms(3, true));
     assert_eq!(leader.appended(EndOffset(12)), None);
     assert_eq!(leader.follow_metadata(&[ME], terms(2, false)), None, "older metadata");
@@ -254,8 +258,8 @@ fn nothing_is_committed_while_a_replica_outside_the_isr_is_eligible_to_lead() {
 fn a_replica_that_has_joined_and_left_is_not_waited_for() {
     let mut leader = leader(Durability::Fsync, &[ME]);
     fetch(&mut leader, OTHER, 10, 0);
-    assert!(review(&mut leader, 0).is_some());
-    let terms = |partition_epoch| InSyncTerms { partition_epoch, ..InSyncTerms::default() };
+    assert!(proposed_isr(&mut leader, 0).is_some());
+    let terms = |partition_epoch| IsrMetadata { partition_epoch, ..IsrMetadata::default() };
     leader.follow_metadata(&[ME, OTHER], terms(1));
     leader.follow_metadata(&[ME], terms(2));
     leader.appended(EndOffset(12));
@@ -282,7 +286,7 @@ fn producers_do_not_wait_for_a_follower_that_is_far_behind() {
         leader.synced(EndOffset(end));
         let now_ms = u64::try_from(second).expect("no second is negative") * 1_000;
         fetch(&mut leader, OTHER, 10 * (second - 4).max(0), now_ms);
-        assert_eq!(review(&mut leader, now_ms), None);
+        assert_eq!(proposed_isr(&mut leader, now_ms), None);
         assert_eq!(leader.high_watermark(), EndOffset(end), "after {second} s");
     }
 }
@@ -291,14 +295,14 @@ fn producers_do_not_wait_for_a_follower_that_is_far_behind() {
 fn a_rejected_isr_change_leaves_an_earlier_request_pending() {
     let mut leader = leader(Durability::Fsync, &[ME]);
     fetch(&mut leader, OTHER, 10, 0);
-    assert_eq!(review(&mut leader, 0), Some(vec![(1, -1), (2, 7)]));
-    leader.in_sync_answered(EPOCH, 0, &InSyncAnswer::Unknown);
-    assert!(review(&mut leader, 1_000).is_some());
-    leader.in_sync_answered(EPOCH, 0, &InSyncAnswer::Refused);
-    assert_eq!(review(&mut leader, 5_000), Some(vec![(1, -1)]), "it asks until it knows");
+    assert_eq!(proposed_isr(&mut leader, 0), Some(vec![(1, -1), (2, 7)]));
+    leader.handle_isr_response(EPOCH, 0, &IsrResponse::Unknown);
+    assert!(proposed_isr(&mut leader, 1_000).is_some());
+    leader.handle_isr_response(EPOCH, 0, &IsrResponse::Refused);
+    assert_eq!(proposed_isr(&mut leader, 5_000), Some(vec![(1, -1)]), "it asks until it knows");
     leader.appended(EndOffset(12));
     assert_eq!(leader.synced(EndOffset(12)), None, "broker 2 may be in sync by now");
-    let moved = leader.in_sync_answered(EPOCH, 0, &decided(&[ME]));
+    let moved = leader.handle_isr_response(EPOCH, 0, &decided(&[ME]));
     assert_eq!(moved, Some(EndOffset(12)));
 }
 
@@ -306,13 +310,13 @@ fn a_rejected_isr_change_leaves_an_earlier_request_pending() {
 fn metadata_with_the_same_partition_epoch_leaves_an_isr_change_pending() {
     let mut leader = leader(Durability::Fsync, &[ME]);
     fetch(&mut leader, OTHER, 10, 0);
-    assert_eq!(review(&mut leader, 0), Some(vec![(1, -1), (2, 7)]));
-    leader.follow_metadata(&[ME], InSyncTerms::default());
+    assert_eq!(proposed_isr(&mut leader, 0), Some(vec![(1, -1), (2, 7)]));
+    leader.follow_metadata(&[ME], IsrMetadata::default());
     leader.appended(EndOffset(12));
     assert_eq!(leader.synced(EndOffset(12)), None, "broker 2 may be in sync by now");
-    let decision = InSyncTerms { partition_epoch: 1, ..InSyncTerms::default() };
+    let decision = IsrMetadata { partition_epoch: 1, ..IsrMetadata::default() };
     leader.follow_metadata(&[ME], decision);
-    assert_eq!(leader.in_sync_answered(EPOCH, 0, &decided(&[ME, OTHER])), None, "it is old");
+    assert_eq!(leader.handle_isr_response(EPOCH, 0, &decided(&[ME, OTHER])), None, "it is old");
     assert_eq!(leader.in_sync_count(), 1);
 }
 

@@ -1,8 +1,8 @@
 //! A few replicas, the messages between them, and the rules that must hold.
 
 use headwater_replication::{
-    Durability, EpochEnd, FetchAnswer, Fetched, FollowerFetch, FollowerRun, InSyncAnswer,
-    InSyncLimits, InSyncTerms, InSyncWish, Leader, LeaderStart, LogPosition, Role, Step,
+    Durability, EpochEnd, Fetched, FollowerFetch, FollowerRun, IsrLimits, IsrMetadata, IsrProposal,
+    IsrResponse, Leader, LeaderResponse, LeaderStart, LogPosition, Role, Step,
 };
 use headwater_types::{BrokerId, EndOffset, LeaderEpoch, Offset};
 
@@ -13,8 +13,7 @@ pub const REPLICAS: usize = 3;
 const MIN_IN_SYNC: usize = 2;
 
 /// A follower leaves the ISR if it does not fetch during one [`Action::Pass`], or lags during two.
-const LIMITS: InSyncLimits =
-    InSyncLimits { silence_max_ms: 5, lag_max_ms: 15, join_lag_max_ms: 10 };
+const LIMITS: IsrLimits = IsrLimits { silence_max_ms: 5, lag_max_ms: 15, join_lag_max_ms: 10 };
 const PASS_MS: u64 = 10;
 
 /// One step of a test. A message is identified by its index among those in flight.
@@ -135,20 +134,20 @@ enum Message {
     /// A leader requests an ISR change from the controller.
     Wish {
         from: usize,
-        wish: InSyncWish,
+        wish: IsrProposal,
     },
     /// The controller's response.
     Decision {
         to: usize,
-        wish: InSyncWish,
-        answer: InSyncAnswer,
+        wish: IsrProposal,
+        answer: IsrResponse,
     },
     /// A fetch response. Its records are read from the leader's log on delivery, as with a file slice.
     Answer {
         from: usize,
         to: usize,
         fetch: FollowerFetch,
-        answer: FetchAnswer,
+        answer: LeaderResponse,
     },
 }
 
@@ -206,7 +205,7 @@ impl Cluster {
     }
 
     /// The leader checks its ISR, and the controller responds at once.
-    pub fn review(&mut self) -> &mut Self {
+    pub fn check_isr(&mut self) -> &mut Self {
         self.lose_all();
         let leader = self.leader;
         self.run(&[Action::Review(leader), Action::Deliver(0), Action::Deliver(0)])
@@ -236,7 +235,7 @@ impl Cluster {
             for replica in 0..REPLICAS {
                 self.run(&[Action::Sync(replica)]).exchange(replica);
             }
-            self.review();
+            self.check_isr();
         }
         assert_eq!(self.in_sync.len(), REPLICAS);
         let records = &self.replicas[self.leader].log.records;
@@ -288,11 +287,12 @@ impl Cluster {
             Action::Pass => self.now_ms += PASS_MS,
             Action::Review(from) => {
                 let epochs = self.broker_epochs;
-                let may_join = |id, epoch| epoch == -1 || epochs[place(id)] == epoch;
+                let may_join = |id, epoch| epoch == -1 || epochs[index_of(id)] == epoch;
                 if let Some(leader) = self.replicas[from].role.leader_mut()
-                    && let Some(wish) = leader.review_in_sync(self.now_ms, &LIMITS, may_join)
+                    && let Some(proposal) =
+                        leader.propose_isr_change(self.now_ms, &LIMITS, may_join)
                 {
-                    self.messages.push(Message::Wish { from, wish });
+                    self.messages.push(Message::Wish { from, wish: proposal });
                 }
             }
             Action::Restart(replica) => self.restart(replica),
@@ -315,32 +315,32 @@ impl Cluster {
     }
 
     /// The controller's response to an ISR change request, with the same checks as the `metadata` crate.
-    fn decide(&mut self, wish: &InSyncWish) -> InSyncAnswer {
-        if (wish.leader_epoch, wish.partition_epoch) != (self.epoch, self.partition_epoch) {
-            return InSyncAnswer::Unknown;
+    fn decide(&mut self, proposal: &IsrProposal) -> IsrResponse {
+        if (proposal.leader_epoch, proposal.partition_epoch) != (self.epoch, self.partition_epoch) {
+            return IsrResponse::Unknown;
         }
         let is_current = |(id, epoch): &(BrokerId, i64)| {
-            *epoch == -1 || self.broker_epochs[place(*id)] == *epoch
+            *epoch == -1 || self.broker_epochs[index_of(*id)] == *epoch
         };
-        if !wish.members.iter().all(is_current) {
-            return InSyncAnswer::Refused;
+        if !proposal.members.iter().all(is_current) {
+            return IsrResponse::Refused;
         }
-        let in_sync: Vec<_> = wish.members.iter().map(|(id, _)| *id).collect();
+        let in_sync: Vec<_> = proposal.members.iter().map(|(id, _)| *id).collect();
         self.in_sync.clone_from(&in_sync);
         self.partition_epoch += 1;
-        InSyncAnswer::Decided { in_sync, partition_epoch: self.partition_epoch }
+        IsrResponse::Decided { in_sync, partition_epoch: self.partition_epoch }
     }
 
     fn learn(&mut self, replica: usize) {
         let (epoch, leader) = (self.epoch, self.leader);
-        let terms = InSyncTerms {
+        let isr_metadata = IsrMetadata {
             partition_epoch: self.partition_epoch,
             min: MIN_IN_SYNC,
             has_eligible: false,
         };
         let Replica { log, role, leader: known_leader } = &mut self.replicas[replica];
         if let Some(leader) = role.leader_mut().filter(|leader| leader.epoch() == epoch) {
-            leader.follow_metadata(&self.in_sync, terms);
+            leader.follow_metadata(&self.in_sync, isr_metadata);
         }
         let known = match role {
             Role::Leader(leader) => Some(leader.epoch()),
@@ -360,7 +360,7 @@ impl Cluster {
             durable_end: position.durable_end,
             high_watermark: role.high_watermark(),
         };
-        *role = Role::new(Some(broker(leader)), start, terms);
+        *role = Role::new(Some(broker(leader)), start, isr_metadata);
         *known_leader = leader;
         if leader == replica {
             log.begin_epoch(epoch);
@@ -384,37 +384,47 @@ impl Cluster {
 
     fn deliver(&mut self, message: Message) {
         match message {
-            Message::Wish { from, wish } => {
-                let answer = self.decide(&wish);
-                self.messages.push(Message::Decision { to: from, wish, answer });
+            Message::Wish { from, wish: proposal } => {
+                let response = self.decide(&proposal);
+                self.messages.push(Message::Decision {
+                    to: from,
+                    wish: proposal,
+                    answer: response,
+                });
             }
-            Message::Decision { to, wish, answer } => {
+            Message::Decision { to, wish: proposal, answer: response } => {
                 if let Some(leader) = self.replicas[to].role.leader_mut() {
-                    leader.in_sync_answered(wish.leader_epoch, wish.partition_epoch, &answer);
+                    leader.handle_isr_response(
+                        proposal.leader_epoch,
+                        proposal.partition_epoch,
+                        &response,
+                    );
                 }
             }
             Message::Fetch { to, by, fetch } => {
                 let Replica { log, role, .. } = &mut self.replicas[to];
                 let Some(leader) = role.leader_mut() else { return };
                 let known = log.end_of(fetch.log.latest_epoch);
-                let answer = match leader.fetched(by, &fetch, known, self.now_ms) {
+                let response = match leader.handle_fetch(by, &fetch, known, self.now_ms) {
                     Err(_) => return,
-                    Ok(Fetched::Diverged(divergence)) => FetchAnswer::Diverged(divergence),
-                    Ok(Fetched::InStep { .. }) => FetchAnswer::Records {
+                    Ok(Fetched::Diverged(divergence)) => LeaderResponse::Diverged(divergence),
+                    Ok(Fetched::InStep { .. }) => LeaderResponse::Records {
                         high_watermark: leader.high_watermark(),
                         log_start: Offset(0),
                     },
                 };
-                let from = place(by.replica);
-                self.messages.push(Message::Answer { from: to, to: from, fetch, answer });
+                let from = index_of(by.replica);
+                self.messages.push(Message::Answer { from: to, to: from, fetch, answer: response });
             }
-            Message::Answer { from, to, fetch, answer } => {
+            Message::Answer { from, to, fetch, answer: response } => {
                 let start = length(fetch.log.log_end);
                 let records =
                     self.replicas[from].log.records.get(start..).unwrap_or_default().to_vec();
                 let Replica { log, role, .. } = &mut self.replicas[to];
                 let Role::Follower(follower) = role else { return };
-                match follower.answered(&fetch, answer, log.position(), |epoch| log.end_of(epoch)) {
+                match follower
+                    .handle_response(&fetch, response, log.position(), |epoch| log.end_of(epoch))
+                {
                     Step::Ignore => {}
                     Step::Append { epoch_max, .. } => {
                         log.append(&records, epoch_max);
@@ -440,7 +450,7 @@ impl Cluster {
         }
         for id in &self.in_sync {
             // Any ISR member may be elected.
-            let own = self.replicas[place(*id)].log.records.get(..self.committed.len());
+            let own = self.replicas[index_of(*id)].log.records.get(..self.committed.len());
             assert_eq!(own, Some(&self.committed[..]), "replica {id} lost committed records");
         }
     }
@@ -450,6 +460,6 @@ fn broker(replica: usize) -> BrokerId {
     BrokerId(i32::try_from(replica).expect("there are few"))
 }
 
-fn place(replica: BrokerId) -> usize {
+fn index_of(replica: BrokerId) -> usize {
     usize::try_from(replica.0).expect("no id is negative")
 }

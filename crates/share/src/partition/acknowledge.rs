@@ -45,9 +45,9 @@ impl SharePartition {
         now_ms: u64,
     ) -> Result<u64, Refusal> {
         self.expire(now_ms);
-        check_form(acks)?;
+        validate_batches(acks)?;
         self.check_locks(member, acks)?;
-        let write = self.mark();
+        let write = self.next_write_number();
         let ranges = acks.iter().flat_map(|ack| ranges_of(*ack));
         self.runs.change(ranges, |run, kind| match kind {
             GAP => run.state = State::Skipped,
@@ -75,7 +75,7 @@ impl SharePartition {
             }
         });
         self.request_write();
-        self.settle();
+        self.archive_and_advance();
         Ok(write)
     }
 
@@ -129,7 +129,7 @@ impl SharePartition {
 
     /// Releases the locks that `has_ended` selects, and returns the number of their records.
     fn unlock(&mut self, has_ended: impl Fn(&Lock) -> bool) -> u64 {
-        let (mut records, write) = (0, self.mark());
+        let (mut records, write) = (0, self.next_write_number());
         for run in self.runs.iter_mut() {
             if run.lock().is_some_and(&has_ended) {
                 run.unlock(false, self.limits.delivery_count, write);
@@ -138,7 +138,7 @@ impl SharePartition {
         }
         if records > 0 {
             self.request_write();
-            self.settle();
+            self.archive_and_advance();
         }
         records
     }
@@ -146,7 +146,7 @@ impl SharePartition {
 
 /// Validates the structure of the batches. As in Kafka, a batch that begins at the previous one's last offset passes
 /// here, and fails the lock check.
-fn check_form(acks: &[Ack<'_>]) -> Result<(), Refusal> {
+fn validate_batches(acks: &[Ack<'_>]) -> Result<(), Refusal> {
     let mut last = -1;
     for ack in acks {
         let types = ack.types.len() as u64;

@@ -19,7 +19,7 @@ pub struct LogBatch {
 
 /// A fetch, as far as it concerns one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Want<'a> {
+pub struct AcquireRequest<'a> {
     /// The owner of the new locks.
     pub member: &'a Arc<str>,
     /// The records that the response still has room for.
@@ -56,12 +56,12 @@ pub struct Acquisition {
 
 /// How many new offsets each limit still admits. Both may be negative.
 #[derive(Clone, Copy)]
-pub(super) struct Room {
+pub(super) struct Capacity {
     window: i64,
     runs: i64,
 }
 
-impl Room {
+impl Capacity {
     pub(super) fn is_full(self) -> bool {
         self.window <= 0 || self.runs <= 0
     }
@@ -76,7 +76,7 @@ impl SharePartition {
         }
         match self.runs.iter().find(|run| run.is_available()) {
             Some(run) => Some(Offset(run.offsets.start)),
-            None => (!self.room().is_full()).then(|| Offset(self.runs.end())),
+            None => (!self.capacity().is_full()).then(|| Offset(self.runs.end())),
         }
     }
 
@@ -87,7 +87,7 @@ impl SharePartition {
     /// does not take. Without batches nothing changes.
     pub fn acquire(
         &mut self,
-        want: &Want<'_>,
+        request: &AcquireRequest<'_>,
         from: Offset,
         batches: &[LogBatch],
         now_ms: u64,
@@ -99,19 +99,19 @@ impl SharePartition {
         }
         let mut plan = Plan {
             runs: &self.runs,
-            want,
+            request,
             delivery_limit: self.limits.delivery_count,
-            room: self.room(),
+            capacity: self.capacity(),
             steps: Vec::new(),
             records: 0,
-            shrunk: None,
+            cap: None,
         };
         plan.walk(first, batches);
-        let Plan { steps, records, shrunk, .. } = plan;
-        self.carry_out(&steps, want.member, now_ms);
+        let Plan { steps, records, cap, .. } = plan;
+        self.apply_steps(&steps, request.member, now_ms);
         let ranges = steps.iter().filter_map(|(offsets, step)| match *step {
             Step::Skip => None,
-            Step::Take { count } => Some(Acquired {
+            Step::Acquire { count } => Some(Acquired {
                 first: Offset(offsets.start),
                 last: Offset(offsets.end - 1),
                 delivery_count: count + 1,
@@ -120,11 +120,11 @@ impl SharePartition {
         Acquisition {
             ranges: ranges.collect(),
             records: usize::try_from(records).unwrap_or(usize::MAX),
-            ends_response: records > 0 && shrunk.is_some(),
+            ends_response: records > 0 && cap.is_some(),
         }
     }
 
-    fn carry_out(&mut self, steps: &[(Range<i64>, Step)], member: &Arc<str>, now_ms: u64) {
+    fn apply_steps(&mut self, steps: &[(Range<i64>, Step)], member: &Arc<str>, now_ms: u64) {
         let Some((last, _)) = steps.last() else { return };
         self.runs.extend_to(last.end);
         let deadline_ms = now_ms.saturating_add(self.limits.lock_ms);
@@ -148,17 +148,18 @@ impl SharePartition {
             });
             run.count += 1;
         });
-        self.settle();
+        self.archive_and_advance();
     }
 
-    pub(super) fn room(&self) -> Room {
-        let mut room = Room { window: signed(self.limits.record_locks), runs: signed(RUNS_MAX) };
+    pub(super) fn capacity(&self) -> Capacity {
+        let mut capacity =
+            Capacity { window: signed(self.limits.record_locks), runs: signed(RUNS_MAX) };
         for run in self.runs.iter() {
-            room.window -= if run.state == State::Skipped { 0 } else { run.size() };
+            capacity.window -= if run.state == State::Skipped { 0 } else { run.size() };
             // Acknowledgements can split an open run into single offsets.
-            room.runs -= if run.is_done() { 1 } else { run.size() };
+            capacity.runs -= if run.is_done() { 1 } else { run.size() };
         }
-        room
+        capacity
     }
 }
 
@@ -167,12 +168,12 @@ enum Step {
     /// Archive the available offsets.
     Skip,
     /// Lock the offsets, which were all delivered `count` times.
-    Take { count: i16 },
+    Acquire { count: i16 },
 }
 
 /// The limit on a delivery of records that have failed often.
 #[derive(Clone, Copy)]
-struct Shrunk {
+struct DeliveryCap {
     /// The delivery includes only records with this delivery count.
     count: i16,
     records_max: i64,
@@ -181,13 +182,13 @@ struct Shrunk {
 /// An acquisition while it is being chosen.
 struct Plan<'a> {
     runs: &'a Runs,
-    want: &'a Want<'a>,
+    request: &'a AcquireRequest<'a>,
     delivery_limit: i16,
-    room: Room,
+    capacity: Capacity,
     /// In ascending order. They leave out no new offset.
     steps: Vec<(Range<i64>, Step)>,
     records: i64,
-    shrunk: Option<Shrunk>,
+    cap: Option<DeliveryCap>,
 }
 
 impl Plan<'_> {
@@ -210,7 +211,7 @@ impl Plan<'_> {
         match self.steps.last_mut() {
             Some((before, Step::Skip)) if before.end == offsets.start => before.end = offsets.end,
             _ => {
-                self.room.runs -= i64::from(offsets.end > self.runs.end());
+                self.capacity.runs -= i64::from(offsets.end > self.runs.end());
                 self.steps.push((offsets, Step::Skip));
             }
         }
@@ -223,43 +224,52 @@ impl Plan<'_> {
         for run in runs.overlapping(batch.clone()) {
             let State::Available { delivery_size, is_released } = run.state else { continue };
             let offsets = run.offsets.start.max(batch.start)..run.offsets.end.min(batch.end);
-            let shrunk = self.shrink(run.count, delivery_size, is_released);
-            let rounds_up = !self.want.is_strict && self.records > records_before;
-            let wanted = if rounds_up { i64::MAX } else { self.round_up(self.left()) };
-            if !self.take(offsets, run.count, shrunk, wanted) {
+            let cap = self.delivery_cap(run.count, delivery_size, is_released);
+            let rounds_up = !self.request.is_strict && self.records > records_before;
+            let wanted = if rounds_up { i64::MAX } else { self.round_up(self.remaining()) };
+            if !self.take(offsets, run.count, cap, wanted) {
                 return false;
             }
         }
         let new = batch.start.max(runs.end())..batch.end;
-        let wanted = self.round_up(self.left().min(self.room.window)).min(self.room.runs);
+        let wanted =
+            self.round_up(self.remaining().min(self.capacity.window)).min(self.capacity.runs);
         let records_before = self.records;
         let has_all = self.take(new, 0, None, wanted);
-        self.room.window -= self.records - records_before;
-        self.room.runs -= self.records - records_before;
+        self.capacity.window -= self.records - records_before;
+        self.capacity.runs -= self.records - records_before;
         has_all
     }
 
-    fn left(&self) -> i64 {
-        signed(self.want.max_records) - self.records
+    fn remaining(&self) -> i64 {
+        signed(self.request.max_records) - self.records
     }
 
     /// A fetch that is not strict takes the rest of a batch that it begins.
     fn round_up(&self, records: i64) -> i64 {
-        if records > 0 && !self.want.is_strict { i64::MAX } else { records }
+        if records > 0 && !self.request.is_strict { i64::MAX } else { records }
     }
 
     /// From half the delivery limit on, each delivery is half the size of the previous one, and the last has one
     /// record. So a poison record does not cause other records to be dropped.
-    fn shrink(&self, count: i16, delivery_size: i64, is_released: bool) -> Option<Shrunk> {
+    fn delivery_cap(
+        &self,
+        count: i16,
+        delivery_size: i64,
+        is_released: bool,
+    ) -> Option<DeliveryCap> {
         let limit = i32::from(self.delivery_limit);
         // With a limit of 2 Kafka shrinks nothing. That is harmless if the member has released each record itself.
         let is_exempt = limit == 2 && count == 1 && is_released;
         if i32::from(count) + 1 >= limit && !is_exempt {
-            return Some(Shrunk { count, records_max: 1 });
+            return Some(DeliveryCap { count, records_max: 1 });
         }
         let threshold = ((limit + 1) / 2).max(2);
         let halvings = u32::try_from(i32::from(count) - threshold).ok()? + 1;
-        Some(Shrunk { count, records_max: delivery_size.checked_shr(halvings).unwrap_or(0).max(1) })
+        Some(DeliveryCap {
+            count,
+            records_max: delivery_size.checked_shr(halvings).unwrap_or(0).max(1),
+        })
     }
 
     /// Takes at most `wanted` of these available offsets of one batch. Returns whether it took all of them.
@@ -267,29 +277,29 @@ impl Plan<'_> {
         &mut self,
         offsets: Range<i64>,
         count: i16,
-        shrunk: Option<Shrunk>,
+        cap: Option<DeliveryCap>,
         wanted: i64,
     ) -> bool {
         if offsets.is_empty() {
             return true;
         }
         if self.records == 0 {
-            if shrunk.is_some() && !self.want.is_response_empty {
+            if cap.is_some() && !self.request.is_response_empty {
                 return false;
             }
-            self.shrunk = shrunk;
-        } else if self.shrunk.map(|one| one.count) != shrunk.map(|one| one.count) {
+            self.cap = cap;
+        } else if self.cap.map(|one| one.count) != cap.map(|one| one.count) {
             return false;
         }
-        let allowed = self.shrunk.map_or(i64::MAX, |one| one.records_max - self.records);
+        let allowed = self.cap.map_or(i64::MAX, |one| one.records_max - self.records);
         let size = length(&offsets).min(wanted).min(allowed);
         if size <= 0 {
             return false;
         }
         self.records += size;
-        let (end, step) = (offsets.start + size, Step::Take { count });
-        let splits = count == 0 && !self.want.is_strict;
-        let range_max = if splits { signed(self.want.batch_size) } else { i64::MAX };
+        let (end, step) = (offsets.start + size, Step::Acquire { count });
+        let splits = count == 0 && !self.request.is_strict;
+        let range_max = if splits { signed(self.request.batch_size) } else { i64::MAX };
         match self.steps.last_mut() {
             Some((before, kind))
                 if *kind == step

@@ -1,13 +1,13 @@
 //! A share partition at its leader: locks, delivery counts, and the writes that make them durable.
 //!
-//! An operation changes the states of some runs, and then calls `settle`. That archives records and moves the start.
+//! An operation changes the states of some runs, and then calls `archive_and_advance`. That archives records and moves the start.
 
 mod acknowledge;
 mod acquire;
 mod runs;
 
 pub use acknowledge::{Ack, Refusal};
-pub use acquire::{Acquired, Acquisition, LogBatch, Want};
+pub use acquire::{AcquireRequest, Acquired, Acquisition, LogBatch};
 
 use crate::state::{DeliveryState, ShareState, StateBatch, StateWrite};
 use headwater_protocol::extension::share::{ShareLock, ShareProgress};
@@ -42,7 +42,7 @@ pub enum Cause {
 
 /// Records that are given up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct GivenUp {
+pub struct Undeliverable {
     /// The first offset.
     pub first: Offset,
     /// The last offset, inclusive.
@@ -53,7 +53,7 @@ pub struct GivenUp {
     pub cause: Cause,
 }
 
-impl GivenUp {
+impl Undeliverable {
     /// The first `size` records of a run.
     fn of(run: &Run, size: i64, cause: Cause) -> Self {
         let (first, last) = (Offset(run.offsets.start), Offset(run.offsets.start + size - 1));
@@ -90,7 +90,7 @@ pub struct Counts {
 #[derive(Debug, Default)]
 struct Writes {
     /// The number of the last write that was started.
-    taken: u64,
+    started: u64,
     /// The number of the last one that succeeded.
     written: u64,
     is_in_flight: bool,
@@ -107,7 +107,7 @@ pub struct SharePartition {
     leader_epoch: LeaderEpoch,
     log_start: i64,
     writes: Writes,
-    dropped: Vec<GivenUp>,
+    dropped: Vec<Undeliverable>,
     counts: Counts,
     /// The totals of the counts that `take_counts` has returned.
     totals: ShareProgress,
@@ -146,7 +146,7 @@ impl SharePartition {
             counts: Counts::default(),
             totals: ShareProgress::default(),
         };
-        partition.settle();
+        partition.archive_and_advance();
         partition
     }
 
@@ -154,7 +154,7 @@ impl SharePartition {
     pub fn set_limits(&mut self, limits: Limits) {
         if self.limits != limits {
             self.limits = limits;
-            self.settle();
+            self.archive_and_advance();
         }
     }
 
@@ -167,12 +167,12 @@ impl SharePartition {
     pub fn log_start_moved(&mut self, log_start: Offset) {
         if log_start.0 > self.log_start {
             self.log_start = log_start.0;
-            self.settle();
+            self.archive_and_advance();
         }
     }
 
     /// Archives the records that cannot be delivered any more, and moves the start.
-    fn settle(&mut self) {
+    fn archive_and_advance(&mut self) {
         if self.log_start > self.runs.start() {
             self.runs.extend_to(self.log_start);
             self.runs.change([(0..self.log_start, ())], |run, ()| {
@@ -188,7 +188,7 @@ impl SharePartition {
                 && !self.limits.has_dead_letters
             {
                 run.state = State::Archived;
-                self.dropped.push(GivenUp::of(run, run.size(), cause));
+                self.dropped.push(Undeliverable::of(run, run.size(), cause));
                 self.counts.dropped += run.records();
                 self.writes.is_due = true;
             }
@@ -197,8 +197,8 @@ impl SharePartition {
     }
 
     /// The number of the next write that will start. The first is 1.
-    pub fn mark(&self) -> u64 {
-        self.writes.taken + 1
+    pub fn next_write_number(&self) -> u64 {
+        self.writes.started + 1
     }
 
     /// Whether that write or a later one has succeeded.
@@ -211,12 +211,12 @@ impl SharePartition {
         self.writes.is_due = true;
     }
 
-    /// The next write with its number, if one is due and none is in flight. [`Self::write_ended`] must follow.
+    /// The next write with its number, if one is due and none is in flight. [`Self::complete_write`] must follow.
     pub fn take_write(&mut self) -> Option<(u64, StateWrite)> {
         if self.writes.is_in_flight || !self.writes.is_due {
             return None;
         }
-        self.writes.taken += 1;
+        self.writes.started += 1;
         self.writes.is_in_flight = true;
         self.writes.is_due = false;
         let mut batches = Vec::new();
@@ -235,17 +235,17 @@ impl SharePartition {
         }
         let (state_epoch, leader_epoch) = (self.state_epoch, self.leader_epoch);
         let write = StateWrite { state_epoch, leader_epoch, start: self.start(), batches };
-        Some((self.writes.taken, write))
+        Some((self.writes.started, write))
     }
 
     /// The write in flight has ended. After a failure the next one is due, and nothing is acquired until one succeeds.
-    pub fn write_ended(&mut self, is_ok: bool) {
+    pub fn complete_write(&mut self, is_ok: bool) {
         if !std::mem::take(&mut self.writes.is_in_flight) {
             return;
         }
         self.writes.has_failed = !is_ok;
         if is_ok {
-            self.writes.written = self.writes.taken;
+            self.writes.written = self.writes.started;
         } else {
             self.writes.is_due = true;
         }
@@ -255,7 +255,7 @@ impl SharePartition {
     ///
     /// A record appears only once its state is written. Until then another leader could deliver it again, and a member
     /// could accept it.
-    pub fn dead_letters(&self, records_max: usize) -> Vec<GivenUp> {
+    pub fn dead_letters(&self, records_max: usize) -> Vec<Undeliverable> {
         let mut left = signed(records_max);
         let mut letters = Vec::new();
         for run in self.runs.iter() {
@@ -264,7 +264,7 @@ impl SharePartition {
                 && left > 0
             {
                 let size = run.size().min(left);
-                letters.push(GivenUp::of(run, size, cause));
+                letters.push(Undeliverable::of(run, size, cause));
                 left -= size;
             }
         }
@@ -280,11 +280,11 @@ impl SharePartition {
                 self.writes.is_due = true;
             }
         });
-        self.settle();
+        self.archive_and_advance();
     }
 
     /// The records that were given up without a dead letter since the last call. The caller logs them.
-    pub fn take_dropped(&mut self) -> Vec<GivenUp> {
+    pub fn take_dropped(&mut self) -> Vec<Undeliverable> {
         std::mem::take(&mut self.dropped)
     }
 
@@ -311,7 +311,7 @@ impl SharePartition {
         let archiving = self.runs.iter().filter(|run| run.is_archiving());
         ShareProgress {
             locks: locked.map(|(run, _)| run.size()).sum(),
-            is_window_full: self.room().is_full(),
+            is_window_full: self.capacity().is_full(),
             dead_letters_waiting: archiving.map(Run::size).sum(),
             oldest_lock: oldest.map(|(run, lock)| ShareLock {
                 offset: run.offsets.start,

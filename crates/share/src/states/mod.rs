@@ -1,8 +1,8 @@
 //! The share coordinator: the machine of one partition of `__share_group_state`.
 
+mod maintenance;
 mod merge;
 mod record;
-mod upkeep;
 
 pub use record::StateRecord;
 
@@ -12,11 +12,11 @@ use bytes::Bytes;
 use headwater_coordinator::{LogRecord, Machine, Replies, Turn};
 use headwater_protocol::wire::{DecodeError, EncodeError};
 use headwater_types::{ErrorCode, LeaderEpoch, Now, Offset, Ticket, TopicId, TopicPartition};
+use maintenance::Checkpoint;
 use merge::{are_valid, merge};
 use record::{Snapshot, initial_state};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
-use upkeep::Checkpoint;
 
 /// A snapshot with this many state batches still fits into a record batch of 1 MiB.
 const BATCHES_MAX: usize = 2 * RUNS_MAX;
@@ -25,7 +25,7 @@ const BATCHES_MAX: usize = 2 * RUNS_MAX;
 const CLEANUP_RETRY_MS: u64 = 1_000;
 
 /// The coordinator's view of the cluster.
-pub trait StateWorld {
+pub trait StateClusterView {
     /// Whether the partition exists.
     fn has_partition(&self, partition: TopicPartition) -> bool;
 
@@ -35,7 +35,7 @@ pub trait StateWorld {
 
 /// A notification that needs no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StateNews {
+pub enum StateNotification {
     /// Some topics were deleted.
     TopicsDeleted,
     /// The log ended here some time ago. If anything has changed since the last checkpoint, all keys are rewritten.
@@ -183,8 +183,8 @@ impl Machine for ShareStates {
     type Record = StateRecord;
     type Request = (ShareKey, StateOp);
     type Response = StateResult;
-    type World = dyn StateWorld;
-    type News = StateNews;
+    type World = dyn StateClusterView;
+    type News = StateNotification;
     type Event = StateEvent;
 
     fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<StateRecord>, DecodeError> {
@@ -211,8 +211,8 @@ impl Machine for ShareStates {
         StateRecord::new(key, old)
     }
 
-    fn loaded(&mut self, now: Now, world: &Self::World) {
-        let has_deleted = self.snapshots.keys().any(|key| world.is_deleted(key.partition.topic));
+    fn loaded(&mut self, now: Now, cluster: &Self::World) {
+        let has_deleted = self.snapshots.keys().any(|key| cluster.is_deleted(key.partition.topic));
         self.cleanup_ms = has_deleted.then_some(now.monotonic_ms);
     }
 
@@ -221,15 +221,15 @@ impl Machine for ShareStates {
         turn.reply(ticket, result);
     }
 
-    fn learn(&mut self, turn: &mut Turn<'_, Self>, news: StateNews) {
-        match news {
-            StateNews::TopicsDeleted => self.clean_up(turn),
-            StateNews::Checkpoint(end) if self.has_changed && self.checkpoint.is_none() => {
+    fn learn(&mut self, turn: &mut Turn<'_, Self>, notification: StateNotification) {
+        match notification {
+            StateNotification::TopicsDeleted => self.clean_up(turn),
+            StateNotification::Checkpoint(end) if self.has_changed && self.checkpoint.is_none() => {
                 self.has_changed = false;
                 let due_ms = turn.now.monotonic_ms;
                 self.rewrite(turn, Checkpoint { end, last: None, due_ms });
             }
-            StateNews::Checkpoint(_) => {}
+            StateNotification::Checkpoint(_) => {}
         }
     }
 

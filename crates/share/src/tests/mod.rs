@@ -6,8 +6,8 @@ mod sessions;
 mod states;
 
 use crate::internal::{
-    DeliveryState, LogBatch, ShareKey, ShareStates, StateBatch, StateEvent, StateNews, StateOp,
-    StateResult, StateWorld,
+    DeliveryState, LogBatch, ShareKey, ShareStates, StateBatch, StateClusterView, StateEvent,
+    StateNotification, StateOp, StateResult,
 };
 use headwater_coordinator::{Loader, LogRecord, Output, Replies, Shard};
 use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord};
@@ -48,7 +48,7 @@ struct Topics {
     deleted: Option<u8>,
 }
 
-impl StateWorld for Topics {
+impl StateClusterView for Topics {
     fn has_partition(&self, partition: TopicPartition) -> bool {
         partition.topic != Uuid([9; 16]) && !self.is_deleted(partition.topic)
     }
@@ -86,7 +86,7 @@ impl Coordinator {
         Self { shard, topics, log, now, is_disk_full: false }
     }
 
-    fn ask(&mut self, key: ShareKey, op: StateOp) -> StateResult {
+    fn request(&mut self, key: ShareKey, op: StateOp) -> StateResult {
         let ticket = Ticket { worker: WorkerId(0), place: 0, generation: 0 };
         let output = self.shard.handle(self.now, &self.topics, ticket, (key, op));
         let mut replies = self.append(output);
@@ -94,8 +94,8 @@ impl Coordinator {
         replies.remove(0).1
     }
 
-    fn tell(&mut self, news: StateNews) {
-        let output = self.shard.learn(self.now, &self.topics, news);
+    fn notify(&mut self, notification: StateNotification) {
+        let output = self.shard.notify(self.now, &self.topics, notification);
         assert_eq!(self.append(output), []);
     }
 

@@ -2,7 +2,8 @@
 
 use super::{ACCEPT, Coordinator, GAP, REJECT, RELEASE, RENEW, data, key, skipped};
 use crate::internal::{
-    Ack, DeliveryState, Limits, LogBatch, SharePartition, StateBatch, StateOp, StateWrite, Want,
+    Ack, AcquireRequest, DeliveryState, Limits, LogBatch, SharePartition, StateBatch, StateOp,
+    StateWrite,
 };
 use headwater_types::{ErrorCode, LeaderEpoch, Offset};
 use proptest::prelude::*;
@@ -56,7 +57,7 @@ enum Op {
         is_answered: bool,
     },
     LateWrite(usize),
-    WriteLetters(usize),
+    WriteDeadLetters(usize),
     Crash,
 }
 
@@ -78,7 +79,7 @@ fn any_op() -> impl Strategy<Value = Op> {
             .prop_map(|(member, pick, types)| Op::Acknowledge { member, pick, types }),
         3 => Just(Op::TakeWrite),
         3 => (0..6_u8).prop_map(|luck| Op::EndWrite { arrives: luck > 0, is_answered: luck > 1 }),
-        1 => (1..4_usize).prop_map(Op::WriteLetters),
+        1 => (1..4_usize).prop_map(Op::WriteDeadLetters),
         4 => faults,
     ]
 }
@@ -106,7 +107,7 @@ fn image_of(start: Offset, batches: &[StateBatch]) -> Image {
     image
 }
 
-struct World {
+struct Model {
     leader: SharePartition,
     coordinator: Coordinator,
     epoch: LeaderEpoch,
@@ -127,15 +128,15 @@ struct World {
     handled: BTreeSet<usize>,
 }
 
-impl World {
+impl Model {
     fn new(delivery_count: i16, has_dead_letters: bool) -> Self {
         let limits =
             Limits { delivery_count, record_locks: 12, lock_ms: LOCK_MS, has_dead_letters };
         let (mut coordinator, epoch) = (Coordinator::new(), LeaderEpoch(0));
         let initialize =
             StateOp::Initialize { state_epoch: 1, start: Offset(0), fence: None, is_first: false };
-        coordinator.ask(key(1, 0), initialize).unwrap();
-        let state = coordinator.ask(key(1, 0), StateOp::Read(epoch)).unwrap().unwrap();
+        coordinator.request(key(1, 0), initialize).unwrap();
+        let state = coordinator.request(key(1, 0), StateOp::Read(epoch)).unwrap().unwrap();
         Self {
             leader: SharePartition::load(state, epoch, limits),
             coordinator,
@@ -221,14 +222,14 @@ impl World {
                 if arrives {
                     self.deliver(self.writes.len() - 1);
                 }
-                self.leader.write_ended(is_answered);
+                self.leader.complete_write(is_answered);
                 (self.is_writing, self.has_failed) = (false, !is_answered);
             }
             Op::LateWrite(pick) if !self.writes.is_empty() => {
                 self.deliver(pick % self.writes.len())
             }
             Op::EndWrite { .. } | Op::LateWrite(_) => {}
-            Op::WriteLetters(records_max) => self.write_letters(records_max),
+            Op::WriteDeadLetters(records_max) => self.write_dead_letters(records_max),
             Op::Crash => self.crash(),
         }
         self.leader.log_start_moved(Offset(self.log_start as i64));
@@ -254,9 +255,14 @@ impl World {
         let read: Vec<_> =
             LOG.iter().copied().filter(|one| one.last >= from).take(batches).collect();
         let id: Arc<str> = Arc::from(MEMBERS[member]);
-        let want =
-            Want { member: &id, max_records, batch_size: 4, is_strict, is_response_empty: true };
-        let got = self.leader.acquire(&want, from, &read, self.now_ms);
+        let request = AcquireRequest {
+            member: &id,
+            max_records,
+            batch_size: 4,
+            is_strict,
+            is_response_empty: true,
+        };
+        let got = self.leader.acquire(&request, from, &read, self.now_ms);
         let mut counts = BTreeMap::<usize, i16>::new();
         for range in &got.ranges {
             counts.extend(offsets(range.first, range.last).map(|at| (at, range.delivery_count)));
@@ -322,7 +328,7 @@ impl World {
 
     fn deliver(&mut self, index: usize) {
         let (number, write) = self.writes[index].clone();
-        let result = self.coordinator.ask(key(1, 0), StateOp::Write(write.clone()));
+        let result = self.coordinator.request(key(1, 0), StateOp::Write(write.clone()));
         if write.leader_epoch != self.epoch {
             assert_eq!(result, Err(ErrorCode::FencedLeaderEpoch));
             return;
@@ -333,7 +339,7 @@ impl World {
         }
     }
 
-    fn write_letters(&mut self, records_max: usize) {
+    fn write_dead_letters(&mut self, records_max: usize) {
         for letters in self.leader.dead_letters(records_max) {
             for at in offsets(letters.first, letters.last) {
                 assert_eq!(self.cells[at], (ARCHIVING, letters.delivery_count));
@@ -350,7 +356,8 @@ impl World {
         let log = std::mem::take(&mut self.coordinator.log);
         self.coordinator = Coordinator::load(log, super::Topics::default());
         self.epoch.0 += 1;
-        let state = self.coordinator.ask(key(1, 0), StateOp::Read(self.epoch)).unwrap().unwrap();
+        let state =
+            self.coordinator.request(key(1, 0), StateOp::Read(self.epoch)).unwrap().unwrap();
         assert_eq!(image_of(state.start, &state.batches), self.durable.1);
         self.cells =
             self.durable.1.iter().map(|&(one, count)| (Cell::Unlocked(one), count)).collect();
@@ -369,7 +376,7 @@ impl World {
         for _ in 0..END + 4 {
             self.step(Op::TakeWrite);
             self.step(Op::EndWrite { arrives: true, is_answered: true });
-            self.step(Op::WriteLetters(END));
+            self.step(Op::WriteDeadLetters(END));
             self.step(Op::Fetch { member: 0, max_records: END, is_strict: false, batches: END });
             for _ in self.held_by(0) {
                 self.step(Op::Acknowledge { member: 0, pick: 0, types: vec![ACCEPT] });
@@ -385,16 +392,16 @@ proptest! {
         has_dead_letters in any::<bool>(),
         ops in prop::collection::vec(any_op(), 0..150),
     ) {
-        let mut world = World::new(limit, has_dead_letters);
+        let mut model = Model::new(limit, has_dead_letters);
         for op in ops {
-            world.step(op);
+            model.step(op);
         }
-        world.drain();
-        prop_assert!(world.leader.is_idle());
-        world.step(Op::Crash);
-        prop_assert_eq!(world.start(), END);
-        for at in world.log_start..END {
-            prop_assert!(!is_record(at) || world.handled.contains(&at), "{} is lost", at);
+        model.drain();
+        prop_assert!(model.leader.is_idle());
+        model.step(Op::Crash);
+        prop_assert_eq!(model.start(), END);
+        for at in model.log_start..END {
+            prop_assert!(!is_record(at) || model.handled.contains(&at), "{} is lost", at);
         }
     }
 }

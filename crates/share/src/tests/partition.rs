@@ -3,8 +3,8 @@
 use super::{ACCEPT, GAP, REJECT, RELEASE, RENEW, data, skipped, stored};
 use crate::internal::DeliveryState::{Acknowledged, Archived, Archiving, Available};
 use crate::internal::{
-    Ack, Acquisition, Cause, Counts, GivenUp, Limits, LogBatch, RUNS_MAX, SharePartition,
-    ShareState, StateBatch, Want,
+    Ack, AcquireRequest, Acquisition, Cause, Counts, Limits, LogBatch, RUNS_MAX, SharePartition,
+    ShareState, StateBatch, Undeliverable,
 };
 use headwater_protocol::extension::share::{ShareLock, ShareProgress};
 use headwater_types::{ErrorCode, LeaderEpoch, Offset};
@@ -50,9 +50,15 @@ impl Queue {
         let Some(from) = self.core.next_offset() else { return Acquisition::default() };
         let Self { is_strict, batch_size, is_response_empty, .. } = *self;
         let member: Arc<str> = Arc::from("m");
-        let want = Want { member: &member, max_records, batch_size, is_strict, is_response_empty };
+        let request = AcquireRequest {
+            member: &member,
+            max_records,
+            batch_size,
+            is_strict,
+            is_response_empty,
+        };
         let first = self.log.partition_point(|batch| batch.last < from);
-        self.core.acquire(&want, from, &self.log[first..], self.now_ms)
+        self.core.acquire(&request, from, &self.log[first..], self.now_ms)
     }
 
     /// Returns the first offset, the last offset and the delivery count of each range.
@@ -69,13 +75,13 @@ impl Queue {
     fn write(&mut self) -> (i64, Vec<StateBatch>) {
         let (_, write) = self.core.take_write().unwrap();
         assert_eq!((write.state_epoch, write.leader_epoch), (3, LeaderEpoch(4)));
-        self.core.write_ended(true);
+        self.core.complete_write(true);
         (write.start.0, write.batches)
     }
 }
 
-fn given_up(first: i64, last: i64, delivery_count: i16, cause: Cause) -> GivenUp {
-    GivenUp { first: Offset(first), last: Offset(last), delivery_count, cause }
+fn undeliverable(first: i64, last: i64, delivery_count: i16, cause: Cause) -> Undeliverable {
+    Undeliverable { first: Offset(first), last: Offset(last), delivery_count, cause }
 }
 
 #[test]
@@ -227,7 +233,7 @@ fn a_poison_record_is_the_only_record_dropped() {
             }
             queue.core.release_member("m");
         }
-        let poison = given_up(37, 37, delivery_count, Cause::DeliveryLimit);
+        let poison = undeliverable(37, 37, delivery_count, Cause::DeliveryLimit);
         assert_eq!(queue.core.take_dropped(), [poison]);
         assert_eq!(queue.core.take_counts().accepted, 99);
     }
@@ -304,15 +310,15 @@ fn a_lock_expires_unless_it_is_renewed() {
 fn acknowledgements_share_the_next_write_and_a_failed_one_is_repeated() {
     let mut queue = Queue::new(LIMITS, &[data(0, 2)]);
     queue.fetch(3);
-    assert_eq!((queue.core.mark(), queue.ack(0, 0, &[ACCEPT])), (1, 1));
+    assert_eq!((queue.core.next_write_number(), queue.ack(0, 0, &[ACCEPT])), (1, 1));
     assert_eq!(queue.core.take_write().unwrap().0, 1);
     assert_eq!((queue.ack(1, 1, &[ACCEPT]), queue.ack(2, 2, &[ACCEPT])), (2, 2));
     assert_eq!(queue.core.take_write(), None);
-    queue.core.write_ended(true);
+    queue.core.complete_write(true);
     assert!(queue.core.is_written(1) && !queue.core.is_written(2));
     assert_eq!(queue.core.take_write().unwrap().0, 2);
     assert!(!queue.core.is_idle());
-    queue.core.write_ended(false);
+    queue.core.complete_write(false);
     assert!(!queue.core.is_written(2) && !queue.core.is_idle());
     assert_eq!(queue.core.next_offset(), None);
     assert_eq!(queue.write(), (3, vec![]));
@@ -336,7 +342,8 @@ fn a_dead_letter_waits_for_its_state_write_and_holds_back_the_start_offset() {
         (start, &batches),
         (0, &vec![stored(0, 0, Archiving, 5), stored(1, 3, Archiving, 1)])
     );
-    let letters = [given_up(0, 0, 5, Cause::DeliveryLimit), given_up(1, 2, 1, Cause::Rejected)];
+    let letters =
+        [undeliverable(0, 0, 5, Cause::DeliveryLimit), undeliverable(1, 2, 1, Cause::Rejected)];
     assert_eq!(queue.core.dead_letters(3), letters);
     assert_eq!(Queue::load(limits, &[], 0, &batches).core.dead_letters(3), letters);
     queue.core.log_start_moved(Offset(4));
@@ -348,7 +355,7 @@ fn a_dead_letter_waits_for_its_state_write_and_holds_back_the_start_offset() {
         (1, vec![])
     );
     queue.core.set_limits(LIMITS);
-    assert_eq!(queue.core.take_dropped(), [given_up(3, 3, 1, Cause::Rejected)]);
+    assert_eq!(queue.core.take_dropped(), [undeliverable(3, 3, 1, Cause::Rejected)]);
     assert_eq!(queue.write(), (4, vec![]));
     let expected =
         ShareProgress { redeliveries: 1, dropped: 1, dead_letters: 3, ..Default::default() };
@@ -361,7 +368,7 @@ fn records_beyond_a_lowered_limit_get_a_last_delivery_one_by_one() {
     queue.core.set_limits(Limits { delivery_count: 2, ..LIMITS });
     assert_eq!((queue.fetch(2), queue.fetch(2)), (vec![(0, 0, 4)], vec![(1, 1, 4)]));
     queue.ack(0, 1, &[RELEASE, ACCEPT]);
-    assert_eq!(queue.core.take_dropped(), [given_up(0, 0, 4, Cause::DeliveryLimit)]);
+    assert_eq!(queue.core.take_dropped(), [undeliverable(0, 0, 4, Cause::DeliveryLimit)]);
     assert_eq!(queue.core.start(), Offset(2));
 }
 

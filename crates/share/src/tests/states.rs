@@ -3,8 +3,8 @@
 use super::{Coordinator, Topics, key, stored};
 use crate::internal::DeliveryState::{Acknowledged, Archived, Archiving, Available};
 use crate::internal::{
-    RUNS_MAX, ShareKey, ShareState, ShareStates, StateBatch, StateEvent, StateNews, StateOp,
-    StateWrite,
+    RUNS_MAX, ShareKey, ShareState, ShareStates, StateBatch, StateEvent, StateNotification,
+    StateOp, StateWrite,
 };
 use bytes::Bytes;
 use headwater_coordinator::{LogRecord, Machine};
@@ -55,8 +55,8 @@ fn state(epochs: (i32, i32), start: i64, done: i32, batches: &[StateBatch]) -> S
 /// `key(1, 2)` has state epoch 3, leader epoch 4 and start 5.
 fn with_a_leader() -> Coordinator {
     let mut coordinator = Coordinator::new();
-    assert_eq!(coordinator.ask(key(1, 2), initialize(3, 5)), Ok(None));
-    assert_eq!(coordinator.ask(key(1, 2), read(4)), Ok(Some(state((3, 4), 5, 0, &[]))));
+    assert_eq!(coordinator.request(key(1, 2), initialize(3, 5)), Ok(None));
+    assert_eq!(coordinator.request(key(1, 2), read(4)), Ok(Some(state((3, 4), 5, 0, &[]))));
     coordinator
 }
 
@@ -86,8 +86,8 @@ fn update(delivery_state: u8) -> LogRecord {
 #[test]
 fn snapshots_and_tombstones_have_the_bytes_of_kafkas_schema() {
     let mut coordinator = with_a_leader();
-    coordinator.ask(key(1, 2), write(3, 4, 5, &[stored(6, 8, Acknowledged, 1)])).unwrap();
-    coordinator.ask(key(1, 2), DELETE).unwrap();
+    coordinator.request(key(1, 2), write(3, 4, 5, &[stored(6, 8, Acknowledged, 1)])).unwrap();
+    coordinator.request(key(1, 2), DELETE).unwrap();
     let value = [
         "0000 00000002 00000003 00000004 0000000000000005",
         "0000000000000007 0000000000000007",
@@ -101,8 +101,8 @@ fn snapshots_and_tombstones_have_the_bytes_of_kafkas_schema() {
 #[test]
 fn kafkas_updates_are_merged_at_loading() {
     let mut coordinator = with_a_leader();
-    coordinator.ask(key(1, 2), write(3, 4, 5, &[stored(6, 8, Available, 1)])).unwrap();
-    let loaded = |log| Coordinator::load(log, Topics::default()).ask(key(1, 2), read(-1));
+    coordinator.request(key(1, 2), write(3, 4, 5, &[stored(6, 8, Available, 1)])).unwrap();
+    let loaded = |log| Coordinator::load(log, Topics::default()).request(key(1, 2), read(-1));
     let mut log = coordinator.log;
     log.push(update(4));
     let batches = [stored(7, 7, Available, 1), stored(8, 9, Archived, 2)];
@@ -142,13 +142,16 @@ fn the_order_of_writes_does_not_matter() {
     for order in [[0, 1, 2, 0], [2, 1, 0, 1], [1, 0, 2, 2]] {
         let mut coordinator = with_a_leader();
         for index in order {
-            assert_eq!(coordinator.ask(key(1, 2), writes[index].clone()), Ok(None));
+            assert_eq!(coordinator.request(key(1, 2), writes[index].clone()), Ok(None));
         }
         assert_eq!(coordinator.log.len(), 6, "a repeated write has a record too");
-        assert_eq!(coordinator.ask(key(1, 2), read(4)), Ok(Some(state((3, 4), 6, done, &merged))));
+        assert_eq!(
+            coordinator.request(key(1, 2), read(4)),
+            Ok(Some(state((3, 4), 6, done, &merged)))
+        );
         assert_eq!(coordinator.log.len(), 7, "and so has a repeated read");
         let summary = state((3, 4), 6, done, &[]);
-        assert_eq!(coordinator.ask(key(1, 2), StateOp::Summary), Ok(Some(summary.clone())));
+        assert_eq!(coordinator.request(key(1, 2), StateOp::Summary), Ok(Some(summary.clone())));
         assert_eq!(coordinator.shard.machine().summaries(), [(key(1, 2), summary)]);
     }
 }
@@ -184,16 +187,16 @@ fn rejected_and_repeated_requests_write_nothing() {
         (key(9, 0), StateOp::Summary, unknown.clone()),
         (key(9, 0), DELETE, Ok(None)),
     ] {
-        assert_eq!(coordinator.ask(key, op), result);
+        assert_eq!(coordinator.request(key, op), result);
         assert_eq!(coordinator.log.len(), 2);
     }
-    assert_eq!(coordinator.ask(key(1, 2), write(-1, -1, 9, &[])), Ok(None), "-1 skips a check");
+    assert_eq!(coordinator.request(key(1, 2), write(-1, -1, 9, &[])), Ok(None), "-1 skips a check");
 }
 
 #[test]
 fn a_reset_or_deletion_fences_the_leader_until_it_reads_again() {
     let mut coordinator = with_a_leader();
-    let mut ask = |op| coordinator.ask(key(1, 2), op);
+    let mut ask = |op| coordinator.request(key(1, 2), op);
     ask(write(3, 4, 9, &[stored(10, 11, Acknowledged, 1)])).unwrap();
     ask(initialize(4, 0)).unwrap();
     assert_eq!(ask(write(3, 4, 12, &[])), Err(ErrorCode::FencedStateEpoch));
@@ -209,21 +212,21 @@ fn a_late_deletion_or_reset_leaves_a_recreated_group_alone() {
     let mut coordinator = with_a_leader();
     let (reset, created) = (initialize_at(at(10), 9, 0), initialize_at(at(30), 2, -1));
     for op in [reset.clone(), delete_at(at(20)), created, read(4), write(2, 4, 7, &[])] {
-        coordinator.ask(key(1, 2), op).unwrap();
+        coordinator.request(key(1, 2), op).unwrap();
     }
     let mut loaded = Coordinator::load(coordinator.log, Topics::default());
     for late in [reset, delete_at(at(20)), delete_at(at(30))] {
-        assert_eq!(loaded.ask(key(1, 2), late), Err(ErrorCode::FencedStateEpoch));
+        assert_eq!(loaded.request(key(1, 2), late), Err(ErrorCode::FencedStateEpoch));
     }
-    assert_eq!(loaded.ask(key(1, 2), read(-1)), Ok(Some(state((2, 4), 7, 0, &[]))));
-    assert_eq!(loaded.ask(key(1, 2), delete_at(at(31))), Ok(None));
-    assert_eq!(loaded.ask(key(1, 2), StateOp::Summary), Ok(None));
+    assert_eq!(loaded.request(key(1, 2), read(-1)), Ok(Some(state((2, 4), 7, 0, &[]))));
+    assert_eq!(loaded.request(key(1, 2), delete_at(at(31))), Ok(None));
+    assert_eq!(loaded.request(key(1, 2), StateOp::Summary), Ok(None));
 }
 
 #[test]
 fn a_failed_reset_cannot_take_effect_after_a_member_has_joined() {
     let mut coordinator = with_a_leader();
-    let mut ask = |op| coordinator.ask(key(1, 2), op);
+    let mut ask = |op| coordinator.request(key(1, 2), op);
     assert_eq!(ask(initialize_at(at(20), 6, -1)), Ok(None));
     assert_eq!(ask(initialize_at(at(10), 5, 0)), Err(ErrorCode::FencedStateEpoch));
     assert_eq!(ask(read(-1)), Ok(Some(state((3, 4), 5, 0, &[]))));
@@ -237,7 +240,7 @@ fn a_failed_reset_cannot_take_effect_after_a_member_has_joined() {
 #[test]
 fn a_new_group_does_not_inherit_a_reset_that_came_after_the_deletion() {
     let mut coordinator = with_a_leader();
-    let mut ask = |op| coordinator.ask(key(1, 2), op);
+    let mut ask = |op| coordinator.request(key(1, 2), op);
     for op in [delete_at(at(20)), initialize_at(at(10), 9, 7), create_at(at(30))] {
         assert_eq!(ask(op), Ok(None));
     }
@@ -251,8 +254,8 @@ fn a_new_group_does_not_inherit_a_reset_that_came_after_the_deletion() {
 #[test]
 fn a_group_that_has_lost_its_records_keeps_its_progress() {
     let mut coordinator = with_a_leader();
-    assert_eq!(coordinator.ask(key(1, 2), create_at(at(30))), Ok(None));
-    assert_eq!(coordinator.ask(key(1, 2), read(-1)), Ok(Some(state((3, 4), 5, 0, &[]))));
+    assert_eq!(coordinator.request(key(1, 2), create_at(at(30))), Ok(None));
+    assert_eq!(coordinator.request(key(1, 2), read(-1)), Ok(Some(state((3, 4), 5, 0, &[]))));
 }
 
 #[test]
@@ -261,7 +264,7 @@ fn changes_go_on_after_the_groups_log_has_lost_its_tail_or_was_deleted() {
     let recreated = Fence { topic: Uuid([4; 16]), leader_epoch: 0, end: 3 };
     for fence in [elected, recreated] {
         let mut coordinator = Coordinator::new();
-        let mut ask = |op| coordinator.ask(key(1, 2), op);
+        let mut ask = |op| coordinator.request(key(1, 2), op);
         ask(initialize_at(at(100), 9, 5)).unwrap();
         assert_eq!(ask(initialize_at(fence, 2, 1)), Ok(None));
         assert_eq!(ask(read(-1)), Ok(Some(state((2, -1), 1, 0, &[]))));
@@ -273,7 +276,7 @@ fn changes_go_on_after_the_groups_log_has_lost_its_tail_or_was_deleted() {
 #[test]
 fn a_deposed_group_coordinator_with_a_longer_log_is_fenced() {
     let mut coordinator = Coordinator::new();
-    let mut ask = |op| coordinator.ask(key(1, 2), op);
+    let mut ask = |op| coordinator.request(key(1, 2), op);
     ask(initialize_at(Fence { leader_epoch: 2, ..at(3) }, 2, 1)).unwrap();
     for late in [initialize_at(at(100), 9, 5), delete_at(at(100))] {
         assert_eq!(ask(late), Err(ErrorCode::FencedStateEpoch));
@@ -284,12 +287,12 @@ fn a_deposed_group_coordinator_with_a_longer_log_is_fenced() {
 fn the_largest_state_fits_into_a_batch() {
     let key = ShareKey { group: "g".repeat(32_767).into(), ..key(1, 2) };
     let mut coordinator = Coordinator::new();
-    coordinator.ask(key.clone(), initialize(3, 0)).unwrap();
-    coordinator.ask(key.clone(), write(3, -1, 0, &scattered(1, 2 * RUNS_MAX))).unwrap();
+    coordinator.request(key.clone(), initialize(3, 0)).unwrap();
+    coordinator.request(key.clone(), write(3, -1, 0, &scattered(1, 2 * RUNS_MAX))).unwrap();
     let record = &coordinator.log[1];
     assert!(record.key.len() + record.value.as_ref().unwrap().len() < 1_000_000);
     let one_more = write(3, -1, 0, &scattered(1 << 20, 1));
-    assert_eq!(coordinator.ask(key, one_more), Err(ErrorCode::InvalidRequest));
+    assert_eq!(coordinator.request(key, one_more), Err(ErrorCode::InvalidRequest));
 }
 
 #[test]
@@ -297,15 +300,15 @@ fn a_failed_append_is_rolled_back() {
     let mut coordinator = with_a_leader();
     coordinator.is_disk_full = true;
     for op in [write(3, 4, 9, &[]), read(8), initialize(7, 0), DELETE] {
-        assert_eq!(coordinator.ask(key(1, 2), op), Err(ErrorCode::NotCoordinator));
-        assert_eq!(coordinator.ask(key(1, 2), read(-1)), Ok(Some(state((3, 4), 5, 0, &[]))));
+        assert_eq!(coordinator.request(key(1, 2), op), Err(ErrorCode::NotCoordinator));
+        assert_eq!(coordinator.request(key(1, 2), read(-1)), Ok(Some(state((3, 4), 5, 0, &[]))));
     }
 }
 
 #[test]
 fn deleted_topics_lose_their_state() {
     let mut coordinator = with_a_leader();
-    coordinator.ask(key(2, 0), initialize(1, 0)).unwrap();
+    coordinator.request(key(2, 0), initialize(1, 0)).unwrap();
     let keys = |one: &Coordinator| -> Vec<ShareKey> {
         one.shard.machine().summaries().into_iter().map(|(key, _)| key).collect()
     };
@@ -316,7 +319,7 @@ fn deleted_topics_lose_their_state() {
 
     coordinator.topics.deleted = Some(2);
     coordinator.is_disk_full = true;
-    coordinator.tell(StateNews::TopicsDeleted);
+    coordinator.notify(StateNotification::TopicsDeleted);
     assert_eq!((keys(&coordinator).len(), coordinator.shard.next_deadline_ms()), (2, Some(1_100)));
     coordinator.is_disk_full = false;
     coordinator.now.monotonic_ms = 1_100;
@@ -328,8 +331,8 @@ fn deleted_topics_lose_their_state() {
 fn with_large_states() -> Coordinator {
     let mut coordinator = Coordinator::new();
     for partition in 0..3 {
-        coordinator.ask(key(1, partition), initialize(3, 0)).unwrap();
-        coordinator.ask(key(1, partition), write(3, -1, 0, &scattered(1, 10_000))).unwrap();
+        coordinator.request(key(1, partition), initialize(3, 0)).unwrap();
+        coordinator.request(key(1, partition), write(3, -1, 0, &scattered(1, 10_000))).unwrap();
     }
     coordinator
 }
@@ -338,7 +341,7 @@ fn with_large_states() -> Coordinator {
 fn a_checkpoint_makes_the_log_before_it_redundant() {
     let mut coordinator = with_large_states();
     assert_eq!(coordinator.shard.next_deadline_ms(), None);
-    coordinator.tell(StateNews::Checkpoint(Offset(6)));
+    coordinator.notify(StateNotification::Checkpoint(Offset(6)));
     for records in [7, 8] {
         assert_eq!((coordinator.log.len(), coordinator.shard.take_effects()), (records, vec![]));
         assert_eq!(coordinator.shard.next_deadline_ms(), Some(100));
@@ -348,9 +351,9 @@ fn a_checkpoint_makes_the_log_before_it_redundant() {
     let mut pruned = Coordinator::load(coordinator.log[6..].to_vec(), Topics::default());
     for partition in 0..3 {
         let expected = state((3, -1), 0, 10_000, &scattered(1, 10_000));
-        assert_eq!(pruned.ask(key(1, partition), read(-1)), Ok(Some(expected)));
+        assert_eq!(pruned.request(key(1, partition), read(-1)), Ok(Some(expected)));
     }
-    coordinator.tell(StateNews::Checkpoint(Offset(9)));
+    coordinator.notify(StateNotification::Checkpoint(Offset(9)));
     assert_eq!((coordinator.log.len(), coordinator.shard.next_deadline_ms()), (9, None), "idle");
 }
 
@@ -358,14 +361,14 @@ fn a_checkpoint_makes_the_log_before_it_redundant() {
 fn a_failed_append_cancels_the_checkpoint() {
     for good_ticks in 0..2 {
         let mut coordinator = with_large_states();
-        coordinator.tell(StateNews::Checkpoint(Offset(6)));
+        coordinator.notify(StateNotification::Checkpoint(Offset(6)));
         (0..good_ticks).for_each(|_| coordinator.tick());
         coordinator.is_disk_full = true;
         coordinator.tick();
         coordinator.is_disk_full = false;
         coordinator.tick();
         assert_eq!(coordinator.shard.take_effects(), []);
-        coordinator.tell(StateNews::Checkpoint(Offset(7)));
+        coordinator.notify(StateNotification::Checkpoint(Offset(7)));
         (0..2).for_each(|_| coordinator.tick());
         assert_eq!(coordinator.shard.take_effects(), [StateEvent::Prunable(Offset(7))]);
     }

@@ -1,11 +1,11 @@
 //! An administrator: creates topics, deletes and changes them, deletes records, moves replicas.
 
-use super::desk::{Desk, Role, Workload};
+use super::workload::{Role, Workload, WorkloadContext};
 use crate::faults::Hazard;
-use crate::invariants::Sight;
+use crate::invariants::Observation;
 use crate::oracle::{Oracle, Partition, TopicKind};
 use crate::random::Random;
-use headwater_client::core::Answer;
+use headwater_client::core::RawResponse;
 use headwater_history::Key;
 use headwater_protocol::messages::alter_replica_log_dirs::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
@@ -61,9 +61,9 @@ pub struct Administrator {
     wanted: Vec<String>,
     /// Topics whose deletion was requested but not yet confirmed.
     unwanted: Vec<String>,
-    under_way: Option<Task>,
+    in_flight: Option<Task>,
     /// Whether metadata must be fetched before the next change.
-    look: bool,
+    needs_metadata: bool,
     winding_down: bool,
     next_change_at: u64,
 }
@@ -92,8 +92,8 @@ impl Administrator {
             plan,
             hazard: None,
             unwanted: Vec::new(),
-            under_way: None,
-            look: false,
+            in_flight: None,
+            needs_metadata: false,
             winding_down: false,
             next_change_at: 0,
         }
@@ -104,28 +104,28 @@ impl Administrator {
         Self { hazard, ..self }
     }
 
-    fn next_task(&mut self, desk: &mut Desk<'_>) -> Option<Task> {
-        if self.look {
+    fn next_task(&mut self, context: &mut WorkloadContext<'_>) -> Option<Task> {
+        if self.needs_metadata {
             return Some(Task::Look);
         }
         if let Some(name) = self.unwanted.first() {
             return Some(Task::Delete(name.clone()));
         }
-        let missing = self.wanted.iter().find(|name| desk.oracle.topic(name).is_none());
+        let missing = self.wanted.iter().find(|name| context.oracle.topic(name).is_none());
         if let Some(name) = missing {
             return Some(Task::Create(name.clone()));
         }
-        if self.winding_down || desk.now() < self.next_change_at {
+        if self.winding_down || context.now() < self.next_change_at {
             return None;
         }
-        self.next_change_at = desk.now() + desk.random.around(self.plan.every_ms * 1_000);
-        Some(match desk.random.below(10) {
-            0..=2 => Task::Delete(pick_topic(TopicKind::Passing, desk)?),
+        self.next_change_at = context.now() + context.random.around(self.plan.every_ms * 1_000);
+        Some(match context.random.below(10) {
+            0..=2 => Task::Delete(pick_topic(TopicKind::Passing, context)?),
             3..=4 => {
-                let place = pick_partition(|kind| kind == TopicKind::Trimmed, desk)?;
-                let committed = desk.oracle.committed_before(place.key);
-                let below = i64::try_from(desk.random.below(committed as u64 + 1)).unwrap_or(0);
-                Task::Trim(place.key, below)
+                let partition = pick_partition(|kind| kind == TopicKind::Trimmed, context)?;
+                let committed = context.oracle.committed_before(partition.key);
+                let below = i64::try_from(context.random.below(committed as u64 + 1)).unwrap_or(0);
+                Task::Trim(partition.key, below)
             }
             5 => Task::Grow,
             6..=7 => Task::Configure,
@@ -134,24 +134,24 @@ impl Administrator {
         })
     }
 
-    fn begin(&mut self, desk: &mut Desk<'_>) {
-        if self.under_way.is_some() {
+    fn send_next(&mut self, context: &mut WorkloadContext<'_>) {
+        if self.in_flight.is_some() {
             return;
         }
-        let Some(task) = self.next_task(desk) else { return };
+        let Some(task) = self.next_task(context) else { return };
         let sent = match &task {
             Task::Look => {
                 let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
-                ask(&request, desk)
+                send_request(&request, context)
             }
-            Task::Create(name) => self.create(name, desk),
+            Task::Create(name) => self.create(name, context),
             Task::Delete(name) => {
-                desk.oracle.topic_going(name);
+                context.oracle.topic_deleting(name);
                 if !self.unwanted.contains(name) {
                     self.unwanted.push(name.clone());
                 }
                 // In a cluster, delete by id, because a timed-out request may arrive after the topic was recreated.
-                let id = desk.oracle.going(name).filter(|_| desk.oracle.is_cluster());
+                let id = context.oracle.deleting(name).filter(|_| context.oracle.is_cluster());
                 let topics = vec![DeleteTopicState {
                     name: id.is_none().then(|| Str::from(name.as_str())),
                     topic_id: id.unwrap_or_default(),
@@ -162,24 +162,24 @@ impl Administrator {
                     timeout_ms: TIMEOUT_MS,
                     ..DeleteTopicsRequest::default()
                 };
-                ask(&request, desk)
+                send_request(&request, context)
             }
-            Task::Grow => grow(desk),
-            Task::Configure => self.configure(desk),
-            Task::Trim(key, below) => trim(*key, *below, desk),
-            Task::Move => self.move_replica(desk),
+            Task::Grow => create_partitions(context),
+            Task::Configure => self.configure(context),
+            Task::Trim(key, below) => delete_records(*key, *below, context),
+            Task::Move => self.move_replica(context),
         };
         if sent {
-            desk.oracle.count_operation();
-            self.under_way = Some(task);
+            context.oracle.count_operation();
+            self.in_flight = Some(task);
         }
     }
 
-    fn create(&self, name: &str, desk: &mut Desk<'_>) -> bool {
+    fn create(&self, name: &str, context: &mut WorkloadContext<'_>) -> bool {
         let mut configs = vec![
             ("internal.segment.bytes", self.plan.segment_bytes.to_string()),
-            ("index.interval.bytes", desk.random.between(64, 4_096).to_string()),
-            ("file.delete.delay.ms", desk.random.between(0, 5_000).to_string()),
+            ("index.interval.bytes", context.random.between(64, 4_096).to_string()),
+            ("file.delete.delay.ms", context.random.between(0, 5_000).to_string()),
         ];
         if TopicKind::of(name).is_some_and(TopicKind::keeps_its_front) {
             // A user may have set a short retention for all topics.
@@ -189,50 +189,50 @@ impl Administrator {
             configs.push(("retention.bytes", (self.plan.segment_bytes * 3).to_string()));
         }
         if TopicKind::of(name) == Some(TopicKind::Compacted) {
-            let ratio = desk.random.between(1, 600) as f64 / 1_000.0;
+            let ratio = context.random.between(1, 600) as f64 / 1_000.0;
             configs.push(("cleanup.policy", "compact".to_owned()));
             configs.push(("min.cleanable.dirty.ratio", ratio.to_string()));
-            configs.push(("min.compaction.lag.ms", desk.random.below(5_000).to_string()));
+            configs.push(("min.compaction.lag.ms", context.random.below(5_000).to_string()));
         }
-        if desk.random.per_mille(100) {
+        if context.random.per_mille(100) {
             configs.push(("preallocate", "true".to_owned()));
         }
         let mut replicas = 1;
         if let Some(hazard) = self.hazard {
-            replicas = draw_replica_count(hazard, desk.oracle.machines(), desk.random);
-            configs.extend(draw_protection(hazard, desk.random));
-            if desk.random.per_mille(300) {
+            replicas = draw_replica_count(hazard, context.oracle.machines(), context.random);
+            configs.extend(draw_protection(hazard, context.random));
+            if context.random.per_mille(300) {
                 configs.push(("leader.replication.throttled.replicas", "*".to_owned()));
                 configs.push(("follower.replication.throttled.replicas", "*".to_owned()));
             }
-            if Oracle::allows_unclean_elections(name) && desk.random.per_mille(500) {
+            if Oracle::allows_unclean_elections(name) && context.random.per_mille(500) {
                 configs.push(("unclean.leader.election.enable", "true".to_owned()));
             }
         }
-        let partitions = desk.random.between(1, 5);
-        ask(&creation(name, partitions, replicas, configs), desk)
+        let partitions = context.random.between(1, 5);
+        send_request(&create_topics_request(name, partitions, replicas, configs), context)
     }
 
-    fn configure(&self, desk: &mut Desk<'_>) -> bool {
-        let kind = TopicKind::ALL.get(usize::try_from(desk.random.below(4)).unwrap_or(0));
-        let Some(name) = kind.and_then(|kind| pick_topic(*kind, desk)) else { return false };
+    fn configure(&self, context: &mut WorkloadContext<'_>) -> bool {
+        let kind = TopicKind::ALL.get(usize::try_from(context.random.below(4)).unwrap_or(0));
+        let Some(name) = kind.and_then(|kind| pick_topic(*kind, context)) else { return false };
         let is_compacted = kind == Some(&TopicKind::Compacted);
-        let mut change = match desk.random.below(if is_compacted { 6 } else { 4 }) {
+        let mut change = match context.random.below(if is_compacted { 6 } else { 4 }) {
             // Nothing is old enough to be deleted within a run.
             4 => ("cleanup.policy", "delete".to_owned()),
             5 => ("cleanup.policy", "compact".to_owned()),
             0 => {
                 let bytes =
-                    self.plan.segment_bytes / 2 + desk.random.below(self.plan.segment_bytes);
+                    self.plan.segment_bytes / 2 + context.random.below(self.plan.segment_bytes);
                 ("internal.segment.bytes", bytes.to_string())
             }
-            1 => ("flush.messages", desk.random.between(1, 1_000).to_string()),
-            2 => ("index.interval.bytes", desk.random.between(64, 4_096).to_string()),
-            _ => ("segment.ms", desk.random.between(2_000, 600_000).to_string()),
+            1 => ("flush.messages", context.random.between(1, 1_000).to_string()),
+            2 => ("index.interval.bytes", context.random.between(64, 4_096).to_string()),
+            _ => ("segment.ms", context.random.between(2_000, 600_000).to_string()),
         };
-        if let Some(hazard) = self.hazard.filter(|_| desk.random.per_mille(500)) {
-            let [min_in_sync, durability] = draw_protection(hazard, desk.random);
-            change = if desk.random.per_mille(500) { min_in_sync } else { durability };
+        if let Some(hazard) = self.hazard.filter(|_| context.random.per_mille(500)) {
+            let [min_in_sync, durability] = draw_protection(hazard, context.random);
+            change = if context.random.per_mille(500) { min_in_sync } else { durability };
         }
         let (config, value) = change;
         let request = IncrementalAlterConfigsRequest {
@@ -248,141 +248,162 @@ impl Administrator {
             }],
             ..IncrementalAlterConfigsRequest::default()
         };
-        ask(&request, desk)
+        send_request(&request, context)
     }
 
-    fn move_replica(&self, desk: &mut Desk<'_>) -> bool {
-        let Some(place) = pick_partition(|kind| kind != TopicKind::Victim, desk) else {
+    fn move_replica(&self, context: &mut WorkloadContext<'_>) -> bool {
+        let Some(partition) = pick_partition(|kind| kind != TopicKind::Victim, context) else {
             return false;
         };
-        let Some(folder) = desk.random.pick(&self.plan.folders) else { return false };
-        desk.turn_to_leader(&place);
+        let Some(folder) = context.random.pick(&self.plan.folders) else { return false };
+        context.route_to_leader(&partition);
         let request = AlterReplicaLogDirsRequest {
             dirs: vec![AlterReplicaLogDir {
                 path: Str::from(folder.as_str()),
                 topics: vec![AlterReplicaLogDirTopic {
-                    name: Str::from(place.topic),
-                    partitions: vec![place.index],
+                    name: Str::from(partition.topic),
+                    partitions: vec![partition.index],
                     ..AlterReplicaLogDirTopic::default()
                 }],
                 ..AlterReplicaLogDir::default()
             }],
             ..AlterReplicaLogDirsRequest::default()
         };
-        ask(&request, desk)
+        send_request(&request, context)
     }
 
-    fn looked(&mut self, answer: Answer, desk: &mut Desk<'_>) {
-        let Some(response) = desk.read::<MetadataResponse>(answer) else { return };
-        self.look = false;
+    fn handle_metadata(&mut self, answer: RawResponse, context: &mut WorkloadContext<'_>) {
+        let Some(response) = context.read::<MetadataResponse>(answer) else { return };
+        self.needs_metadata = false;
         for topic in &response.topics {
             let Some(name) = &topic.name else { continue };
             // This broker may have older metadata than the one that confirmed the deletion.
-            let is_old = desk.oracle.is_cluster() && !is_in_newest_metadata(topic.topic_id, desk);
-            if desk.oracle.is_deleted(topic.topic_id) && !is_old {
+            let is_old =
+                context.oracle.is_cluster() && !is_in_newest_metadata(topic.topic_id, context);
+            if context.oracle.is_deleted(topic.topic_id) && !is_old {
                 let what = format!("{name} {}", topic.topic_id);
-                desk.oracle.violated("a deleted topic does not come back", what);
+                context.oracle.violated("a deleted topic does not come back", what);
             }
             if topic.error_code == 0 && !self.unwanted.iter().any(|unwanted| **unwanted == **name) {
                 let partitions = i32::try_from(topic.partitions.len()).unwrap_or(0);
-                desk.oracle.topic_seen(name, topic.topic_id, partitions);
+                context.oracle.topic_seen(name, topic.topic_id, partitions);
             }
         }
         let told =
             |name: &str| response.topics.iter().any(|topic| topic.name.as_deref() == Some(name));
-        let missing: Vec<String> = desk
+        let missing: Vec<String> = context
             .oracle
             .topics()
             .filter(|topic| !told(&topic.name))
             .map(|topic| topic.name.clone())
             .collect();
         for name in missing {
-            if desk.oracle.is_cluster() {
-                self.look = true;
+            if context.oracle.is_cluster() {
+                self.needs_metadata = true;
                 continue;
             }
-            desk.oracle.violated("a topic that was told of stays", name);
+            context.oracle.violated("a topic that was told of stays", name);
         }
     }
 
-    fn done(&mut self, task: Task, answer: Answer, desk: &mut Desk<'_>) {
+    fn handle_response(
+        &mut self,
+        task: Task,
+        answer: RawResponse,
+        context: &mut WorkloadContext<'_>,
+    ) {
         match task {
-            Task::Look => self.looked(answer, desk),
+            Task::Look => self.handle_metadata(answer, context),
             Task::Create(name) => {
-                let Some(response) = desk.read::<CreateTopicsResponse>(answer) else { return };
+                let Some(response) = context.read::<CreateTopicsResponse>(answer) else { return };
                 let Some(topic) = response.topics.first() else { return };
                 match ErrorCode::from_code(topic.error_code) {
                     Some(ErrorCode::None) => {
-                        desk.oracle.see(&Sight::TopicCreated { name: &name, id: topic.topic_id });
-                        desk.oracle.topic_seen(&name, topic.topic_id, topic.num_partitions);
+                        context.oracle.observe(&Observation::TopicCreated {
+                            name: &name,
+                            id: topic.topic_id,
+                        });
+                        context.oracle.topic_seen(&name, topic.topic_id, topic.num_partitions);
                     }
                     code => {
-                        expect(code, &[ErrorCode::TopicAlreadyExists], "CreateTopics", desk);
-                        self.look = true;
+                        check_error_code(
+                            code,
+                            &[ErrorCode::TopicAlreadyExists],
+                            "CreateTopics",
+                            context,
+                        );
+                        self.needs_metadata = true;
                     }
                 }
             }
             Task::Delete(name) => {
-                let Some(response) = desk.read::<DeleteTopicsResponse>(answer) else { return };
+                let Some(response) = context.read::<DeleteTopicsResponse>(answer) else { return };
                 let code = response.responses.first().map_or(-1, |topic| topic.error_code);
                 let code = ErrorCode::from_code(code);
                 let unknown = [ErrorCode::UnknownTopicOrPartition, ErrorCode::UnknownTopicId];
                 // A broker with old metadata does not know a new topic either.
-                let going = desk.oracle.going(&name);
-                let exists = going.is_some_and(|id| is_in_newest_metadata(id, desk));
+                let going = context.oracle.deleting(&name);
+                let exists = going.is_some_and(|id| is_in_newest_metadata(id, context));
                 if code.is_some_and(|code| {
                     code == ErrorCode::None || (unknown.contains(&code) && !exists)
                 }) {
                     self.unwanted.retain(|unwanted| *unwanted != name);
-                    desk.oracle.topic_deleted(&name);
+                    context.oracle.topic_deleted(&name);
                 }
-                expect(code, &unknown, "DeleteTopics", desk);
+                check_error_code(code, &unknown, "DeleteTopics", context);
             }
             Task::Trim(key, below) => {
-                let Some(response) = desk.read::<DeleteRecordsResponse>(answer) else { return };
+                let Some(response) = context.read::<DeleteRecordsResponse>(answer) else { return };
                 let partition = response.topics.first().and_then(|topic| topic.partitions.first());
                 let code = partition.map_or(-1, |partition| partition.error_code);
                 // The partition may have been damaged, moved or trimmed by retention meanwhile.
                 let may = [ErrorCode::KafkaStorageError, ErrorCode::OffsetOutOfRange];
-                expect(ErrorCode::from_code(code), &may, "DeleteRecords", desk);
+                check_error_code(ErrorCode::from_code(code), &may, "DeleteRecords", context);
                 if let Some(partition) = partition.filter(|partition| partition.error_code == 0) {
-                    if partition.low_watermark < below && !desk.oracle.is_rotten(key) {
+                    if partition.low_watermark < below && !context.oracle.is_rotten(key) {
                         let what = format!("{key}: to {}, not {below}", partition.low_watermark);
-                        desk.oracle.violated("records are deleted as far as was asked", what);
+                        context.oracle.violated("records are deleted as far as was asked", what);
                     }
-                    desk.oracle.see(&Sight::Deleted { key, below });
+                    context.oracle.observe(&Observation::Deleted { key, below });
                 }
             }
             Task::Grow => {
-                self.look = true;
-                let Some(response) = desk.read::<CreatePartitionsResponse>(answer) else { return };
+                self.needs_metadata = true;
+                let Some(response) = context.read::<CreatePartitionsResponse>(answer) else {
+                    return;
+                };
                 let code = response.results.first().map_or(-1, |topic| topic.error_code);
                 // The previous attempt may have succeeded.
                 let may = [ErrorCode::InvalidPartitions];
-                expect(ErrorCode::from_code(code), &may, "CreatePartitions", desk);
+                check_error_code(ErrorCode::from_code(code), &may, "CreatePartitions", context);
             }
             Task::Configure => {
-                let Some(response) = desk.read::<IncrementalAlterConfigsResponse>(answer) else {
+                let Some(response) = context.read::<IncrementalAlterConfigsResponse>(answer) else {
                     return;
                 };
                 let code = response.responses.first().map_or(-1, |resource| resource.error_code);
-                expect(ErrorCode::from_code(code), &[], "IncrementalAlterConfigs", desk);
+                check_error_code(
+                    ErrorCode::from_code(code),
+                    &[],
+                    "IncrementalAlterConfigs",
+                    context,
+                );
             }
             Task::Move => {
-                let Some(response) = desk.read::<AlterReplicaLogDirsResponse>(answer) else {
+                let Some(response) = context.read::<AlterReplicaLogDirsResponse>(answer) else {
                     return;
                 };
                 let partition = response.results.first().and_then(|topic| topic.partitions.first());
                 let code = partition.map_or(-1, |partition| partition.error_code);
                 let may = [ErrorCode::KafkaStorageError];
-                expect(ErrorCode::from_code(code), &may, "AlterReplicaLogDirs", desk);
+                check_error_code(ErrorCode::from_code(code), &may, "AlterReplicaLogDirs", context);
             }
         }
     }
 }
 
-fn is_in_newest_metadata(topic: TopicId, desk: &Desk<'_>) -> bool {
-    desk.oracle.image().is_some_and(|image| image.topic(topic).is_some())
+fn is_in_newest_metadata(topic: TopicId, context: &WorkloadContext<'_>) -> bool {
+    context.oracle.image().is_some_and(|image| image.topic(topic).is_some())
 }
 
 /// How many replicas a partition gets: mostly three.
@@ -402,7 +423,7 @@ fn draw_protection(hazard: Hazard, random: &mut Random) -> [(&'static str, Strin
 }
 
 /// The request that creates a topic.
-pub(super) fn creation(
+pub(super) fn create_topics_request(
     name: &str,
     partitions: u64,
     replicas: usize,
@@ -428,11 +449,11 @@ pub(super) fn creation(
 
 /// Reports a violation if a command fails for any reason other than a timeout, a missing controller, throttling or an
 /// error in `may`.
-pub(super) fn expect(
+pub(super) fn check_error_code(
     code: Option<ErrorCode>,
     may: &[ErrorCode],
     command: &str,
-    desk: &mut Desk<'_>,
+    context: &mut WorkloadContext<'_>,
 ) {
     let always = [
         ErrorCode::None,
@@ -447,20 +468,23 @@ pub(super) fn expect(
         ErrorCode::InvalidReplicationFactor,
         ErrorCode::ReplicaNotAvailable,
     ];
-    let is_late = |code: &ErrorCode| desk.oracle.is_cluster() && soon.contains(code);
+    let is_late = |code: &ErrorCode| context.oracle.is_cluster() && soon.contains(code);
     if !code.is_some_and(|code| always.contains(&code) || may.contains(&code) || is_late(&code)) {
-        desk.oracle.violated("a sound command is not refused", format!("{command}: {code:?}"));
+        context.oracle.violated("a sound command is not refused", format!("{command}: {code:?}"));
     }
 }
 
 /// Sends a request at its highest version; false without a connection.
-pub(super) fn ask<R: headwater_protocol::Request>(request: &R, desk: &mut Desk<'_>) -> bool {
-    desk.version::<R>().is_some_and(|version| desk.send(request, version, 1))
+pub(super) fn send_request<R: headwater_protocol::Request>(
+    request: &R,
+    context: &mut WorkloadContext<'_>,
+) -> bool {
+    context.version::<R>().is_some_and(|version| context.send(request, version, 1))
 }
 
-fn grow(desk: &mut Desk<'_>) -> bool {
-    let Some(name) = pick_topic(TopicKind::Stable, desk) else { return false };
-    let partitions = desk.oracle.topic(&name).map_or(0, |topic| topic.partitions);
+fn create_partitions(context: &mut WorkloadContext<'_>) -> bool {
+    let Some(name) = pick_topic(TopicKind::Stable, context) else { return false };
+    let partitions = context.oracle.topic(&name).map_or(0, |topic| topic.partitions);
     if partitions >= 8 {
         return false;
     }
@@ -474,20 +498,20 @@ fn grow(desk: &mut Desk<'_>) -> bool {
         timeout_ms: TIMEOUT_MS,
         ..CreatePartitionsRequest::default()
     };
-    ask(&request, desk)
+    send_request(&request, context)
 }
 
-fn trim(key: Key, below: i64, desk: &mut Desk<'_>) -> bool {
-    let place = desk.oracle.partitions().find(|place| place.key == key).cloned();
-    let Some(place) = place else { return false };
-    desk.turn_to_leader(&place);
+fn delete_records(key: Key, below: i64, context: &mut WorkloadContext<'_>) -> bool {
+    let partition = context.oracle.partitions().find(|partition| partition.key == key).cloned();
+    let Some(partition) = partition else { return false };
+    context.route_to_leader(&partition);
     // From now on the records may be gone, regardless of the response.
-    desk.oracle.trimmed(key, below);
+    context.oracle.trimmed(key, below);
     let request = DeleteRecordsRequest {
         topics: vec![DeleteRecordsTopic {
-            name: Str::from(place.topic),
+            name: Str::from(partition.topic),
             partitions: vec![DeleteRecordsPartition {
-                partition_index: place.index,
+                partition_index: partition.index,
                 offset: below,
                 ..DeleteRecordsPartition::default()
             }],
@@ -496,23 +520,26 @@ fn trim(key: Key, below: i64, desk: &mut Desk<'_>) -> bool {
         timeout_ms: TIMEOUT_MS,
         ..DeleteRecordsRequest::default()
     };
-    ask(&request, desk)
+    send_request(&request, context)
 }
 
-fn pick_topic(kind: TopicKind, desk: &mut Desk<'_>) -> Option<String> {
-    let of_kind: Vec<&str> = desk
+fn pick_topic(kind: TopicKind, context: &mut WorkloadContext<'_>) -> Option<String> {
+    let of_kind: Vec<&str> = context
         .oracle
         .topics()
         .filter(|topic| topic.kind == kind)
         .map(|topic| topic.name.as_str())
         .collect();
-    desk.random.pick(&of_kind).map(|name| (*name).to_owned())
+    context.random.pick(&of_kind).map(|name| (*name).to_owned())
 }
 
-fn pick_partition(wanted: impl Fn(TopicKind) -> bool, desk: &mut Desk<'_>) -> Option<Partition> {
+fn pick_partition(
+    wanted: impl Fn(TopicKind) -> bool,
+    context: &mut WorkloadContext<'_>,
+) -> Option<Partition> {
     let all: Vec<&Partition> =
-        desk.oracle.partitions().filter(|place| wanted(place.kind)).collect();
-    desk.random.pick(&all).map(|place| (*place).clone())
+        context.oracle.partitions().filter(|partition| wanted(partition.kind)).collect();
+    context.random.pick(&all).map(|partition| (*partition).clone())
 }
 
 impl Workload for Administrator {
@@ -524,43 +551,43 @@ impl Workload for Administrator {
         Role::Changes
     }
 
-    fn ready(&mut self, desk: &mut Desk<'_>) {
-        self.begin(desk);
+    fn ready(&mut self, context: &mut WorkloadContext<'_>) {
+        self.send_next(context);
     }
 
-    fn answered(&mut self, _: u64, answer: Answer, desk: &mut Desk<'_>) {
-        if let Some(task) = self.under_way.take() {
-            self.done(task, answer, desk);
+    fn answered(&mut self, _: u64, response: RawResponse, context: &mut WorkloadContext<'_>) {
+        if let Some(task) = self.in_flight.take() {
+            self.handle_response(task, response, context);
         }
-        desk.wake_after_ms(1);
+        context.wake_after_ms(1);
     }
 
-    fn failed(&mut self, _: u64, desk: &mut Desk<'_>) {
-        if let Some(task) = self.under_way.take() {
+    fn failed(&mut self, _: u64, context: &mut WorkloadContext<'_>) {
+        if let Some(task) = self.in_flight.take() {
             // The outcome is unknown, so check the metadata.
-            self.look |= matches!(task, Task::Create(_) | Task::Grow);
+            self.needs_metadata |= matches!(task, Task::Create(_) | Task::Grow);
         }
-        desk.wake_after_ms(RETRY_MS);
+        context.wake_after_ms(RETRY_MS);
     }
 
-    fn wake(&mut self, desk: &mut Desk<'_>) {
-        self.begin(desk);
+    fn wake(&mut self, context: &mut WorkloadContext<'_>) {
+        self.send_next(context);
         if !self.is_done() {
-            desk.wake_after_ms(RETRY_MS);
+            context.wake_after_ms(RETRY_MS);
         }
     }
 
     fn wind_down(&mut self) {
         self.winding_down = true;
-        self.look = true;
+        self.needs_metadata = true;
     }
 
     fn missing(&self) -> Option<String> {
-        let settled = self.winding_down && !self.look && self.under_way.is_none();
+        let settled = self.winding_down && !self.needs_metadata && self.in_flight.is_none();
         if settled && self.unwanted.is_empty() {
             None
         } else if self.winding_down {
-            Some(format!("{:?}, to be deleted {:?}", self.under_way, self.unwanted))
+            Some(format!("{:?}, to be deleted {:?}", self.in_flight, self.unwanted))
         } else {
             Some("it goes on".to_owned())
         }

@@ -1,38 +1,43 @@
-//! There are two kinds of clients. A [`Single`] client has one connection to each machine that it needs and builds raw
+//! There are two kinds of clients. A [`RawClient`] client has one connection to each machine that it needs and builds raw
 //! requests, so it can send what no well-behaved client would. [`cores`] runs the cores of the producer and consumer
 //! crates, with as many connections as their shells open.
 
 mod administrator;
 mod bank;
 pub mod cores;
-mod desk;
 pub(crate) mod jobs;
 mod member;
-mod newcomer;
 mod operator;
 mod producer;
+mod producer_id;
+mod raw;
 mod reader;
 mod records;
-mod single;
 mod tables;
+mod workload;
 
 pub use administrator::{AdminPlan, Administrator};
-pub(crate) use bank::{Auditor, Books, Passerby, Teller};
-pub use desk::{Desk, Role, Workload};
+pub(crate) use bank::{Auditor, Ledger, OneShotProducer, Teller};
 pub use member::{Member, MemberPlan, Protocol, SESSION_MS};
-pub(crate) use newcomer::Newcomer;
 pub(crate) use operator::Operator;
 pub use producer::{Producer, ProducerPlan};
+pub(crate) use producer_id::ProducerIdClient;
+pub use raw::RawClient;
 pub use reader::{Reader, ReaderPlan};
 pub use records::RECORD_KEYS;
-pub use single::Single;
-pub(crate) use tables::{Tables, UNCLEAN_TABLE};
+pub(crate) use tables::{TableWriter, UNCLEAN_TABLE};
+pub use workload::{Role, Workload, WorkloadContext};
 
 use crate::agenda::{MS, Micros, SECOND};
 use crate::network::{MachineId, PipeId};
 use crate::oracle::Oracle;
 use bytes::Bytes;
 use headwater_client::core::ConnectionError;
+
+// Former names, which released programs use.
+pub use self::NetworkAction as Wish;
+pub use self::RawClient as Single;
+pub use self::WorkloadContext as Desk;
 
 /// The connect timeout.
 const CONNECT_TIME_MAX: Micros = 10 * SECOND;
@@ -42,7 +47,8 @@ const BACKOFF: Micros = 50 * MS;
 
 /// A network action that a client requests.
 #[derive(Debug)]
-pub enum Wish {
+#[doc(alias = "Wish")]
+pub enum NetworkAction {
     /// Connects to a broker. The connection's id is passed to [`Client::connecting`] at once.
     Connect(MachineId),
     /// Sends bytes on a connection.
@@ -70,13 +76,13 @@ pub trait Client {
     fn wakes_at(&self) -> Option<Micros>;
 
     /// Handles the timers that are due.
-    fn wake(&mut self, now: Micros, oracle: &mut Oracle) -> Vec<Wish>;
+    fn wake(&mut self, now: Micros, oracle: &mut Oracle) -> Vec<NetworkAction>;
 
     /// Assigns `pipe` to the oldest requested connection that has no id yet.
     fn connecting(&mut self, pipe: PipeId, now: Micros);
 
     /// The machine has accepted the connection.
-    fn connected(&mut self, pipe: PipeId, now: Micros, oracle: &mut Oracle) -> Vec<Wish>;
+    fn connected(&mut self, pipe: PipeId, now: Micros, oracle: &mut Oracle) -> Vec<NetworkAction>;
 
     /// Handles received bytes.
     fn receive(
@@ -85,10 +91,10 @@ pub trait Client {
         bytes: &[u8],
         now: Micros,
         oracle: &mut Oracle,
-    ) -> Vec<Wish>;
+    ) -> Vec<NetworkAction>;
 
     /// Handles a connection that was closed or could not be established.
-    fn closed(&mut self, pipe: PipeId, now: Micros, oracle: &mut Oracle) -> Vec<Wish>;
+    fn closed(&mut self, pipe: PipeId, now: Micros, oracle: &mut Oracle) -> Vec<NetworkAction>;
 }
 
 /// Concatenates a connection's pending output.
@@ -98,7 +104,7 @@ fn bytes_of(output: Vec<Bytes>) -> Option<Bytes> {
 
 /// Checks why a connection ended. A broker or network fault may end it, but a malformed response must not. `machine` is
 /// the peer, if the client knows it.
-fn judge_end(
+fn check_disconnect(
     error: &ConnectionError,
     machine: Option<MachineId>,
     name: impl Fn() -> String,

@@ -1,15 +1,15 @@
 //! The operator of a cluster. It carries out the planned faults that are requests: elections, reassignments, their
 //! cancellation, and voter changes. It sends each request once, but retries until a removed voter is added back.
 
-use super::administrator::{TIMEOUT_MS, ask, draw_replica_count, expect};
-use super::desk::{Desk, Role, Workload};
+use super::administrator::{TIMEOUT_MS, check_error_code, draw_replica_count, send_request};
+use super::workload::{Role, Workload, WorkloadContext};
 use crate::agenda::Micros;
 use crate::faults::{Fault, FaultKind, Hazard};
-use crate::invariants::Known;
+use crate::invariants::PartitionView;
 use crate::network::MachineId;
 use crate::oracle::Oracle;
 use crate::random::Random;
-use headwater_client::core::Answer;
+use headwater_client::core::RawResponse;
 use headwater_metadata::image::{Image, Vote};
 use headwater_protocol::messages::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
 use headwater_protocol::messages::alter_partition_reassignments::{
@@ -26,7 +26,7 @@ use headwater_types::{BrokerId, DirectoryId, ErrorCode};
 use std::collections::{BTreeMap, VecDeque};
 
 /// How often the operator checks whether a command is due, in ms.
-const LOOK_EVERY_MS: u64 = 100;
+const POLL_INTERVAL_MS: u64 = 100;
 /// The share of partitions that a reassignment moves, per mille.
 const REASSIGNED_PER_MILLE: u64 = 250;
 
@@ -35,14 +35,14 @@ const REASSIGNED_PER_MILLE: u64 = 250;
 pub struct Operator {
     hazard: Hazard,
     /// The pending commands, sorted by time.
-    orders: VecDeque<(Micros, Order)>,
-    under_way: Option<Order>,
+    commands: VecDeque<(Micros, AdminCommand)>,
+    in_flight: Option<AdminCommand>,
     /// The time from which removed voters are added back.
     demoted_until: Micros,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Order {
+enum AdminCommand {
     Elect { is_unclean: bool },
     Reassign { seed: u64 },
     Drain(BrokerId),
@@ -54,43 +54,50 @@ enum Order {
 impl Operator {
     /// The operator of a run with these faults.
     pub fn new(hazard: Hazard, faults: &[Fault]) -> Self {
-        let mut orders = Vec::new();
+        let mut commands = Vec::new();
         for Fault { at, machine, kind } in faults {
             match *kind {
-                FaultKind::Elect { is_unclean } => orders.push((*at, Order::Elect { is_unclean })),
-                FaultKind::Reassign { seed, cancel_after } => {
-                    orders.push((*at, Order::Reassign { seed }));
-                    orders.extend(cancel_after.map(|after| (at + after, Order::Cancel)));
+                FaultKind::Elect { is_unclean } => {
+                    commands.push((*at, AdminCommand::Elect { is_unclean }))
                 }
-                FaultKind::Drain => orders.push((*at, Order::Drain(MachineId(*machine).broker()))),
+                FaultKind::Reassign { seed, cancel_after } => {
+                    commands.push((*at, AdminCommand::Reassign { seed }));
+                    commands.extend(cancel_after.map(|after| (at + after, AdminCommand::Cancel)));
+                }
+                FaultKind::Drain => {
+                    commands.push((*at, AdminCommand::Drain(MachineId(*machine).broker())))
+                }
                 FaultKind::Demote { time } => {
-                    orders.push((
+                    commands.push((
                         *at,
-                        Order::Demote { node: MachineId(*machine).broker(), until: at + time },
+                        AdminCommand::Demote {
+                            node: MachineId(*machine).broker(),
+                            until: at + time,
+                        },
                     ));
                 }
                 _ => {}
             }
         }
-        orders.sort_by_key(|(at, _)| *at);
-        Self { hazard, orders: orders.into(), under_way: None, demoted_until: 0 }
+        commands.sort_by_key(|(at, _)| *at);
+        Self { hazard, commands: commands.into(), in_flight: None, demoted_until: 0 }
     }
 
-    fn send(&self, order: Order, desk: &mut Desk<'_>) -> bool {
-        let Some(image) = desk.oracle.image().cloned() else { return false };
+    fn send(&self, admin_command: AdminCommand, context: &mut WorkloadContext<'_>) -> bool {
+        let Some(image) = context.oracle.image().cloned() else { return false };
         let brokers: Vec<BrokerId> = image.brokers().map(|broker| broker.id).collect();
-        let all = Known::all(&image);
-        let request = match order {
-            Order::Demote { node, .. } => {
+        let all = PartitionView::all(&image);
+        let request = match admin_command {
+            AdminCommand::Demote { node, .. } => {
                 let request = RemoveRaftVoterRequest {
                     cluster_id: None,
                     voter_id: node.0,
-                    voter_directory_id: directory_of(node, desk),
+                    voter_directory_id: directory_of(node, context),
                     ..Default::default()
                 };
-                return ask(&request, desk);
+                return send_request(&request, context);
             }
-            Order::Promote(node, voter_directory_id) => {
+            AdminCommand::Promote(node, voter_directory_id) => {
                 let request = AddRaftVoterRequest {
                     cluster_id: None,
                     timeout_ms: TIMEOUT_MS,
@@ -98,10 +105,12 @@ impl Operator {
                     voter_directory_id,
                     ..Default::default()
                 };
-                return ask(&request, desk);
+                return send_request(&request, context);
             }
-            Order::Elect { is_unclean } => return ask(&election(&image, is_unclean), desk),
-            Order::Reassign { seed } => {
+            AdminCommand::Elect { is_unclean } => {
+                return send_request(&election(&image, is_unclean), context);
+            }
+            AdminCommand::Reassign { seed } => {
                 let mut random = Random::new(seed);
                 reassignment(all.filter_map(|partition| {
                     let mut target = brokers.clone();
@@ -110,7 +119,7 @@ impl Operator {
                     random.per_mille(REASSIGNED_PER_MILLE).then_some((partition, Some(target)))
                 }))
             }
-            Order::Drain(drained) => {
+            AdminCommand::Drain(drained) => {
                 let held = all.filter(|partition| partition.state.replicas.contains(&drained));
                 reassignment(held.map(|partition| {
                     let replicas = &partition.state.replicas;
@@ -119,9 +128,9 @@ impl Operator {
                     (partition, Some(kept.chain(new).copied().collect()))
                 }))
             }
-            Order::Cancel => reassignment(all.map(|partition| (partition, None))),
+            AdminCommand::Cancel => reassignment(all.map(|partition| (partition, None))),
         };
-        ask(&request, desk)
+        send_request(&request, context)
     }
 }
 
@@ -142,7 +151,7 @@ fn election(image: &Image, is_unclean: bool) -> ElectLeadersRequest {
 
 /// The request for new replicas of partitions. `None` cancels a partition's reassignment.
 fn reassignment<'a>(
-    targets: impl Iterator<Item = (Known<'a>, Option<Vec<BrokerId>>)>,
+    targets: impl Iterator<Item = (PartitionView<'a>, Option<Vec<BrokerId>>)>,
 ) -> AlterPartitionReassignmentsRequest {
     let mut topics: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();
     for (partition, target) in targets {
@@ -165,27 +174,33 @@ fn reassignment<'a>(
 }
 
 /// All error codes in the response to a command.
-fn codes(order: Order, answer: Answer, desk: &mut Desk<'_>) -> Option<Vec<i16>> {
-    Some(match order {
-        Order::Elect { .. } => {
-            let response = desk.read::<ElectLeadersResponse>(answer)?;
+fn codes(
+    admin_command: AdminCommand,
+    answer: RawResponse,
+    context: &mut WorkloadContext<'_>,
+) -> Option<Vec<i16>> {
+    Some(match admin_command {
+        AdminCommand::Elect { .. } => {
+            let response = context.read::<ElectLeadersResponse>(answer)?;
             let all =
                 response.replica_election_results.iter().flat_map(|one| &one.partition_result);
             all.map(|one| one.error_code).chain([response.error_code]).collect()
         }
-        Order::Reassign { .. } | Order::Drain(_) | Order::Cancel => {
-            let response = desk.read::<AlterPartitionReassignmentsResponse>(answer)?;
+        AdminCommand::Reassign { .. } | AdminCommand::Drain(_) | AdminCommand::Cancel => {
+            let response = context.read::<AlterPartitionReassignmentsResponse>(answer)?;
             let all = response.responses.iter().flat_map(|topic| &topic.partitions);
             all.map(|one| one.error_code).chain([response.error_code]).collect()
         }
-        Order::Demote { .. } => vec![desk.read::<RemoveRaftVoterResponse>(answer)?.error_code],
-        Order::Promote(..) => vec![desk.read::<AddRaftVoterResponse>(answer)?.error_code],
+        AdminCommand::Demote { .. } => {
+            vec![context.read::<RemoveRaftVoterResponse>(answer)?.error_code]
+        }
+        AdminCommand::Promote(..) => vec![context.read::<AddRaftVoterResponse>(answer)?.error_code],
     })
 }
 
 /// The id of a node's metadata directory, according to the newest metadata.
-fn directory_of(node: BrokerId, desk: &Desk<'_>) -> DirectoryId {
-    let member = desk.oracle.image().and_then(|image| image.member(node));
+fn directory_of(node: BrokerId, context: &WorkloadContext<'_>) -> DirectoryId {
+    let member = context.oracle.image().and_then(|image| image.member(node));
     member.map(|member| member.directory).unwrap_or_default()
 }
 
@@ -198,57 +213,61 @@ impl Workload for Operator {
         Role::Changes
     }
 
-    fn ready(&mut self, _: &mut Desk<'_>) {}
+    fn ready(&mut self, _: &mut WorkloadContext<'_>) {}
 
-    fn answered(&mut self, _: u64, answer: Answer, desk: &mut Desk<'_>) {
-        let Some(order) = self.under_way.take() else { return };
-        let may: &[ErrorCode] = match order {
-            Order::Elect { .. } => &[
+    fn answered(&mut self, _: u64, response: RawResponse, context: &mut WorkloadContext<'_>) {
+        let Some(admin_command) = self.in_flight.take() else { return };
+        let may: &[ErrorCode] = match admin_command {
+            AdminCommand::Elect { .. } => &[
                 ErrorCode::ElectionNotNeeded,
                 ErrorCode::PreferredLeaderNotAvailable,
                 ErrorCode::EligibleLeadersNotAvailable,
             ],
-            Order::Reassign { .. } | Order::Drain(_) => &[],
+            AdminCommand::Reassign { .. } | AdminCommand::Drain(_) => &[],
             // The controller rejects a removal that would leave no live majority.
-            Order::Demote { .. } => &[ErrorCode::VoterNotFound, ErrorCode::InvalidRequest],
+            AdminCommand::Demote { .. } => &[ErrorCode::VoterNotFound, ErrorCode::InvalidRequest],
             // The node has returned with an empty disk meanwhile.
-            Order::Promote(node, asked) if directory_of(node, desk) != asked => {
+            AdminCommand::Promote(node, asked) if directory_of(node, context) != asked => {
                 &[ErrorCode::DuplicateVoter, ErrorCode::InvalidRequest]
             }
-            Order::Promote(..) => &[ErrorCode::DuplicateVoter],
+            AdminCommand::Promote(..) => &[ErrorCode::DuplicateVoter],
             // A cancellation is refused if too few old replicas have all records.
-            Order::Cancel => {
+            AdminCommand::Cancel => {
                 &[ErrorCode::NoReassignmentInProgress, ErrorCode::InvalidReplicaAssignment]
             }
         };
-        let command = format!("{order:?}");
-        for code in codes(order, answer, desk).unwrap_or_default() {
-            expect(ErrorCode::from_code(code), may, &command, desk);
+        let command = format!("{admin_command:?}");
+        for code in codes(admin_command, response, context).unwrap_or_default() {
+            check_error_code(ErrorCode::from_code(code), may, &command, context);
         }
     }
 
-    fn failed(&mut self, _: u64, _: &mut Desk<'_>) {
-        self.under_way = None;
+    fn failed(&mut self, _: u64, _: &mut WorkloadContext<'_>) {
+        self.in_flight = None;
     }
 
-    fn wake(&mut self, desk: &mut Desk<'_>) {
-        desk.wake_after_ms(LOOK_EVERY_MS);
-        let due = self.orders.front().filter(|(at, _)| *at <= desk.now()).map(|(_, order)| *order);
+    fn wake(&mut self, context: &mut WorkloadContext<'_>) {
+        context.wake_after_ms(POLL_INTERVAL_MS);
+        let due = self
+            .commands
+            .front()
+            .filter(|(at, _)| *at <= context.now())
+            .map(|(_, admin_command)| *admin_command);
         let demoted = || {
-            let image = desk.oracle.image().filter(|_| self.demoted_until <= desk.now())?;
+            let image = context.oracle.image().filter(|_| self.demoted_until <= context.now())?;
             let member = image.members().find(|member| member.vote == Vote::Removed)?;
-            Some(Order::Promote(member.node, member.directory))
+            Some(AdminCommand::Promote(member.node, member.directory))
         };
-        let Some(order) = due.or_else(demoted) else { return };
-        if self.under_way.is_some() || !self.send(order, desk) {
+        let Some(admin_command) = due.or_else(demoted) else { return };
+        if self.in_flight.is_some() || !self.send(admin_command, context) {
             return;
         }
-        desk.oracle.count_operation();
-        self.under_way = Some(order);
+        context.oracle.count_operation();
+        self.in_flight = Some(admin_command);
         if due.is_some() {
-            self.orders.pop_front();
+            self.commands.pop_front();
         }
-        if let Order::Demote { until, .. } = order {
+        if let AdminCommand::Demote { until, .. } = admin_command {
             self.demoted_until = until;
         }
     }
@@ -259,11 +278,12 @@ impl Workload for Operator {
     }
 
     fn wind_down(&mut self) {
-        self.orders.clear();
+        self.commands.clear();
     }
 
     fn missing(&self) -> Option<String> {
-        let next = self.under_way.or(self.orders.front().map(|(_, order)| *order));
-        next.map(|order| format!("{order:?}"))
+        let next =
+            self.in_flight.or(self.commands.front().map(|(_, admin_command)| *admin_command));
+        next.map(|admin_command| format!("{admin_command:?}"))
     }
 }

@@ -1,13 +1,13 @@
 //! Producers: idempotent ones that retry until they get a response, and plain ones that never retry.
 
-use super::desk::{Desk, Role, Workload};
 use super::records::batch;
+use super::workload::{Role, Workload, WorkloadContext};
 use crate::agenda::{MS, Micros};
-use crate::invariants::Sight;
+use crate::invariants::Observation;
 use crate::network::MachineId;
 use crate::oracle::{Partition, TopicKind};
 use bytes::Bytes;
-use headwater_client::core::Answer;
+use headwater_client::core::RawResponse;
 use headwater_history::{Key, Micro, Operation, OperationId, Outcome, Process, Seen, Value};
 use headwater_protocol::messages::init_producer_id::{
     InitProducerIdRequest, InitProducerIdResponse,
@@ -54,7 +54,7 @@ pub struct ProducerPlan {
 pub struct Producer {
     plan: ProducerPlan,
     id: Option<(ProducerId, ProducerEpoch)>,
-    asking_id: bool,
+    is_requesting_id: bool,
     /// The target partitions, keyed by a running number.
     targets: BTreeMap<u64, Target>,
     next_target: u64,
@@ -63,7 +63,7 @@ pub struct Producer {
     next_token: u64,
     /// Partitions abandoned under the current producer id. If sequences restarted there, the broker would take new
     /// batches for duplicates.
-    left: BTreeSet<Key>,
+    abandoned: BTreeSet<Key>,
     winding_down: bool,
     next_batch_at: Micros,
 }
@@ -71,7 +71,7 @@ pub struct Producer {
 /// One partition that is written to.
 #[derive(Debug)]
 struct Target {
-    place: Partition,
+    partition: Partition,
     next_sequence: i32,
     /// How many batches were made for it.
     batches: usize,
@@ -81,7 +81,7 @@ struct Target {
     /// The leader to which the last batch was sent.
     leader: Option<MachineId>,
     /// Set after a failure. Nothing is sent until all in-flight requests have completed.
-    holding: bool,
+    is_paused: bool,
     resume_at: Micros,
     gone: bool,
 }
@@ -104,28 +104,28 @@ impl Producer {
         Self {
             plan,
             id: None,
-            asking_id: false,
+            is_requesting_id: false,
             targets: BTreeMap::new(),
             next_target: 0,
             requests: BTreeMap::new(),
             next_token: 1,
-            left: BTreeSet::new(),
+            abandoned: BTreeSet::new(),
             winding_down: false,
             next_batch_at: 0,
         }
     }
 
     /// Whether the producer uses `acks=all`.
-    fn is_strong(&self) -> bool {
+    fn is_acks_all(&self) -> bool {
         self.plan.acks == -1
     }
 
-    fn ask_id(&mut self, desk: &mut Desk<'_>) {
-        if self.id.is_some() || self.asking_id || !self.plan.idempotent {
+    fn init_producer_id(&mut self, context: &mut WorkloadContext<'_>) {
+        if self.id.is_some() || self.is_requesting_id || !self.plan.idempotent {
             return;
         }
-        desk.turn_home();
-        let Some(version) = desk.version::<InitProducerIdRequest>() else { return };
+        context.route_to_default();
+        let Some(version) = context.version::<InitProducerIdRequest>() else { return };
         let request = InitProducerIdRequest {
             transactional_id: None,
             transaction_timeout_ms: i32::MAX,
@@ -133,49 +133,49 @@ impl Producer {
             producer_epoch: -1,
             ..InitProducerIdRequest::default()
         };
-        self.asking_id = desk.send(&request, version, 0);
+        self.is_requesting_id = context.send(&request, version, 0);
     }
 
     /// Makes a new batch for one of its targets.
-    fn create(&mut self, desk: &mut Desk<'_>) {
+    fn create_batch(&mut self, context: &mut WorkloadContext<'_>) {
         self.targets.retain(|_, target| !(target.gone && target.in_flight == 0));
         let quiet = self.targets.values().all(|target| target.queue.is_empty());
-        if quiet && desk.random.per_mille(20) {
+        if quiet && context.random.per_mille(20) {
             // Switch to other partitions. Sequences restart there, so request a new producer id.
             self.targets.clear();
-            self.left.clear();
+            self.abandoned.clear();
             self.id = None;
-            self.ask_id(desk);
+            self.init_producer_id(context);
             return;
         }
         if self.targets.len() < self.plan.targets {
-            self.choose(desk);
+            self.add_target(context);
         }
         let known: Vec<u64> = self.targets.keys().copied().collect();
-        let Some(index) = desk.random.pick(&known).copied() else { return };
+        let Some(index) = context.random.pick(&known).copied() else { return };
         let Some(target) = self.targets.get_mut(&index) else { return };
         // Records written after undetected damage become unreadable once the damage is detected.
-        let weak = self.plan.acks != -1 || target.place.kind == TopicKind::Victim;
+        let weak = self.plan.acks != -1 || target.partition.kind == TopicKind::Victim;
         // A broker deduplicates only the last five batches. One may time out while later ones succeed.
         let since_oldest = target.queue.front().map_or(0, |oldest| target.batches - oldest.number);
         if since_oldest >= IN_FLIGHT_MAX || target.gone {
             return;
         }
-        let count = desk.random.between(1, self.plan.records_max + 1);
-        let first = desk.oracle.draw_values(count);
+        let count = context.random.between(1, self.plan.records_max + 1);
+        let first = context.oracle.draw_values(count);
         let stamp = self.id.map(|(id, epoch)| ProducerStamp {
             id,
             epoch,
             base_sequence: target.next_sequence,
         });
-        let now_ms = BEGIN_WALL_MS + i64::try_from(desk.now() / MS).unwrap_or(0);
+        let now_ms = BEGIN_WALL_MS + i64::try_from(context.now() / MS).unwrap_or(0);
         let Some(bytes) = batch(first, count, now_ms, stamp) else { return };
-        let key = target.place.key;
+        let key = target.partition.key;
         let micros =
             (first..first + count).map(|value| Micro::Send { key, value: Value(value), weak });
         let mut operation = Operation { micros: micros.collect(), ..Operation::default() };
         operation.flags.idempotent = self.plan.idempotent;
-        let operation = desk.oracle.invoke(self.plan.process, operation);
+        let operation = context.oracle.invoke(self.plan.process, operation);
         target.next_sequence += i32::try_from(count).unwrap_or(0);
         let number = target.batches;
         target.batches += 1;
@@ -188,25 +188,27 @@ impl Producer {
             sent: false,
             sent_at: 0,
         });
-        self.send(index, desk);
+        self.send(index, context);
     }
 
-    fn choose(&mut self, desk: &mut Desk<'_>) {
-        let known: Vec<&Partition> = desk
+    fn add_target(&mut self, context: &mut WorkloadContext<'_>) {
+        let known: Vec<&Partition> = context
             .oracle
             .partitions()
-            .filter(|place| !self.targets.values().any(|target| target.place.key == place.key))
-            .filter(|place| !self.plan.idempotent || !self.left.contains(&place.key))
+            .filter(|partition| {
+                !self.targets.values().any(|target| target.partition.key == partition.key)
+            })
+            .filter(|partition| !self.plan.idempotent || !self.abandoned.contains(&partition.key))
             .collect();
-        let Some(place) = desk.random.pick(&known) else { return };
+        let Some(partition) = context.random.pick(&known) else { return };
         let target = Target {
-            place: (*place).clone(),
+            partition: (*partition).clone(),
             next_sequence: 0,
             batches: 0,
             queue: VecDeque::new(),
             in_flight: 0,
             leader: None,
-            holding: false,
+            is_paused: false,
             resume_at: 0,
             gone: false,
         };
@@ -215,25 +217,25 @@ impl Producer {
     }
 
     /// Sends a target's unsent batches, in order.
-    fn send(&mut self, index: u64, desk: &mut Desk<'_>) {
+    fn send(&mut self, index: u64, context: &mut WorkloadContext<'_>) {
         if self.plan.idempotent && self.id.is_none() {
             return;
         }
         let Some(target) = self.targets.get_mut(&index) else { return };
-        desk.turn_to_leader(&target.place);
+        context.route_to_leader(&target.partition);
         if !self.plan.idempotent
-            && desk.oracle.is_cluster()
-            && desk.random.per_mille(STRAY_PER_MILLE)
+            && context.oracle.is_cluster()
+            && context.random.per_mille(STRAY_PER_MILLE)
         {
-            desk.turn_home();
+            context.route_to_default();
         }
-        let Some(best) = desk.version::<ProduceRequest>() else { return };
-        if target.holding && (target.in_flight > 0 || target.resume_at > desk.now()) {
+        let Some(best) = context.version::<ProduceRequest>() else { return };
+        if target.is_paused && (target.in_flight > 0 || target.resume_at > context.now()) {
             return;
         }
-        let leader = desk.oracle.leader(target.place.id, target.place.index);
-        let may_be_lost =
-            desk.oracle.is_gone(target.place.id) || desk.oracle.is_flipped(target.place.key);
+        let leader = context.oracle.leader(target.partition.id, target.partition.index);
+        let may_be_lost = context.oracle.is_gone(target.partition.id)
+            || context.oracle.is_flipped(target.partition.key);
         if self.plan.idempotent && leader.is_none() && !may_be_lost {
             // A deposed leader lacks batches that its successor has acknowledged, so it refuses the next one.
             return;
@@ -243,40 +245,40 @@ impl Producer {
             return;
         }
         target.leader = leader;
-        target.holding = false;
+        target.is_paused = false;
         // Only the topic id distinguishes a recreated topic from its predecessor.
-        let version = match target.place.kind {
+        let version = match target.partition.kind {
             TopicKind::Passing => best,
-            _ => i16::try_from(desk.random.between(9, best as u64 + 1)).unwrap_or(best),
+            _ => i16::try_from(context.random.between(9, best as u64 + 1)).unwrap_or(best),
         };
         // Send the first batch alone. A broker accepts any sequence from an unknown producer. If it rejected the first
         // batch for lack of replicas and accepted the second, it would reject the first forever.
         let is_unknown = self.plan.idempotent
-            && desk.oracle.is_cluster()
+            && context.oracle.is_cluster()
             && target.queue.front().is_some_and(|oldest| oldest.number == 0);
-        for place in 0..if is_unknown { 1 } else { target.queue.len() } {
-            let Some(batch) = target.queue.get_mut(place).filter(|batch| !batch.sent) else {
+        for partition in 0..if is_unknown { 1 } else { target.queue.len() } {
+            let Some(batch) = target.queue.get_mut(partition).filter(|batch| !batch.sent) else {
                 continue;
             };
             if target.in_flight >= IN_FLIGHT_MAX {
                 break;
             }
-            let request = produce(&target.place, batch.bytes.clone(), self.plan.acks, version);
+            let request = produce(&target.partition, batch.bytes.clone(), self.plan.acks, version);
             if self.plan.acks == 0 {
-                if !desk.send_unanswered(&request, version) {
+                if !context.send_unanswered(&request, version) {
                     return;
                 }
                 // With `acks=0` no response follows, so the send is complete.
-                let Some(batch) = target.queue.remove(place) else { return };
+                let Some(batch) = target.queue.remove(partition) else { return };
                 let seen = vec![Seen::Sent(None); usize::try_from(batch.count).unwrap_or(0)];
-                desk.oracle.complete(batch.operation, Outcome::ok(seen));
+                context.oracle.complete(batch.operation, Outcome::ok(seen));
                 return;
             }
-            if !desk.send(&request, version, self.next_token) {
+            if !context.send(&request, version, self.next_token) {
                 return;
             }
             batch.sent = true;
-            batch.sent_at = desk.now();
+            batch.sent_at = context.now();
             target.in_flight += 1;
             self.requests.insert(self.next_token, (index, batch.operation));
             self.next_token += 1;
@@ -284,70 +286,84 @@ impl Producer {
     }
 
     /// Handles a batch that was neither acknowledged nor permanently rejected.
-    fn unknown(&mut self, index: u64, operation: OperationId, desk: &mut Desk<'_>) {
+    fn handle_unknown_outcome(
+        &mut self,
+        index: u64,
+        operation: OperationId,
+        context: &mut WorkloadContext<'_>,
+    ) {
         let repeats = self.plan.idempotent;
         let Some(target) = self.targets.get_mut(&index) else { return };
         target.in_flight = target.in_flight.saturating_sub(1);
         if repeats && !target.gone {
-            target.holding = true;
-            target.resume_at = desk.now() + RETRY_MS * MS;
+            target.is_paused = true;
+            target.resume_at = context.now() + RETRY_MS * MS;
             for batch in target.queue.iter_mut().filter(|one| one.operation == operation) {
                 batch.sent = false;
             }
-            desk.wake_after_ms(RETRY_MS);
-        } else if let Some(place) = target.queue.iter().position(|one| one.operation == operation) {
-            target.queue.remove(place);
-            desk.oracle.complete(operation, Outcome::info());
+            context.wake_after_ms(RETRY_MS);
+        } else if let Some(partition) =
+            target.queue.iter().position(|one| one.operation == operation)
+        {
+            target.queue.remove(partition);
+            context.oracle.complete(operation, Outcome::info());
         }
     }
 
-    fn produced(
+    fn handle_produce(
         &mut self,
         index: u64,
         operation: OperationId,
         code: i16,
         base_offset: i64,
-        desk: &mut Desk<'_>,
+        context: &mut WorkloadContext<'_>,
     ) {
-        let strong = self.is_strong();
+        let strong = self.is_acks_all();
         let Some(target) = self.targets.get_mut(&index) else { return };
         let front = target.queue.front().is_some_and(|one| one.operation == operation);
         let code = ErrorCode::from_code(code);
         match code {
             Some(ErrorCode::None) => {
                 target.in_flight = target.in_flight.saturating_sub(1);
-                let place = target.queue.iter().position(|one| one.operation == operation);
-                let Some(batch) = place.and_then(|place| target.queue.remove(place)) else {
+                let partition = target.queue.iter().position(|one| one.operation == operation);
+                let Some(batch) = partition.and_then(|partition| target.queue.remove(partition))
+                else {
                     return;
                 };
-                let rotten = desk.oracle.is_rotten(target.place.key);
+                let rotten = context.oracle.is_rotten(target.partition.key);
                 if base_offset < 0 && !rotten {
-                    let what = format!("{}: {base_offset}", target.place.key);
-                    desk.oracle.violated("who is answered is told the offset", what);
+                    let what = format!("{}: {base_offset}", target.partition.key);
+                    context.oracle.violated("who is answered is told the offset", what);
                 }
                 let timeout = u64::from(ACK_TIMEOUT_MS.unsigned_abs()) * MS;
                 let is_slow =
-                    |leader| desk.oracle.is_late_in_majority(leader, batch.sent_at, timeout);
-                if desk.oracle.is_late(batch.sent_at) || target.leader.is_some_and(is_slow) {
-                    let what = format!("{}: sent at {} us", target.place.key, batch.sent_at);
-                    desk.oracle.violated("a producer is answered soon", what);
+                    |leader| context.oracle.is_late_in_majority(leader, batch.sent_at, timeout);
+                if context.oracle.is_late(batch.sent_at) || target.leader.is_some_and(is_slow) {
+                    let what = format!("{}: sent at {} us", target.partition.key, batch.sent_at);
+                    context.oracle.violated("a producer is answered soon", what);
                 }
                 let told = Some(base_offset).filter(|base| *base >= 0 && !rotten);
                 let offsets = (0..batch.count).map(|nth| told.map(|base| base + offset_of(nth)));
                 let seen = offsets.map(|offset| Seen::Sent(offset.map(Offset))).collect();
                 if let (true, Some(base)) = (strong, told) {
-                    desk.oracle.told(target.place.key, base + offset_of(batch.count));
+                    context
+                        .oracle
+                        .record_acknowledged(target.partition.key, base + offset_of(batch.count));
                     for nth in 0..batch.count {
                         let (offset, value) = (base + offset_of(nth), batch.first + nth);
-                        desk.oracle.see(&Sight::Record { key: target.place.key, offset, value });
+                        context.oracle.observe(&Observation::Record {
+                            key: target.partition.key,
+                            offset,
+                            value,
+                        });
                     }
                 }
-                desk.oracle.complete(batch.operation, Outcome::ok(seen));
+                context.oracle.complete(batch.operation, Outcome::ok(seen));
             }
             Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId)
-                if desk.oracle.is_gone(target.place.id) =>
+                if context.oracle.is_gone(target.partition.id) =>
             {
-                self.give_up(index, desk);
+                self.give_up(index, context);
             }
             Some(
                 ErrorCode::OutOfOrderSequenceNumber
@@ -355,55 +371,59 @@ impl Producer {
                 | ErrorCode::InvalidProducerEpoch,
             ) if front => {
                 // A deposed leader may not know that the topic is deleted, and lacks its successor's batches.
-                let is_stale = desk.oracle.is_cluster() && desk.oracle.is_gone(target.place.id);
+                let is_stale =
+                    context.oracle.is_cluster() && context.oracle.is_gone(target.partition.id);
                 // A user's settings may allow an unclean election in any topic.
-                let may_have_lost = target.place.kind == TopicKind::Victim
-                    || desk.oracle.is_rotten(target.place.key);
+                let may_have_lost = target.partition.kind == TopicKind::Victim
+                    || context.oracle.is_rotten(target.partition.key);
                 if !may_have_lost && !is_stale {
                     let what = format!(
                         "{} {}-{}: {code:?} though all before it were answered",
-                        target.place.key, target.place.topic, target.place.index
+                        target.partition.key, target.partition.topic, target.partition.index
                     );
-                    desk.oracle.violated("an idempotent producer is never refused", what);
+                    context.oracle.violated("an idempotent producer is never refused", what);
                 }
-                self.give_up(index, desk);
+                self.give_up(index, context);
             }
-            Some(ErrorCode::KafkaStorageError) if target.place.kind == TopicKind::Victim => {
+            Some(ErrorCode::KafkaStorageError) if target.partition.kind == TopicKind::Victim => {
                 // The partition may be permanently damaged.
-                self.give_up(index, desk);
+                self.give_up(index, context);
             }
             Some(error)
                 if is_retriable(error)
-                    && desk.oracle.is_cluster()
-                    && desk.oracle.is_flipped(target.place.key) =>
+                    && context.oracle.is_cluster()
+                    && context.oracle.is_flipped(target.partition.key) =>
             {
                 // No follower can replicate from a damaged leader, so the ISR may stay too small forever.
-                self.give_up(index, desk);
+                self.give_up(index, context);
             }
-            Some(error) if is_retriable(error) => self.unknown(index, operation, desk),
+            Some(error) if is_retriable(error) => {
+                self.handle_unknown_outcome(index, operation, context)
+            }
             other => {
-                let what = format!("{}-{}: {other:?}", target.place.topic, target.place.index);
-                desk.oracle.violated("a sound batch is not refused", what);
-                self.give_up(index, desk);
+                let what =
+                    format!("{}-{}: {other:?}", target.partition.topic, target.partition.index);
+                context.oracle.violated("a sound batch is not refused", what);
+                self.give_up(index, context);
             }
         }
     }
 
     /// Abandons a target partition. Its pending batches end with an unknown outcome.
-    fn give_up(&mut self, index: u64, desk: &mut Desk<'_>) {
+    fn give_up(&mut self, index: u64, context: &mut WorkloadContext<'_>) {
         let Some(target) = self.targets.get_mut(&index) else { return };
         target.gone = true;
-        self.left.insert(target.place.key);
+        self.abandoned.insert(target.partition.key);
         target.in_flight = 0;
         for batch in target.queue.drain(..) {
-            desk.oracle.complete(batch.operation, Outcome::info());
+            context.oracle.complete(batch.operation, Outcome::info());
         }
     }
 
-    fn send_all(&mut self, desk: &mut Desk<'_>) {
+    fn send_all(&mut self, context: &mut WorkloadContext<'_>) {
         let known: Vec<u64> = self.targets.keys().copied().collect();
         for index in known {
-            self.send(index, desk);
+            self.send(index, context);
         }
     }
 }
@@ -414,7 +434,7 @@ fn offset_of(nth: u64) -> i64 {
 
 /// Whether InitProducerId succeeded. Reports any error other than a timeout, a missing controller or a loading
 /// coordinator.
-fn is_expected(code: i16, desk: &mut Desk<'_>) -> bool {
+fn is_expected(code: i16, context: &mut WorkloadContext<'_>) -> bool {
     let may = [
         ErrorCode::RequestTimedOut,
         ErrorCode::NotController,
@@ -425,7 +445,7 @@ fn is_expected(code: i16, desk: &mut Desk<'_>) -> bool {
         Some(code) if may.contains(&code) => {}
         code => {
             let what = format!("InitProducerId: {code:?}");
-            desk.oracle.violated("a sound command is not refused", what);
+            context.oracle.violated("a sound command is not refused", what);
         }
     }
     false
@@ -446,16 +466,16 @@ pub(super) fn is_retriable(error: ErrorCode) -> bool {
     )
 }
 
-fn produce(place: &Partition, bytes: Bytes, acks: i16, version: i16) -> ProduceRequest {
+fn produce(partition: &Partition, bytes: Bytes, acks: i16, version: i16) -> ProduceRequest {
     let by_id = version >= 13;
     ProduceRequest {
         acks,
         timeout_ms: ACK_TIMEOUT_MS,
         topic_data: vec![TopicProduceData {
-            name: if by_id { Default::default() } else { place.topic.as_str().into() },
-            topic_id: if by_id { place.id } else { Default::default() },
+            name: if by_id { Default::default() } else { partition.topic.as_str().into() },
+            topic_id: if by_id { partition.id } else { Default::default() },
             partition_data: vec![PartitionProduceData {
-                index: place.index,
+                index: partition.index,
                 records: Some(Records::in_memory(bytes)),
                 ..PartitionProduceData::default()
             }],
@@ -475,65 +495,65 @@ impl Workload for Producer {
         Role::Changes
     }
 
-    fn ready(&mut self, desk: &mut Desk<'_>) {
-        self.ask_id(desk);
-        self.send_all(desk);
+    fn ready(&mut self, context: &mut WorkloadContext<'_>) {
+        self.init_producer_id(context);
+        self.send_all(context);
     }
 
-    fn answered(&mut self, token: u64, answer: Answer, desk: &mut Desk<'_>) {
+    fn answered(&mut self, token: u64, answer: RawResponse, context: &mut WorkloadContext<'_>) {
         if token == 0 {
-            self.asking_id = false;
-            if let Some(response) = desk.read::<InitProducerIdResponse>(answer)
-                && is_expected(response.error_code, desk)
+            self.is_requesting_id = false;
+            if let Some(response) = context.read::<InitProducerIdResponse>(answer)
+                && is_expected(response.error_code, context)
             {
                 let id = response.producer_id;
-                desk.oracle.see(&Sight::ProducerId { id });
+                context.oracle.observe(&Observation::ProducerId { id });
                 self.id = Some((ProducerId(id), ProducerEpoch(response.producer_epoch)));
             } else {
-                desk.wake_after_ms(RETRY_MS);
+                context.wake_after_ms(RETRY_MS);
             }
             return;
         }
         let Some((index, operation)) = self.requests.remove(&token) else { return };
-        let Some(response) = desk.read::<ProduceResponse>(answer) else { return };
+        let Some(response) = context.read::<ProduceResponse>(answer) else { return };
         let partition =
             response.responses.first().and_then(|topic| topic.partition_responses.first());
         match partition {
             Some(partition) => {
                 let (code, offset) = (partition.error_code, partition.base_offset);
-                self.produced(index, operation, code, offset, desk);
+                self.handle_produce(index, operation, code, offset, context);
             }
             None => {
-                desk.oracle.violated("answers are whole", "a produce without a partition".into())
+                context.oracle.violated("answers are whole", "a produce without a partition".into())
             }
         }
-        self.send(index, desk);
+        self.send(index, context);
     }
 
-    fn failed(&mut self, token: u64, desk: &mut Desk<'_>) {
+    fn failed(&mut self, token: u64, context: &mut WorkloadContext<'_>) {
         if token == 0 {
-            self.asking_id = false;
+            self.is_requesting_id = false;
         } else if let Some((index, operation)) = self.requests.remove(&token) {
-            self.unknown(index, operation, desk);
+            self.handle_unknown_outcome(index, operation, context);
         }
     }
 
-    fn wake(&mut self, desk: &mut Desk<'_>) {
-        self.ask_id(desk);
-        self.send_all(desk);
+    fn wake(&mut self, context: &mut WorkloadContext<'_>) {
+        self.init_producer_id(context);
+        self.send_all(context);
         if self.winding_down {
             if !self.is_done() {
-                desk.wake_after_ms(RETRY_MS);
+                context.wake_after_ms(RETRY_MS);
             }
             return;
         }
-        if desk.now() >= self.next_batch_at {
+        if context.now() >= self.next_batch_at {
             if !self.plan.idempotent || self.id.is_some() {
-                self.create(desk);
+                self.create_batch(context);
             }
-            self.next_batch_at = desk.now() + desk.random.around(self.plan.every);
+            self.next_batch_at = context.now() + context.random.around(self.plan.every);
         }
-        desk.wake_after_ms((self.next_batch_at.saturating_sub(desk.now()) / MS).max(1));
+        context.wake_after_ms((self.next_batch_at.saturating_sub(context.now()) / MS).max(1));
     }
 
     fn wind_down(&mut self) {
@@ -549,7 +569,7 @@ impl Workload for Producer {
             .values()
             .filter(|target| !target.queue.is_empty())
             .map(|target| {
-                let (topic, index) = (&target.place.topic, target.place.index);
+                let (topic, index) = (&target.partition.topic, target.partition.index);
                 format!("{topic}-{index}: {} batches", target.queue.len())
             })
             .collect();

@@ -1,11 +1,11 @@
 //! Clients that read partitions from the beginning.
 
-use super::desk::{Desk, Role, Workload};
 use super::records;
+use super::workload::{Role, Workload, WorkloadContext};
 use crate::agenda::Micros;
-use crate::invariants::Sight;
+use crate::invariants::Observation;
 use crate::oracle::{Partition, TopicKind};
-use headwater_client::core::Answer;
+use headwater_client::core::RawResponse;
 use headwater_history::{
     End, Key, Operation, OperationId, Outcome, Process, Record, Seen, Start, Value,
 };
@@ -20,7 +20,7 @@ use headwater_types::{ErrorCode, Offset};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How often a reader looks for partitions that it does not read yet, in ms.
-const LOOK_EVERY_MS: u64 = 2_000;
+const DISCOVERY_INTERVAL_MS: u64 = 2_000;
 /// How long a reader waits after an error, in ms.
 const RETRY_MS: u64 = 200;
 /// The `max_wait_ms` of a fetch. It is much longer than the delivery of a new record takes.
@@ -56,7 +56,7 @@ pub struct ReaderPlan {
 #[derive(Debug)]
 pub struct Reader {
     plan: ReaderPlan,
-    places: BTreeMap<Key, Place>,
+    partitions: BTreeMap<Key, FetchState>,
     /// The partitions that the reader has already chosen or skipped.
     seen: BTreeSet<Key>,
     /// The fetch in flight, with its partitions.
@@ -64,12 +64,12 @@ pub struct Reader {
     fetching_since: Micros,
     resetting: Option<Key>,
     /// The partition with which the next fetch starts, round robin.
-    turn: Key,
-    next_look_ms: u64,
+    next_partition: Key,
+    next_discovery_ms: u64,
 }
 
 #[derive(Debug)]
-struct Place {
+struct FetchState {
     partition: Partition,
     position: i64,
     /// The high watermark in the last response.
@@ -78,7 +78,7 @@ struct Place {
     floor: i64,
     out_of_range: bool,
     /// Whether the reader has given up on the partition after an error.
-    over: bool,
+    is_abandoned: bool,
 }
 
 const TOKEN_FETCH: u64 = 1;
@@ -90,31 +90,31 @@ impl Reader {
     pub fn new(plan: ReaderPlan) -> Self {
         Self {
             plan,
-            places: BTreeMap::new(),
+            partitions: BTreeMap::new(),
             seen: BTreeSet::new(),
             fetching: None,
             fetching_since: 0,
             resetting: None,
-            turn: Key(0),
-            next_look_ms: 0,
+            next_partition: Key(0),
+            next_discovery_ms: 0,
         }
     }
 
     /// Starts reading newly created partitions.
-    fn look(&mut self, desk: &mut Desk<'_>) {
+    fn discover_partitions(&mut self, context: &mut WorkloadContext<'_>) {
         let first = self.seen.is_empty();
         if self.plan.is_final && !first {
             return;
         }
-        if self.fetching.is_none() && desk.random.per_mille(REREADS_PER_MILLE) {
+        if self.fetching.is_none() && context.random.per_mille(REREADS_PER_MILLE) {
             // Read everything again, to check that the records read earlier are still there.
-            for place in self.places.values_mut() {
-                place.position = 0;
+            for state in self.partitions.values_mut() {
+                state.position = 0;
             }
-            let keys: Vec<Key> = self.places.keys().copied().collect();
-            desk.oracle.history().assign(self.plan.process, keys, Start::Beginning);
+            let keys: Vec<Key> = self.partitions.keys().copied().collect();
+            context.oracle.history().assign(self.plan.process, keys, Start::Beginning);
         }
-        let new: Vec<Partition> = desk
+        let new: Vec<Partition> = context
             .oracle
             .partitions()
             .filter(|partition| !self.seen.contains(&partition.key))
@@ -123,83 +123,94 @@ impl Reader {
         let mut added = false;
         for partition in new {
             self.seen.insert(partition.key);
-            if !desk.random.per_mille(self.plan.share_per_mille) {
+            if !context.random.per_mille(self.plan.share_per_mille) {
                 continue;
             }
             added = true;
-            self.places.insert(
+            self.partitions.insert(
                 partition.key,
-                Place {
+                FetchState {
                     partition,
                     position: 0,
                     high_watermark: -1,
                     floor: 0,
                     out_of_range: false,
-                    over: false,
+                    is_abandoned: false,
                 },
             );
         }
         if added {
             // Partitions added later also start at the beginning, but the others keep their positions.
             let start = if first { Start::Beginning } else { Start::Kept };
-            let keys: Vec<Key> = self.places.keys().copied().collect();
-            desk.oracle.history().assign(self.plan.process, keys, start);
+            let keys: Vec<Key> = self.partitions.keys().copied().collect();
+            context.oracle.history().assign(self.plan.process, keys, start);
         }
     }
 
     /// Fetches the next records of some partitions.
-    fn fetch(&mut self, desk: &mut Desk<'_>) {
+    fn fetch(&mut self, context: &mut WorkloadContext<'_>) {
         if self.fetching.is_some() || self.resetting.is_some() {
             return;
         }
-        self.places.retain(|_, place| !desk.oracle.is_gone(place.partition.id));
+        self.partitions.retain(|_, state| !context.oracle.is_gone(state.partition.id));
         if let Some(key) =
-            self.places.iter().find(|(_, place)| place.out_of_range).map(|(key, _)| *key)
+            self.partitions.iter().find(|(_, state)| state.out_of_range).map(|(key, _)| *key)
         {
-            return self.reset(key, desk);
+            return self.reset(key, context);
         }
         let is_final = self.plan.is_final;
-        let wanted = |place: &Place| !(place.over || is_final && place.is_at_end());
-        let next = self.places.range(self.turn..).chain(self.places.range(..self.turn));
-        let Some(next) = next.map(|(_, place)| place).find(|place| wanted(place)) else {
-            self.turn = Key(0);
+        let wanted = |state: &FetchState| !(state.is_abandoned || is_final && state.is_at_end());
+        let next = self
+            .partitions
+            .range(self.next_partition..)
+            .chain(self.partitions.range(..self.next_partition));
+        let Some(next) = next.map(|(_, state)| state).find(|state| wanted(state)) else {
+            self.next_partition = Key(0);
             return;
         };
-        desk.turn_to_leader(&next.partition);
-        let leader = desk.oracle.leader(next.partition.id, next.partition.index);
-        let Some(best) = desk.version::<FetchRequest>().filter(|best| *best >= BY_ID_FROM) else {
-            if desk.oracle.is_cluster() {
+        context.route_to_leader(&next.partition);
+        let leader = context.oracle.leader(next.partition.id, next.partition.index);
+        let Some(best) = context.version::<FetchRequest>().filter(|best| *best >= BY_ID_FROM)
+        else {
+            if context.oracle.is_cluster() {
                 // Move on, because this partition's leader may be down while other leaders are up.
-                self.turn = Key(next.partition.key.0 + 1);
+                self.next_partition = Key(next.partition.key.0 + 1);
             }
             return;
         };
-        let led = |place: &Place| desk.oracle.leader(place.partition.id, place.partition.index);
-        let wanted = |place: &Place| wanted(place) && led(place) == leader;
-        let behind = self.places.range(self.turn..).filter(|(_, place)| wanted(place));
+        let led =
+            |state: &FetchState| context.oracle.leader(state.partition.id, state.partition.index);
+        let wanted = |state: &FetchState| wanted(state) && led(state) == leader;
+        let behind =
+            self.partitions.range(self.next_partition..).filter(|(_, state)| wanted(state));
         let mut keys: Vec<Key> = behind.take(PARTITIONS_MAX).map(|(key, _)| *key).collect();
         let left = PARTITIONS_MAX - keys.len();
-        let before = self.places.iter().filter(|(key, place)| **key < self.turn && wanted(place));
+        let before = self
+            .partitions
+            .iter()
+            .filter(|(key, state)| **key < self.next_partition && wanted(state));
         keys.extend(before.take(left).map(|(key, _)| *key));
-        self.turn = keys.last().map_or(Key(0), |key| Key(key.0 + 1));
+        self.next_partition = keys.last().map_or(Key(0), |key| Key(key.0 + 1));
         if keys.is_empty() {
             return;
         }
-        let version = i16::try_from(desk.random.between(BY_ID_FROM as u64, best as u64 + 1));
-        let partition_max_bytes = i32::try_from(desk.random.between(100, 60_000)).unwrap_or(1_000);
-        let topics = keys.iter().filter_map(|key| self.places.get(key)).map(|place| FetchTopic {
-            topic_id: place.partition.id,
-            partitions: vec![FetchPartition {
-                partition: place.partition.index,
-                current_leader_epoch: -1,
-                fetch_offset: place.position,
-                last_fetched_epoch: -1,
-                log_start_offset: -1,
-                partition_max_bytes,
-                ..FetchPartition::default()
-            }],
-            ..FetchTopic::default()
-        });
+        let version = i16::try_from(context.random.between(BY_ID_FROM as u64, best as u64 + 1));
+        let partition_max_bytes =
+            i32::try_from(context.random.between(100, 60_000)).unwrap_or(1_000);
+        let topics =
+            keys.iter().filter_map(|key| self.partitions.get(key)).map(|state| FetchTopic {
+                topic_id: state.partition.id,
+                partitions: vec![FetchPartition {
+                    partition: state.partition.index,
+                    current_leader_epoch: -1,
+                    fetch_offset: state.position,
+                    last_fetched_epoch: -1,
+                    log_start_offset: -1,
+                    partition_max_bytes,
+                    ..FetchPartition::default()
+                }],
+                ..FetchTopic::default()
+            });
         let request = FetchRequest {
             replica_id: -1,
             max_wait_ms: if is_final { 0 } else { MAX_WAIT_MS },
@@ -209,124 +220,128 @@ impl Reader {
             topics: topics.collect(),
             ..FetchRequest::default()
         };
-        if desk.send(&request, version.unwrap_or(best), TOKEN_FETCH) {
-            let operation = desk.oracle.invoke(self.plan.process, Operation::poll());
-            if desk.random.per_mille(ENDS_PER_MILLE)
+        if context.send(&request, version.unwrap_or(best), TOKEN_FETCH) {
+            let operation = context.oracle.invoke(self.plan.process, Operation::poll());
+            if context.random.per_mille(ENDS_PER_MILLE)
                 && let Some(key) = keys.first()
             {
-                self.ask_for_end(*key, desk);
+                self.request_end_offset(*key, context);
             }
             self.fetching = Some((operation, keys));
-            self.fetching_since = desk.now();
+            self.fetching_since = context.now();
         }
     }
 
     /// Requests a partition's latest offset right after a fetch that may wait. The response must not be older than the
     /// fetch's.
-    fn ask_for_end(&self, key: Key, desk: &mut Desk<'_>) {
-        let Some(place) = self.places.get(&key) else { return };
-        desk.turn_to_leader(&place.partition);
-        let Some(version) = desk.version::<ListOffsetsRequest>() else { return };
+    fn request_end_offset(&self, key: Key, context: &mut WorkloadContext<'_>) {
+        let Some(state) = self.partitions.get(&key) else { return };
+        context.route_to_leader(&state.partition);
+        let Some(version) = context.version::<ListOffsetsRequest>() else { return };
         // Send the leader epoch. A deposed leader has a stale end offset, but rejects a request with a newer epoch.
-        let topic = desk.oracle.image().and_then(|image| image.topic(place.partition.id));
+        let topic = context.oracle.image().and_then(|image| image.topic(state.partition.id));
         let known = topic.and_then(|topic| {
-            topic.partition(headwater_types::PartitionIndex(place.partition.index))
+            topic.partition(headwater_types::PartitionIndex(state.partition.index))
         });
         let epoch = known.map_or(-1, |known| known.leader_epoch.0);
-        desk.send(&offset_request(&place.partition, LATEST, epoch), version, TOKEN_END);
+        context.send(&offset_request(&state.partition, LATEST, epoch), version, TOKEN_END);
     }
 
-    fn end_came(&self, answer: Answer, desk: &mut Desk<'_>) {
-        let Some(response) = desk.read::<ListOffsetsResponse>(answer) else { return };
+    fn handle_end_offset(&self, answer: RawResponse, context: &mut WorkloadContext<'_>) {
+        let Some(response) = context.read::<ListOffsetsResponse>(answer) else { return };
         let Some(topic) = response.topics.first() else { return };
         let Some(partition) = topic.partitions.first().filter(|one| one.error_code == 0) else {
             return;
         };
         // Skip topics that are recreated, because a name does not identify the incarnation.
-        let of_name = |place: &&Place| {
-            place.partition.topic == *topic.name
-                && place.partition.index == partition.partition_index
-                && place.partition.kind != TopicKind::Passing
+        let of_name = |state: &&FetchState| {
+            state.partition.topic == *topic.name
+                && state.partition.index == partition.partition_index
+                && state.partition.kind != TopicKind::Passing
         };
-        let Some(place) = self.places.values().find(of_name) else { return };
-        let (reader, key) = (self.plan.process, place.partition.key);
-        desk.oracle.see(&Sight::HighWatermark { reader, key, offset: partition.offset });
+        let Some(state) = self.partitions.values().find(of_name) else { return };
+        let (reader, key) = (self.plan.process, state.partition.key);
+        context.oracle.observe(&Observation::HighWatermark {
+            reader,
+            key,
+            offset: partition.offset,
+        });
     }
 
     /// Requests a partition's earliest offset.
-    fn reset(&mut self, key: Key, desk: &mut Desk<'_>) {
-        let Some(place) = self.places.get(&key) else { return };
-        desk.turn_to_leader(&place.partition);
-        let Some(version) = desk.version::<ListOffsetsRequest>() else { return };
-        if desk.send(&offset_request(&place.partition, EARLIEST, -1), version, TOKEN_RESET) {
+    fn reset(&mut self, key: Key, context: &mut WorkloadContext<'_>) {
+        let Some(state) = self.partitions.get(&key) else { return };
+        context.route_to_leader(&state.partition);
+        let Some(version) = context.version::<ListOffsetsRequest>() else { return };
+        if context.send(&offset_request(&state.partition, EARLIEST, -1), version, TOKEN_RESET) {
             self.resetting = Some(key);
         }
     }
 
-    fn was_reset(&mut self, answer: Answer, desk: &mut Desk<'_>) {
+    fn handle_reset(&mut self, answer: RawResponse, context: &mut WorkloadContext<'_>) {
         let Some(key) = self.resetting.take() else { return };
-        let Some(response) = desk.read::<ListOffsetsResponse>(answer) else { return };
+        let Some(response) = context.read::<ListOffsetsResponse>(answer) else { return };
         let partition = response.topics.first().and_then(|topic| topic.partitions.first());
-        let Some(place) = self.places.get_mut(&key) else { return };
+        let Some(state) = self.partitions.get_mut(&key) else { return };
         let Some(partition) = partition.filter(|partition| partition.error_code == 0) else {
-            return desk.wake_after_ms(RETRY_MS);
+            return context.wake_after_ms(RETRY_MS);
         };
-        place.out_of_range = false;
-        if place.partition.kind == TopicKind::Aging {
-            desk.oracle.trimmed(key, partition.offset);
+        state.out_of_range = false;
+        if state.partition.kind == TopicKind::Aging {
+            context.oracle.trimmed(key, partition.offset);
         }
-        if partition.offset > place.position || place.partition.kind == TopicKind::Victim {
-            place.position = partition.offset;
+        if partition.offset > state.position || state.partition.kind == TopicKind::Victim {
+            state.position = partition.offset;
         }
     }
 
-    fn fetched(&mut self, answer: Answer, desk: &mut Desk<'_>) {
+    fn handle_fetch(&mut self, answer: RawResponse, context: &mut WorkloadContext<'_>) {
         let Some((operation, keys)) = self.fetching.take() else { return };
-        let Some(response) = desk.read::<FetchResponse>(answer) else { return };
+        let Some(response) = context.read::<FetchResponse>(answer) else { return };
         let mut records = Vec::new();
         for topic in response.responses {
             for partition in topic.partitions {
-                let key = desk.oracle.partition(topic.topic_id, partition.partition_index);
+                let key = context.oracle.partition(topic.topic_id, partition.partition_index);
                 let Some(key) = key.map(|known| known.key).filter(|key| keys.contains(key)) else {
                     let what = format!("{} {}", topic.topic_id, partition.partition_index);
-                    desk.oracle.violated("nothing comes that was not asked for", what);
+                    context.oracle.violated("nothing comes that was not asked for", what);
                     continue;
                 };
-                self.take(key, partition, &mut records, desk);
+                self.handle_partition(key, partition, &mut records, context);
             }
         }
         let outcome =
             Outcome { end: End::Ok, seen: vec![Seen::Polled(records)], rebalanced: Vec::new() };
-        desk.oracle.complete(operation, outcome);
+        context.oracle.complete(operation, outcome);
     }
 
     /// Handles one partition of a fetch response.
-    fn take(
+    fn handle_partition(
         &mut self,
         key: Key,
         data: PartitionData,
         records: &mut Vec<Record>,
-        desk: &mut Desk<'_>,
+        context: &mut WorkloadContext<'_>,
     ) {
-        let Some(place) = self.places.get_mut(&key) else { return };
-        let kind = place.partition.kind;
-        let gone = desk.oracle.is_gone(place.partition.id);
+        let Some(state) = self.partitions.get_mut(&key) else { return };
+        let kind = state.partition.kind;
+        let gone = context.oracle.is_gone(state.partition.id);
         match ErrorCode::from_code(data.error_code) {
             Some(ErrorCode::None) => {}
             Some(ErrorCode::OffsetOutOfRange) => {
                 if kind.keeps_its_front() && !gone {
-                    let what = format!("{key}: {} is out of range", place.position);
-                    desk.oracle.violated("what was committed can be read", what);
-                    place.over = true;
+                    let what = format!("{key}: {} is out of range", state.position);
+                    context.oracle.violated("what was committed can be read", what);
+                    state.is_abandoned = true;
                 }
-                place.out_of_range = true;
+                state.out_of_range = true;
                 return;
             }
             Some(ErrorCode::UnknownTopicId | ErrorCode::UnknownTopicOrPartition) => {
-                if !gone && !desk.oracle.is_cluster() {
-                    let what = format!("{key} {}", place.partition.topic);
-                    desk.oracle.violated("a topic that was told of stays", what);
-                    place.over = true;
+                if !gone && !context.oracle.is_cluster() {
+                    let what = format!("{key} {}", state.partition.topic);
+                    context.oracle.violated("a topic that was told of stays", what);
+                    state.is_abandoned = true;
                 }
                 return;
             }
@@ -334,59 +349,60 @@ impl Reader {
                 if kind == TopicKind::Victim =>
             {
                 // The damaged records have no other copy.
-                place.over |= self.plan.is_final;
+                state.is_abandoned |= self.plan.is_final;
                 return;
             }
-            Some(ErrorCode::NotLeaderOrFollower) if desk.oracle.is_flipped(key) => {
+            Some(ErrorCode::NotLeaderOrFollower) if context.oracle.is_flipped(key) => {
                 // One copy was damaged, and the other may be lost with its disk.
-                let leader = desk.oracle.leader(place.partition.id, place.partition.index);
-                place.over |= self.plan.is_final && leader.is_none();
+                let leader = context.oracle.leader(state.partition.id, state.partition.index);
+                state.is_abandoned |= self.plan.is_final && leader.is_none();
                 return;
             }
-            Some(ErrorCode::CorruptMessage) if desk.oracle.may_report_damage() => return,
+            Some(ErrorCode::CorruptMessage) if context.oracle.may_report_damage() => return,
             Some(ErrorCode::KafkaStorageError | ErrorCode::NotLeaderOrFollower) => return,
             other => {
                 let what = format!("{key}: {other:?}");
-                desk.oracle.violated("a sound fetch is not refused", what);
-                place.over = true;
+                context.oracle.violated("a sound fetch is not refused", what);
+                state.is_abandoned = true;
                 return;
             }
         }
-        place.high_watermark = data.high_watermark;
-        if desk.oracle.is_cluster() {
-            let known = desk.oracle.committed_before(key).max(desk.oracle.told_before(key));
-            place.floor = if desk.oracle.is_rotten(key) { 0 } else { known };
+        state.high_watermark = data.high_watermark;
+        if context.oracle.is_cluster() {
+            let known =
+                context.oracle.committed_before(key).max(context.oracle.acknowledged_before(key));
+            state.floor = if context.oracle.is_rotten(key) { 0 } else { known };
         } else {
-            desk.oracle.see(&Sight::HighWatermark {
+            context.oracle.observe(&Observation::HighWatermark {
                 reader: self.plan.process,
                 key,
                 offset: data.high_watermark,
             });
         }
-        desk.oracle.committed(key, data.high_watermark);
+        context.oracle.committed(key, data.high_watermark);
         if kind == TopicKind::Aging {
-            desk.oracle.trimmed(key, data.log_start_offset);
+            context.oracle.trimmed(key, data.log_start_offset);
         }
         let bytes = match data.records.map(headwater_protocol::wire::Records::into_memory) {
             None | Some(None) => return,
             Some(Some(bytes)) => bytes,
         };
-        desk.oracle.see(&Sight::Served { key, records: &bytes });
-        let fetched = match records::read(bytes, place.position) {
+        context.oracle.observe(&Observation::Served { key, records: &bytes });
+        let fetched = match records::read(bytes, state.position) {
             Ok(fetched) => fetched,
             Err(what) => {
-                desk.oracle.violated("every byte served is right", format!("{key}: {what}"));
-                place.over = true;
+                context.oracle.violated("every byte served is right", format!("{key}: {what}"));
+                state.is_abandoned = true;
                 return;
             }
         };
         if let Some((offset, _)) = fetched.records.first()
-            && let Some(told_at) = desk.oracle.told_at(key, *offset)
+            && let Some(told_at) = context.oracle.acknowledged_at(key, *offset)
             && told_at >= self.fetching_since
-            && desk.oracle.is_late(told_at)
+            && context.oracle.is_late(told_at)
         {
             let what = format!("{key}: offset {offset}, acknowledged at {told_at} us");
-            desk.oracle.violated("a reader is woken by what it waits for", what);
+            context.oracle.violated("a reader is woken by what it waits for", what);
         }
         for (offset, value) in fetched.records {
             if offset >= data.high_watermark {
@@ -394,18 +410,18 @@ impl Reader {
                     "{key}: offset {offset} at a high watermark of {}",
                     data.high_watermark
                 );
-                desk.oracle.violated("nothing is read that is not committed", what);
+                context.oracle.violated("nothing is read that is not committed", what);
             }
-            desk.oracle.see(&Sight::Record { key, offset, value });
+            context.oracle.observe(&Observation::Record { key, offset, value });
             if self.plan.is_final {
-                desk.oracle.see(&Sight::LastReading { key, offset });
+                context.oracle.observe(&Observation::LastReading { key, offset });
             }
-            if desk.oracle.is_rotten(key) {
+            if context.oracle.is_rotten(key) {
                 continue;
             }
             records.push(Record { key, offset: Offset(offset), value: Value(value) });
         }
-        place.position = fetched.next;
+        state.position = fetched.next;
     }
 }
 
@@ -431,7 +447,7 @@ fn offset_request(
     }
 }
 
-impl Place {
+impl FetchState {
     fn is_at_end(&self) -> bool {
         self.high_watermark >= 0 && self.position >= self.high_watermark.max(self.floor)
     }
@@ -447,22 +463,22 @@ impl Workload for Reader {
         if self.plan.is_final { Role::ReadsAll } else { Role::Follows }
     }
 
-    fn ready(&mut self, desk: &mut Desk<'_>) {
-        self.look(desk);
-        self.fetch(desk);
+    fn ready(&mut self, context: &mut WorkloadContext<'_>) {
+        self.discover_partitions(context);
+        self.fetch(context);
     }
 
-    fn answered(&mut self, token: u64, answer: Answer, desk: &mut Desk<'_>) {
+    fn answered(&mut self, token: u64, response: RawResponse, context: &mut WorkloadContext<'_>) {
         match token {
-            TOKEN_FETCH => self.fetched(answer, desk),
-            TOKEN_END => return self.end_came(answer, desk),
-            _ => self.was_reset(answer, desk),
+            TOKEN_FETCH => self.handle_fetch(response, context),
+            TOKEN_END => return self.handle_end_offset(response, context),
+            _ => self.handle_reset(response, context),
         }
-        let pause_ms = desk.random.between(0, self.plan.pause_ms + 1);
-        desk.wake_after_ms(pause_ms);
+        let pause_ms = context.random.between(0, self.plan.pause_ms + 1);
+        context.wake_after_ms(pause_ms);
     }
 
-    fn failed(&mut self, token: u64, desk: &mut Desk<'_>) {
+    fn failed(&mut self, token: u64, context: &mut WorkloadContext<'_>) {
         if token == TOKEN_END {
             return;
         }
@@ -470,19 +486,23 @@ impl Workload for Reader {
             self.resetting = None;
         } else if let Some((operation, _)) = self.fetching.take() {
             // The poll definitely failed: it read nothing, and the positions are unchanged.
-            desk.oracle.complete(operation, Outcome::fail());
+            context.oracle.complete(operation, Outcome::fail());
         }
-        desk.wake_after_ms(RETRY_MS);
+        context.wake_after_ms(RETRY_MS);
     }
 
-    fn wake(&mut self, desk: &mut Desk<'_>) {
-        if desk.now() / 1_000 >= self.next_look_ms {
-            self.look(desk);
-            self.next_look_ms = desk.now() / 1_000 + LOOK_EVERY_MS;
+    fn wake(&mut self, context: &mut WorkloadContext<'_>) {
+        if context.now() / 1_000 >= self.next_discovery_ms {
+            self.discover_partitions(context);
+            self.next_discovery_ms = context.now() / 1_000 + DISCOVERY_INTERVAL_MS;
         }
-        self.fetch(desk);
+        self.fetch(context);
         if !self.is_done() {
-            desk.wake_after_ms(if self.fetching.is_some() { LOOK_EVERY_MS } else { RETRY_MS });
+            context.wake_after_ms(if self.fetching.is_some() {
+                DISCOVERY_INTERVAL_MS
+            } else {
+                RETRY_MS
+            });
         }
     }
 
@@ -492,11 +512,11 @@ impl Workload for Reader {
         if !self.plan.is_final || self.seen.is_empty() {
             return Some("it goes on".to_owned());
         }
-        let behind = |(key, place): (&Key, &Place)| {
-            let waits = !place.over && !place.is_at_end();
-            waits.then(|| format!("{key} at {} of {}", place.position, place.high_watermark))
+        let behind = |(key, state): (&Key, &FetchState)| {
+            let waits = !state.is_abandoned && !state.is_at_end();
+            waits.then(|| format!("{key} at {} of {}", state.position, state.high_watermark))
         };
-        let behind: Vec<String> = self.places.iter().filter_map(behind).collect();
+        let behind: Vec<String> = self.partitions.iter().filter_map(behind).collect();
         (!behind.is_empty()).then(|| behind.join(", "))
     }
 }

@@ -1,12 +1,12 @@
 //! A writer that sets and deletes keys in compacted topics of a cluster. Compaction removes old values and tombstones
 //! within seconds, so a replica that is away can miss them. No client reads the topics: their replicas are compared.
 
-use super::administrator::{TIMEOUT_MS, ask, creation, expect};
-use super::desk::{Desk, Role, Workload};
+use super::administrator::{TIMEOUT_MS, check_error_code, create_topics_request, send_request};
 use super::producer::is_retriable;
+use super::workload::{Role, Workload, WorkloadContext};
 use crate::faults::Hazard;
 use crate::machine::Clock;
-use headwater_client::core::Answer;
+use headwater_client::core::RawResponse;
 use headwater_protocol::messages::create_topics::CreateTopicsResponse;
 use headwater_protocol::messages::produce::{
     PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
@@ -27,11 +27,11 @@ const LIVE_KEYS: u64 = 20;
 
 /// The writer.
 #[derive(Debug)]
-pub struct Tables {
+pub struct TableWriter {
     hazard: Hazard,
     every_ms: u64,
     first_key: u64,
-    under_way: Option<Task>,
+    in_flight: Option<Task>,
     winding_down: bool,
 }
 
@@ -41,49 +41,50 @@ enum Task {
     Write,
 }
 
-impl Tables {
+impl TableWriter {
     /// A writer whose topics do not exist yet. Its pauses are multiplied by `slowdown`.
     pub fn new(hazard: Hazard, slowdown: u64) -> Self {
         Self {
             hazard,
             every_ms: EVERY_MS * slowdown,
             first_key: 0,
-            under_way: None,
+            in_flight: None,
             winding_down: false,
         }
     }
 
-    fn begin(&mut self, desk: &mut Desk<'_>) -> Option<Task> {
-        let name = *desk.random.pick(&TABLES)?;
-        match desk.oracle.image()?.topic_id(name) {
-            Some(topic) => self.write(topic, desk),
-            None => self.create(name, desk),
+    fn send_next(&mut self, context: &mut WorkloadContext<'_>) -> Option<Task> {
+        let name = *context.random.pick(&TABLES)?;
+        match context.oracle.image()?.topic_id(name) {
+            Some(topic) => self.write(topic, context),
+            None => self.create(name, context),
         }
     }
 
-    fn create(&self, name: &str, desk: &mut Desk<'_>) -> Option<Task> {
+    fn create(&self, name: &str, context: &mut WorkloadContext<'_>) -> Option<Task> {
         let is_unclean = name == UNCLEAN_TABLE;
         let configs = vec![
             ("cleanup.policy", "compact".to_owned()),
             ("internal.segment.bytes", "1024".to_owned()),
             ("min.cleanable.dirty.ratio", "0.01".to_owned()),
-            ("delete.retention.ms", desk.random.below(2_000).to_string()),
+            ("delete.retention.ms", context.random.below(2_000).to_string()),
             ("min.insync.replicas", self.hazard.copies_min().to_string()),
             ("unclean.leader.election.enable", is_unclean.to_string()),
         ];
         // With two replicas it happens more often that none is in sync.
-        let replicas = if is_unclean { 2 } else { desk.oracle.machines().min(3) };
-        ask(&creation(name, 1, replicas, configs), desk).then_some(Task::Create)
+        let replicas = if is_unclean { 2 } else { context.oracle.machines().min(3) };
+        send_request(&create_topics_request(name, 1, replicas, configs), context)
+            .then_some(Task::Create)
     }
 
-    fn write(&mut self, topic_id: TopicId, desk: &mut Desk<'_>) -> Option<Task> {
-        desk.turn_to(desk.oracle.leader(topic_id, 0)?);
-        let timestamp = Clock::default().now(desk.now()).wall_ms;
+    fn write(&mut self, topic_id: TopicId, context: &mut WorkloadContext<'_>) -> Option<Task> {
+        context.route_to(context.oracle.leader(topic_id, 0)?);
+        let timestamp = Clock::default().now(context.now()).wall_ms;
         let mut batch = BatchBuilder::new(BatchOptions::default());
         for _ in 0..BATCH_RECORDS {
-            let key = (self.first_key + desk.random.below(LIVE_KEYS)).to_be_bytes();
-            let value = desk.random.bytes().repeat(5);
-            let value = desk.random.per_mille(600).then_some(value.as_slice());
+            let key = (self.first_key + context.random.below(LIVE_KEYS)).to_be_bytes();
+            let value = context.random.bytes().repeat(5);
+            let value = context.random.per_mille(600).then_some(value.as_slice());
             batch.push(NewRecord { timestamp, key: Some(&key), value, headers: &[] }).ok()?;
         }
         let records = Some(Records::in_memory(batch.finish().ok()?.into_bytes()));
@@ -91,13 +92,13 @@ impl Tables {
         let topic_data = vec![TopicProduceData { topic_id, partition_data, ..Default::default() }];
         let request =
             ProduceRequest { acks: 1, timeout_ms: TIMEOUT_MS, topic_data, ..Default::default() };
-        let is_sent = ask(&request, desk);
+        let is_sent = send_request(&request, context);
         self.first_key += u64::from(is_sent);
         is_sent.then_some(Task::Write)
     }
 }
 
-impl Workload for Tables {
+impl Workload for TableWriter {
     fn name(&self) -> String {
         "writer of tables".to_owned()
     }
@@ -106,24 +107,25 @@ impl Workload for Tables {
         Role::Changes
     }
 
-    fn ready(&mut self, _: &mut Desk<'_>) {}
+    fn ready(&mut self, _: &mut WorkloadContext<'_>) {}
 
-    fn answered(&mut self, _: u64, answer: Answer, desk: &mut Desk<'_>) {
-        desk.oracle.count_operation();
-        match self.under_way.take() {
+    fn answered(&mut self, _: u64, answer: RawResponse, context: &mut WorkloadContext<'_>) {
+        context.oracle.count_operation();
+        match self.in_flight.take() {
             Some(Task::Create) => {
-                let Some(response) = desk.read::<CreateTopicsResponse>(answer) else { return };
+                let Some(response) = context.read::<CreateTopicsResponse>(answer) else { return };
                 let code =
                     response.topics.first().and_then(|one| ErrorCode::from_code(one.error_code));
-                expect(code, &[ErrorCode::TopicAlreadyExists], "CreateTopics", desk);
+                check_error_code(code, &[ErrorCode::TopicAlreadyExists], "CreateTopics", context);
             }
             Some(Task::Write) => {
-                let Some(response) = desk.read::<ProduceResponse>(answer) else { return };
+                let Some(response) = context.read::<ProduceResponse>(answer) else { return };
                 let first =
                     response.responses.first().and_then(|one| one.partition_responses.first());
                 let code = first.and_then(|one| ErrorCode::from_code(one.error_code));
                 if !code.is_some_and(|code| code == ErrorCode::None || is_retriable(code)) {
-                    desk.oracle
+                    context
+                        .oracle
                         .violated("a sound batch is not refused", format!("a table: {code:?}"));
                 }
             }
@@ -131,18 +133,18 @@ impl Workload for Tables {
         }
     }
 
-    fn failed(&mut self, _: u64, _: &mut Desk<'_>) {
-        self.under_way = None;
+    fn failed(&mut self, _: u64, _: &mut WorkloadContext<'_>) {
+        self.in_flight = None;
     }
 
-    fn wake(&mut self, desk: &mut Desk<'_>) {
+    fn wake(&mut self, context: &mut WorkloadContext<'_>) {
         if self.winding_down {
             return;
         }
-        if self.under_way.is_none() {
-            self.under_way = self.begin(desk);
+        if self.in_flight.is_none() {
+            self.in_flight = self.send_next(context);
         }
-        desk.wake_after_ms(self.every_ms);
+        context.wake_after_ms(self.every_ms);
     }
 
     fn wind_down(&mut self) {
@@ -150,6 +152,6 @@ impl Workload for Tables {
     }
 
     fn missing(&self) -> Option<String> {
-        (!self.winding_down || self.under_way.is_some()).then(|| "an answer".to_owned())
+        (!self.winding_down || self.in_flight.is_some()).then(|| "an answer".to_owned())
     }
 }

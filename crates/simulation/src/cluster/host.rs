@@ -10,7 +10,7 @@ use super::traffic::Traffic;
 use super::watchdog::Watchdog;
 use crate::Plan;
 use crate::agenda::{MS, Micros, SECOND};
-use crate::client::{Client, Role, Wish};
+use crate::client::{Client, NetworkAction, Role};
 use crate::network::{MachineId, PipeId};
 use crate::oracle::Oracle;
 use crate::random::Random;
@@ -39,7 +39,7 @@ pub(super) struct Limits {
 
 /// The state that all hosts of a run share.
 #[derive(Default)]
-pub(super) struct Board {
+pub(super) struct RunState {
     programs_left: usize,
     checks_left: usize,
     pub problems: Vec<Problem>,
@@ -48,7 +48,7 @@ pub(super) struct Board {
     pub journal: Journal,
 }
 
-impl Board {
+impl RunState {
     pub fn new(scenario: &Scenario) -> Self {
         let (programs_left, checks_left) =
             (scenario.count(Kind::Program), scenario.count(Kind::Check));
@@ -62,7 +62,7 @@ pub(super) struct Host {
     crash_every: Option<Micros>,
     /// The time at which a program or check that has not ended fails.
     deadline: Micros,
-    life: Life,
+    state: ProcessState,
     next_turn: Micros,
     has_cluster_begun: bool,
     are_faults_over: bool,
@@ -70,11 +70,11 @@ pub(super) struct Host {
     orphans: Vec<PipeId>,
     traffic: Traffic,
     random: Random,
-    board: Rc<RefCell<Board>>,
+    run_state: Rc<RefCell<RunState>>,
     watchdog: Watchdog,
 }
 
-enum Life {
+enum ProcessState {
     /// The process starts at this time, or later once programs of its kind may start.
     Down {
         until: Micros,
@@ -91,7 +91,7 @@ impl Host {
         (number, program): (usize, Program),
         plan: &Plan,
         limits: Limits,
-        board: &Rc<RefCell<Board>>,
+        run_state: &Rc<RefCell<RunState>>,
         watchdog: &Watchdog,
     ) -> Self {
         Self {
@@ -99,22 +99,27 @@ impl Host {
             machines: plan.machines.len(),
             crash_every: limits.crash_every,
             deadline: plan.heals_at + limits.after_faults,
-            life: Life::Down { until: 0 },
+            state: ProcessState::Down { until: 0 },
             next_turn: 0,
             has_cluster_begun: false,
             are_faults_over: false,
             orphans: Vec::new(),
             traffic: Traffic::default(),
             random: Random::named(plan.seed, &format!("host {number}")),
-            board: Rc::clone(board),
+            run_state: Rc::clone(run_state),
             watchdog: watchdog.clone(),
         }
     }
 
-    fn turn(&mut self, now: Micros) -> Vec<Wish> {
+    fn turn(&mut self, now: Micros) -> Vec<NetworkAction> {
         let (kind, has_failed, programs_left, checks_left) = {
-            let board = self.board.borrow();
-            (self.program.kind, !board.problems.is_empty(), board.programs_left, board.checks_left)
+            let run_state = self.run_state.borrow();
+            (
+                self.program.kind,
+                !run_state.problems.is_empty(),
+                run_state.programs_left,
+                run_state.checks_left,
+            )
         };
         let is_calm = self.has_cluster_begun && self.are_faults_over;
         let is_over = is_calm && programs_left == 0 && checks_left == 0;
@@ -123,44 +128,48 @@ impl Host {
             // A separate check reports a cluster that never starts.
             Kind::Program | Kind::Service => self.has_cluster_begun,
         };
-        match &mut self.life {
-            Life::Ended => Vec::new(),
-            _ if has_failed => self.enter(Life::Ended),
-            Life::Down { until: 0 } if is_over => {
+        match &mut self.state {
+            ProcessState::Ended => Vec::new(),
+            _ if has_failed => self.enter(ProcessState::Ended),
+            ProcessState::Down { until: 0 } if is_over => {
                 self.fail(now, "the run was over before it could start".to_owned())
             }
-            _ if is_over => self.enter(Life::Ended),
-            Life::Down { until } if may_start && *until <= now => self.start(now),
-            Life::Down { .. } => Vec::new(),
-            Life::Running { .. } if kind != Kind::Service && now >= self.deadline => {
+            _ if is_over => self.enter(ProcessState::Ended),
+            ProcessState::Down { until } if may_start && *until <= now => self.start(now),
+            ProcessState::Down { .. } => Vec::new(),
+            ProcessState::Running { .. } if kind != Kind::Service && now >= self.deadline => {
                 self.fail(now, "it has not ended within the time limit".to_owned())
             }
-            Life::Running { crashes_at: Some(at), .. } if *at <= now && !self.are_faults_over => {
+            ProcessState::Running { crashes_at: Some(at), .. }
+                if *at <= now && !self.are_faults_over =>
+            {
                 self.restart(now, "crashes")
             }
-            Life::Running { process, .. } if now < process.next_turn_min() => Vec::new(),
-            Life::Running { process, .. } => {
+            ProcessState::Running { process, .. } if now < process.next_turn_min() => Vec::new(),
+            ProcessState::Running { process, .. } => {
                 let exit = self.watchdog.watch(&self.program.name, now, || process.take_turn(now));
-                let mut wishes = process.system.take_wishes();
-                wishes.extend(exit.into_iter().flat_map(|exit| self.exited(now, exit)));
-                wishes
+                let mut actions = process.system.take_actions();
+                actions.extend(exit.into_iter().flat_map(|exit| self.exited(now, exit)));
+                actions
             }
         }
     }
 
-    fn start(&mut self, now: Micros) -> Vec<Wish> {
+    fn start(&mut self, now: Micros) -> Vec<NetworkAction> {
         let address = |id| format!("{}:9092", MachineId(id).host());
         let bootstrap = (0..self.machines).map(address).collect::<Vec<_>>().join(",");
         let system = System::new(Random::new(self.random.draw()), self.machines);
         let lifetime = self.crash_every.filter(|_| self.program.kind == Kind::Service);
         let crashes_at = lifetime.map(|mean| now + self.random.around(mean));
         match Process::new((self.program.start)(bootstrap), system, now) {
-            Ok(process) => self.enter(Life::Running { process: Box::new(process), crashes_at }),
+            Ok(process) => {
+                self.enter(ProcessState::Running { process: Box::new(process), crashes_at })
+            }
             Err(error) => self.fail(now, format!("tokio cannot start: {error}")),
         }
     }
 
-    fn exited(&mut self, now: Micros, exit: Exit) -> Vec<Wish> {
+    fn exited(&mut self, now: Micros, exit: Exit) -> Vec<NetworkAction> {
         match (exit, self.program.kind) {
             // Tokio advises to call `enable_io`, which the program cannot do.
             (Exit::Panicked(words), _) if words.contains("enable_io") => {
@@ -173,49 +182,51 @@ impl Host {
             }
             (Exit::Returned(Err(error)), _) => self.fail(now, error),
             (Exit::Returned(Ok(())), kind) => {
-                let mut board = self.board.borrow_mut();
-                board.programs_left -= usize::from(kind == Kind::Program);
-                board.checks_left -= usize::from(kind == Kind::Check);
-                board.journal.note_end(now, &self.program.name, "ends well");
-                drop(board);
-                self.enter(Life::Ended)
+                let mut run_state = self.run_state.borrow_mut();
+                run_state.programs_left -= usize::from(kind == Kind::Program);
+                run_state.checks_left -= usize::from(kind == Kind::Check);
+                run_state.journal.record_end(now, &self.program.name, "ends well");
+                drop(run_state);
+                self.enter(ProcessState::Ended)
             }
         }
     }
 
-    fn restart(&mut self, now: Micros, why: &str) -> Vec<Wish> {
-        let mut board = self.board.borrow_mut();
-        board.crashes.push((Duration::from_micros(now), format!("`{}` {why}", self.program.name)));
-        drop(board);
+    fn restart(&mut self, now: Micros, why: &str) -> Vec<NetworkAction> {
+        let mut run_state = self.run_state.borrow_mut();
+        run_state
+            .crashes
+            .push((Duration::from_micros(now), format!("`{}` {why}", self.program.name)));
+        drop(run_state);
         let until = now + self.random.below(DOWN_MAX);
-        self.enter(Life::Down { until })
+        self.enter(ProcessState::Down { until })
     }
 
-    fn fail(&mut self, now: Micros, message: String) -> Vec<Wish> {
+    fn fail(&mut self, now: Micros, message: String) -> Vec<NetworkAction> {
         let (program, at) = (self.program.name.clone(), Duration::from_micros(now));
-        let mut board = self.board.borrow_mut();
-        board.journal.note_end(now, &program, &format!("fails: {message}"));
-        board.problems.push(Problem::Failed { program, at, message });
-        drop(board);
-        self.enter(Life::Ended)
+        let mut run_state = self.run_state.borrow_mut();
+        run_state.journal.record_end(now, &program, &format!("fails: {message}"));
+        run_state.problems.push(Problem::Failed { program, at, message });
+        drop(run_state);
+        self.enter(ProcessState::Ended)
     }
 
-    /// Switches to the state `life`. Ends a running process, and returns the network actions that close its
+    /// Switches to the state `state`. Ends a running process, and returns the network actions that close its
     /// connections.
-    fn enter(&mut self, life: Life) -> Vec<Wish> {
-        match std::mem::replace(&mut self.life, life) {
-            Life::Running { process, .. } => {
-                let wishes = process.system.close_all();
+    fn enter(&mut self, life: ProcessState) -> Vec<NetworkAction> {
+        match std::mem::replace(&mut self.state, life) {
+            ProcessState::Running { process, .. } => {
+                let actions = process.system.close_all();
                 self.watchdog.watch(&self.program.name, self.next_turn, || drop(process));
-                wishes
+                actions
             }
-            Life::Down { .. } | Life::Ended => Vec::new(),
+            ProcessState::Down { .. } | ProcessState::Ended => Vec::new(),
         }
     }
 
     /// Delivers a network event to the process. Its tasks see it in the next turn, within a millisecond.
-    fn deliver(&mut self, now: Micros, news: impl FnOnce(&System)) -> Vec<Wish> {
-        if let Life::Running { process, .. } = &self.life {
+    fn deliver(&mut self, now: Micros, news: impl FnOnce(&System)) -> Vec<NetworkAction> {
+        if let ProcessState::Running { process, .. } = &self.state {
             news(&process.system);
             self.next_turn = self.next_turn.min(now.max(process.next_turn_min()));
         }
@@ -233,7 +244,7 @@ impl Client for Host {
     }
 
     fn missing(&self) -> Option<String> {
-        (!matches!(self.life, Life::Ended)).then(|| "its end".to_owned())
+        (!matches!(self.state, ProcessState::Ended)).then(|| "its end".to_owned())
     }
 
     fn wind_down(&mut self) {
@@ -241,29 +252,31 @@ impl Client for Host {
     }
 
     fn wakes_at(&self) -> Option<Micros> {
-        (!matches!(self.life, Life::Ended) || !self.orphans.is_empty()).then_some(self.next_turn)
+        (!matches!(self.state, ProcessState::Ended) || !self.orphans.is_empty())
+            .then_some(self.next_turn)
     }
 
-    fn wake(&mut self, now: Micros, oracle: &mut Oracle) -> Vec<Wish> {
+    fn wake(&mut self, now: Micros, oracle: &mut Oracle) -> Vec<NetworkAction> {
         self.has_cluster_begun = self.has_cluster_begun
             || oracle.image().map_or(self.machines == 1 && now >= SINGLE_START, |image| {
                 (0..self.machines).all(|id| image.is_active(MachineId(id).broker()))
             });
-        let mut wishes: Vec<_> = self.orphans.drain(..).map(Wish::Close).collect();
-        wishes.extend(self.turn(now));
+        let mut actions: Vec<_> = self.orphans.drain(..).map(NetworkAction::Close).collect();
+        actions.extend(self.turn(now));
         self.next_turn = now + TICK;
-        self.traffic.note_wishes(&wishes, oracle);
-        self.board.borrow_mut().journal.note_wishes(now, &self.program.name, &wishes);
-        wishes
+        self.traffic.record_actions(&actions, oracle);
+        self.run_state.borrow_mut().journal.record_actions(now, &self.program.name, &actions);
+        actions
     }
 
     fn connecting(&mut self, pipe: PipeId, _: Micros) {
-        if !matches!(&self.life, Life::Running { process, .. } if process.system.connecting(pipe)) {
+        if !matches!(&self.state, ProcessState::Running { process, .. } if process.system.connecting(pipe))
+        {
             self.orphans.push(pipe);
         }
     }
 
-    fn connected(&mut self, pipe: PipeId, now: Micros, _: &mut Oracle) -> Vec<Wish> {
+    fn connected(&mut self, pipe: PipeId, now: Micros, _: &mut Oracle) -> Vec<NetworkAction> {
         self.deliver(now, |system| system.connected(pipe))
     }
 
@@ -273,12 +286,12 @@ impl Client for Host {
         bytes: &[u8],
         now: Micros,
         oracle: &mut Oracle,
-    ) -> Vec<Wish> {
+    ) -> Vec<NetworkAction> {
         self.traffic.receive(pipe, bytes, oracle);
         self.deliver(now, |system| system.receive(pipe, bytes))
     }
 
-    fn closed(&mut self, pipe: PipeId, now: Micros, _: &mut Oracle) -> Vec<Wish> {
+    fn closed(&mut self, pipe: PipeId, now: Micros, _: &mut Oracle) -> Vec<NetworkAction> {
         self.deliver(now, |system| system.closed(pipe))
     }
 }

@@ -5,7 +5,7 @@
 
 use super::report::Problem;
 use crate::agenda::Micros;
-use crate::client::Wish;
+use crate::client::NetworkAction;
 use crate::trace::Trace;
 use std::time::Duration;
 
@@ -16,16 +16,18 @@ pub(super) struct Journal(Vec<Entry>);
 struct Entry {
     at: Micros,
     program: String,
-    act: String,
+    action: String,
 }
 
 impl Journal {
-    pub fn note_wishes(&mut self, at: Micros, program: &str, wishes: &[Wish]) {
-        for wish in wishes {
-            let act = match wish {
-                Wish::Connect(machine) => format!("connects to broker {}", machine.broker()),
-                Wish::Close(pipe) => format!("closes connection {}", pipe.0),
-                Wish::Send(pipe, bytes) => {
+    pub fn record_actions(&mut self, at: Micros, program: &str, actions: &[NetworkAction]) {
+        for action in actions {
+            let act = match action {
+                NetworkAction::Connect(machine) => {
+                    format!("connects to broker {}", machine.broker())
+                }
+                NetworkAction::Close(pipe) => format!("closes connection {}", pipe.0),
+                NetworkAction::Send(pipe, bytes) => {
                     let mut trace = Trace::default();
                     trace.bytes(bytes);
                     let (count, hash) = (bytes.len(), trace.hash());
@@ -35,19 +37,19 @@ impl Journal {
                     )
                 }
             };
-            self.0.push(Entry { at, program: program.to_owned(), act });
+            self.0.push(Entry { at, program: program.to_owned(), action: act });
         }
     }
 
-    pub fn note_end(&mut self, at: Micros, program: &str, how: &str) {
-        self.0.push(Entry { at, program: program.to_owned(), act: how.to_owned() });
+    pub fn record_end(&mut self, at: Micros, program: &str, how: &str) {
+        self.0.push(Entry { at, program: program.to_owned(), action: how.to_owned() });
     }
 
     /// The first action in which another run differs. `has_same_hash` says whether the simulation saw the same events.
     pub fn difference(&self, other: &Self, has_same_hash: bool) -> Option<Problem> {
         let same = self.0.iter().zip(&other.0).take_while(|(one, other)| one == other).count();
         let [first, second] = [self, other].map(|journal| match journal.0.get(same) {
-            Some(Entry { at, program, act }) => {
+            Some(Entry { at, program, action: act }) => {
                 format!("at {:.3?} `{program}` {act}", Duration::from_micros(*at))
             }
             None => "no program sends anything more".to_owned(),

@@ -19,7 +19,7 @@ use crate::agenda::Micros;
 use crate::faults::{Fault, FaultKind};
 use crate::simulation::PROGRAM_RECORDS;
 use crate::{Outcome, Plan, Simulation, Trace};
-use host::{Board, Host, Limits};
+use host::{Host, Limits, RunState};
 use journal::Journal;
 use std::cell::RefCell;
 use std::ops::{Range, RangeInclusive};
@@ -198,7 +198,7 @@ impl Cluster {
         let mut report = Report::of_problem(seeds.start, no_seed);
         for seed in seeds.clone() {
             report = self
-                .judge(seed, seed == seeds.start, &setup)
+                .check_seed(seed, seed == seeds.start, &setup)
                 .unwrap_or_else(|problem| Report::of_problem(seed, problem));
             let hash = report.outcome.as_ref().map(|outcome| outcome.hash);
             report.has_other_sources = expected.is_some() && expected != hash;
@@ -209,7 +209,7 @@ impl Cluster {
         report
     }
 
-    fn judge(&self, seed: u64, is_first: bool, setup: &Arc<Setup>) -> Result<Report, Problem> {
+    fn check_seed(&self, seed: u64, is_first: bool, setup: &Arc<Setup>) -> Result<Report, Problem> {
         let Run { outcome, mut problems, crashes, journal, records } =
             self.run_once(seed, setup)?;
         problems.extend(outcome.violations.iter().cloned().map(Problem::Cluster));
@@ -238,8 +238,8 @@ impl Cluster {
             watchdog.begin_turn(Actor::Setup, 0);
             setup(&mut scenario);
             watchdog.begin_turn(Actor::Cluster, 0);
-            let board = Rc::new(RefCell::new(Board::new(&scenario)));
-            let host = |program| Host::new(program, &plan, limits, &board, &watchdog);
+            let run_state = Rc::new(RefCell::new(RunState::new(&scenario)));
+            let host = |program| Host::new(program, &plan, limits, &run_state, &watchdog);
             let hosts: Vec<_> =
                 scenario.into_programs().into_iter().enumerate().map(host).collect();
             let deadline = plan.heals_at + limits.after_faults;
@@ -250,7 +250,7 @@ impl Cluster {
             let (outcome, _, counts) =
                 simulation.run_watched(&|at| watchdog.begin_turn(Actor::Cluster, at));
             let records = counts.get(PROGRAM_RECORDS).copied().unwrap_or(0);
-            let Board { problems, crashes, journal, .. } = board.take();
+            let RunState { problems, crashes, journal, .. } = run_state.take();
             Run { outcome, problems, crashes, journal, records }
         })
     }

@@ -1,9 +1,9 @@
 //! One process of a user's program: a tokio runtime whose clock is paused between its turns.
 
-use super::scenario::{ProgramResult, Started};
+use super::scenario::{ProgramFuture, ProgramResult};
 use super::sockets::System;
 use crate::agenda::{MS, Micros};
-use crate::simulation::panic_words;
+use crate::simulation::panic_message;
 use headwater_client::environment;
 use std::io;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ pub(super) enum Exit {
 
 impl Process {
     /// A process that does nothing before its first turn.
-    pub fn new(program: Started, system: System, now: Micros) -> io::Result<Self> {
+    pub fn new(program: ProgramFuture, system: System, now: Micros) -> io::Result<Self> {
         // Without tokio's I/O driver a program cannot reach the real network by mistake.
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build()?;
         let local = LocalSet::new();
@@ -57,7 +57,7 @@ impl Process {
         self.main.is_finished().then(|| match local.block_on(runtime, &mut self.main) {
             Ok(result) => Exit::Returned(result.map_err(|error| error.to_string())),
             Err(error) => Exit::Panicked(match error.try_into_panic() {
-                Ok(panic) => panic_words(&*panic).to_owned(),
+                Ok(panic) => panic_message(&*panic).to_owned(),
                 Err(error) => error.to_string(),
             }),
         })

@@ -8,7 +8,7 @@ use std::rc::Rc;
 pub type ProgramResult = Result<(), Box<dyn Error>>;
 
 /// A program that has been given the bootstrap servers.
-pub(super) type Started = Pin<Box<dyn Future<Output = ProgramResult>>>;
+pub(super) type ProgramFuture = Pin<Box<dyn Future<Output = ProgramResult>>>;
 
 /// The programs of one run.
 ///
@@ -25,7 +25,7 @@ pub struct Scenario {
 pub(super) struct Program {
     pub name: String,
     pub kind: Kind,
-    pub start: Box<dyn Fn(String) -> Started>,
+    pub start: Box<dyn Fn(String) -> ProgramFuture>,
 }
 
 /// See the methods of [`Scenario`].
@@ -75,7 +75,7 @@ impl Scenario {
         body: impl AsyncFn(String) -> ProgramResult + 'static,
     ) {
         let body = Rc::new(body);
-        let start = move |bootstrap| -> Started {
+        let start = move |bootstrap| -> ProgramFuture {
             let body = Rc::clone(&body);
             Box::pin(async move { body(bootstrap).await })
         };

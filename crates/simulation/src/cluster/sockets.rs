@@ -4,7 +4,7 @@
 //! and collects the tasks' network actions.
 
 use crate::agenda::Micros;
-use crate::client::Wish;
+use crate::client::NetworkAction;
 use crate::machine::Clock;
 use crate::network::{MachineId, PipeId};
 use crate::random::Random;
@@ -31,10 +31,10 @@ struct State {
     seeds: Random,
     machines: usize,
     /// Connections that have no pipe yet, in request order.
-    asked: VecDeque<oneshot::Sender<Socket>>,
+    requested: VecDeque<oneshot::Sender<Socket>>,
     opening: BTreeMap<PipeId, oneshot::Sender<Socket>>,
     open: BTreeMap<PipeId, Inbox>,
-    wishes: Vec<Wish>,
+    actions: Vec<NetworkAction>,
 }
 
 /// The bytes that have arrived and were not read yet.
@@ -51,10 +51,10 @@ impl System {
             now: 0,
             seeds,
             machines,
-            asked: VecDeque::new(),
+            requested: VecDeque::new(),
             opening: BTreeMap::new(),
             open: BTreeMap::new(),
-            wishes: Vec::new(),
+            actions: Vec::new(),
         })))
     }
 
@@ -65,7 +65,7 @@ impl System {
     /// Assigns `pipe` to the oldest requested connection. Returns false if this process has requested none.
     pub fn connecting(&self, pipe: PipeId) -> bool {
         let mut state = self.0.lock();
-        let caller = state.asked.pop_front();
+        let caller = state.requested.pop_front();
         caller.map(|caller| state.opening.insert(pipe, caller)).is_some()
     }
 
@@ -87,7 +87,7 @@ impl System {
         self.wake_reader(pipe, |inbox| inbox.has_ended = true);
         let mut state = self.0.lock();
         if state.opening.remove(&pipe).is_some() {
-            state.wishes.push(Wish::Close(pipe));
+            state.actions.push(NetworkAction::Close(pipe));
         }
     }
 
@@ -100,19 +100,19 @@ impl System {
     }
 
     /// Takes the network actions since the last call. Connection attempts whose caller has given up are closed.
-    pub fn take_wishes(&self) -> Vec<Wish> {
-        let State { opening, wishes, .. } = &mut *self.0.lock();
+    pub fn take_actions(&self) -> Vec<NetworkAction> {
+        let State { opening, actions, .. } = &mut *self.0.lock();
         opening.retain(|pipe, caller| {
-            wishes.extend(caller.is_closed().then_some(Wish::Close(*pipe)));
+            actions.extend(caller.is_closed().then_some(NetworkAction::Close(*pipe)));
             !caller.is_closed()
         });
-        std::mem::take(wishes)
+        std::mem::take(actions)
     }
 
     /// The network actions that close all connections, as the kernel does when a process ends.
-    pub fn close_all(&self) -> Vec<Wish> {
+    pub fn close_all(&self) -> Vec<NetworkAction> {
         let state = self.0.lock();
-        state.opening.keys().chain(state.open.keys()).copied().map(Wish::Close).collect()
+        state.opening.keys().chain(state.open.keys()).copied().map(NetworkAction::Close).collect()
     }
 }
 
@@ -135,8 +135,8 @@ impl Transport for System {
             {
                 let mut state = self.0.lock();
                 let machine = MachineId::of_host(&address.host).filter(|id| id.0 < state.machines);
-                state.asked.push_back(caller);
-                state.wishes.push(Wish::Connect(machine.unwrap_or(MachineId(0))));
+                state.requested.push_back(caller);
+                state.actions.push(NetworkAction::Connect(machine.unwrap_or(MachineId(0))));
             }
             let socket = tokio::time::timeout(timeout, socket).await?;
             let socket = socket.map_err(|_| io::ErrorKind::ConnectionRefused)?;
@@ -181,7 +181,7 @@ impl AsyncWrite for Socket {
         if state.open.get(&self.pipe).is_none_or(|inbox| inbox.has_ended) {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
-        state.wishes.push(Wish::Send(self.pipe, Bytes::copy_from_slice(bytes)));
+        state.actions.push(NetworkAction::Send(self.pipe, Bytes::copy_from_slice(bytes)));
         Poll::Ready(Ok(bytes.len()))
     }
 
@@ -198,7 +198,7 @@ impl Drop for Socket {
     fn drop(&mut self) {
         let mut state = self.system.0.lock();
         let inbox = state.open.remove(&self.pipe);
-        state.wishes.push(Wish::Close(self.pipe));
+        state.actions.push(NetworkAction::Close(self.pipe));
         // The inbox may hold the last reference to a task, whose sockets take the lock when they are dropped.
         drop(state);
         drop(inbox);

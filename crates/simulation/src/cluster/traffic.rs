@@ -3,7 +3,7 @@
 //! The program needs no hook for that. If bytes cannot be decoded, they are skipped, because the broker or the program's
 //! client reports them.
 
-use crate::client::Wish;
+use crate::client::NetworkAction;
 use crate::machine::{RECORDS_BYTES_MAX, content_of, take_frame};
 use crate::network::PipeId;
 use crate::oracle::Oracle;
@@ -33,25 +33,25 @@ struct Connection {
     sent: BytesMut,
     received: BytesMut,
     /// The in-flight requests and their versions, by correlation id.
-    in_flight: BTreeMap<i32, (Asked, i16)>,
+    in_flight: BTreeMap<i32, (TrackedRequest, i16)>,
 }
 
-enum Asked {
+enum TrackedRequest {
     Produce(ProduceRequest),
     Fetch,
 }
 
 impl Traffic {
-    pub fn note_wishes(&mut self, wishes: &[Wish], oracle: &mut Oracle) {
-        for wish in wishes {
-            match wish {
-                Wish::Connect(_) => {}
-                Wish::Close(pipe) => drop(self.connections.remove(pipe)),
-                Wish::Send(pipe, bytes) => {
+    pub fn record_actions(&mut self, actions: &[NetworkAction], oracle: &mut Oracle) {
+        for action in actions {
+            match action {
+                NetworkAction::Connect(_) => {}
+                NetworkAction::Close(pipe) => drop(self.connections.remove(pipe)),
+                NetworkAction::Send(pipe, bytes) => {
                     let connection = self.connections.entry(*pipe).or_default();
                     connection.sent.extend_from_slice(bytes);
                     while let Some(frame) = next_frame(&mut connection.sent) {
-                        connection.in_flight.extend(note_request(frame, oracle));
+                        connection.in_flight.extend(track_request(frame, oracle));
                     }
                 }
             }
@@ -66,14 +66,14 @@ impl Traffic {
             let id = frame.first_chunk().copied().map(i32::from_be_bytes);
             let reader = &mut Reader::new(frame);
             match id.and_then(|id| connection.in_flight.remove(&id)) {
-                Some((Asked::Produce(request), version)) => {
+                Some((TrackedRequest::Produce(request), version)) => {
                     if let Ok((_, response)) = decode_response::<ProduceRequest>(reader, version) {
-                        show_acknowledged(request, &response, oracle);
+                        observe_produce(request, &response, oracle);
                     }
                 }
-                Some((Asked::Fetch, version)) => {
+                Some((TrackedRequest::Fetch, version)) => {
                     if let Ok((_, response)) = decode_response::<FetchRequest>(reader, version) {
-                        show_served(response, oracle);
+                        observe_fetch(response, oracle);
                     }
                 }
                 None => {}
@@ -87,15 +87,15 @@ fn next_frame(bytes: &mut BytesMut) -> Option<Bytes> {
 }
 
 /// Returns the request with its correlation id, if its response will acknowledge or return records.
-fn note_request(frame: Bytes, oracle: &mut Oracle) -> Option<(i32, (Asked, i16))> {
+fn track_request(frame: Bytes, oracle: &mut Oracle) -> Option<(i32, (TrackedRequest, i16))> {
     let reader = &mut Reader::new(frame);
     let header = RequestHeader::decode(reader).ok()?;
     let asked = match ApiKey::from_code(header.api_key)? {
         ApiKey::Produce => {
             let request = ProduceRequest::decode(reader, header.api_version).ok();
-            Asked::Produce(request.filter(|request| request.acks == ACKS_ALL)?)
+            TrackedRequest::Produce(request.filter(|request| request.acks == ACKS_ALL)?)
         }
-        ApiKey::Fetch => Asked::Fetch,
+        ApiKey::Fetch => TrackedRequest::Fetch,
         ApiKey::ElectLeaders => {
             let request = ElectLeadersRequest::decode(reader, header.api_version).ok()?;
             if request.election_type == ElectionType::Unclean as i8 {
@@ -108,7 +108,7 @@ fn note_request(frame: Bytes, oracle: &mut Oracle) -> Option<(i32, (Asked, i16))
     Some((header.correlation_id, (asked, header.api_version)))
 }
 
-fn show_acknowledged(request: ProduceRequest, response: &ProduceResponse, oracle: &mut Oracle) {
+fn observe_produce(request: ProduceRequest, response: &ProduceResponse, oracle: &mut Oracle) {
     for topic in request.topic_data {
         let answers = response.responses.iter().filter(|one| one.topic_id == topic.topic_id);
         let answers = answers.flat_map(|one| &one.partition_responses);
@@ -125,7 +125,7 @@ fn show_acknowledged(request: ProduceRequest, response: &ProduceResponse, oracle
     }
 }
 
-fn show_served(response: FetchResponse, oracle: &mut Oracle) {
+fn observe_fetch(response: FetchResponse, oracle: &mut Oracle) {
     for topic in response.responses {
         for served in topic.partitions {
             if let Some(partition) = partition_of(topic.topic_id, served.partition_index) {

@@ -6,7 +6,7 @@
 use super::report::Problem;
 use crate::agenda::Micros;
 use crate::oracle::Violation;
-use crate::simulation::{TIME_PASSES, panic_words};
+use crate::simulation::{TIME_PASSES, panic_message};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, channel};
@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 const STACK_BYTES: usize = 16 << 20;
 
 /// How often the caller's thread checks the run.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The real time that one event of the simulator may take, in an unoptimised build on a busy machine.
 const EVENT_TIME_MAX: Duration = Duration::from_secs(600);
@@ -55,12 +55,12 @@ impl Watchdog {
             .spawn(move || drop(sender.send(work(watched))))
             .map_err(|error| Problem::Setup(format!("no thread can be started: {error}")))?;
         loop {
-            match result.recv_timeout(LOOK_EVERY) {
+            match result.recv_timeout(CHECK_INTERVAL) {
                 Ok(result) => return Ok(result),
                 Err(RecvTimeoutError::Timeout) => watchdog.check(patience, Instant::now())?,
                 Err(RecvTimeoutError::Disconnected) => {
                     let panic = thread.join().err();
-                    let words = panic.as_deref().map(panic_words);
+                    let words = panic.as_deref().map(panic_message);
                     return Err(Problem::Setup(format!("it panicked: {}", words.unwrap_or(""))));
                 }
             }

@@ -1,5 +1,6 @@
-//! Converts the node's connection keys to the released form in `Line` and `Todo`.
+//! Converts the node's connection keys to the released form in `Line` and `ScheduledTask`.
 
+mod names;
 use headwater_node::PeerConnection;
 use headwater_node::internal::ConnectionKey;
 use headwater_types::BrokerId;

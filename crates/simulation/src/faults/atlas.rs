@@ -29,7 +29,8 @@ pub struct Damage {
 
 /// The damage done to a disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Rotten {
+#[doc(alias = "Rotten")]
+pub struct Corruption {
     /// The damaged files, each with the position of its flipped bit. A removed file has position 0.
     pub files: Vec<(PathBuf, u64)>,
     /// Partitions whose copy on this disk has lost records.
@@ -37,14 +38,14 @@ pub struct Rotten {
 }
 
 /// The extensions of files that can be rebuilt from the log.
-const REBUILT: [&str; 5] = [".index", ".timeindex", ".txnindex", ".txncrc", ".snapshot"];
+const REBUILDABLE: [&str; 5] = [".index", ".timeindex", ".txnindex", ".txncrc", ".snapshot"];
 /// Checkpoints that are only an optimisation. The recovery point is not among them, because one that is too high
 /// indicates missing records.
-const SPARED_TIME: [&str; 1] = ["replication-offset-checkpoint"];
+const OPTIONAL_CHECKPOINTS: [&str; 1] = ["replication-offset-checkpoint"];
 
 /// Flips bits, but only in rebuildable files and in topics whose readers expect losses.
-pub fn spared(disk: &MemoryDisk, bits: u64, random: &mut Random) -> Rotten {
-    change_bits(disk, bits, may_rot, random)
+pub fn spared(disk: &MemoryDisk, bits: u64, random: &mut Random) -> Corruption {
+    flip_bits(disk, bits, may_rot, random)
 }
 
 /// A kind of data that decays. The kind is chosen first, because a bit chosen from all files would rarely hit the small
@@ -82,7 +83,7 @@ const TARGETS: [Target; 10] = [
 
 /// Flips bits in a log directory's own files, or in those of topics without unclean elections. It may remove segments
 /// instead.
-pub fn decay(disk: &MemoryDisk, bits: u64, random: &mut Random) -> Rotten {
+pub fn decay(disk: &MemoryDisk, bits: u64, random: &mut Random) -> Corruption {
     let has_copy = |path: &Path| {
         partition_of(path).is_some_and(|of| {
             of.topic != METADATA_TOPIC && !Oracle::allows_unclean_elections(&of.topic)
@@ -103,7 +104,7 @@ pub fn decay(disk: &MemoryDisk, bits: u64, random: &mut Random) -> Rotten {
         }
     };
     if matches!(target, Target::Records) {
-        return change_bits(disk, bits, is_target, random);
+        return flip_bits(disk, bits, is_target, random);
     }
     let all = disk.files();
     let mut files: Vec<_> =
@@ -113,7 +114,7 @@ pub fn decay(disk: &MemoryDisk, bits: u64, random: &mut Random) -> Rotten {
         files.dedup_by(|(earlier, _), (last, _)| earlier.parent() == last.parent());
     }
     files.sort_by_cached_key(|_| random.draw());
-    let mut rotten = Rotten::default();
+    let mut corruption = Corruption::default();
     for ((path, length), _) in files.into_iter().zip(0..bits) {
         let bit = match target {
             Target::Header => header_bit(disk, path, random),
@@ -127,21 +128,21 @@ pub fn decay(disk: &MemoryDisk, bits: u64, random: &mut Random) -> Rotten {
             _ => disk.flip_bit(path, *bit),
         };
         let Some(bit) = bit.filter(strikes) else { continue };
-        rotten.files.push((path.clone(), bit));
+        corruption.files.push((path.clone(), bit));
         if !matches!(target, Target::Checkpoints) {
-            let folder = path.parent().unwrap_or(path);
-            let hit = all.iter().filter(|(other, _)| other.starts_with(folder));
-            rotten.lost.extend(hit.filter_map(|(other, _)| partition_of(other)));
+            let dir = path.parent().unwrap_or(path);
+            let hit = all.iter().filter(|(other, _)| other.starts_with(dir));
+            corruption.lost.extend(hit.filter_map(|(other, _)| partition_of(other)));
         }
     }
-    rotten.lost.dedup();
-    rotten
+    corruption.lost.dedup();
+    corruption
 }
 
 /// Removes a file durably, and returns whether it did.
 fn remove(disk: &MemoryDisk, file: &Path) -> bool {
-    let folder = file.parent().unwrap_or(file).to_owned();
-    [DiskTask::Unlink(file.to_owned()), DiskTask::SyncFolder(folder)]
+    let dir = file.parent().unwrap_or(file).to_owned();
+    [DiskTask::Unlink(file.to_owned()), DiskTask::SyncFolder(dir)]
         .iter()
         .all(|task| disk.run(task).is_ok())
 }
@@ -169,35 +170,34 @@ fn tail_bit(disk: &MemoryDisk, path: &Path, random: &mut Random) -> Option<u64> 
 /// Returns `bit` or an earlier bit of a journal file, such that the journal detects its flip. Damage in the last commit
 /// is indistinguishable from a torn write. The log's own tests check that all other flips are detected.
 fn journal_bit(disk: &MemoryDisk, path: &Path, bit: u64) -> Option<u64> {
-    let folder = path.parent()?;
+    let dir = path.parent()?;
     [bit, bit / 4, bit / 16].into_iter().find(|bit| {
         let copy = disk.crash(|_| Fate::Kept);
         copy.flip_bit(path, *bit);
-        find_damaged_files(&copy, folder)
-            .is_ok_and(|found| found.iter().any(|one| one.file == path))
+        find_damaged_files(&copy, dir).is_ok_and(|found| found.iter().any(|one| one.file == path))
     })
 }
 
-/// Flips the last bit of the batch that begins at `offset`, in the log in `folder`. `None` if there is no such batch.
-pub(crate) fn damage_batch(disk: &MemoryDisk, folder: &Path, offset: i64) -> Option<()> {
+/// Flips the last bit of the batch that begins at `offset`, in the log in `dir`. `None` if there is no such batch.
+pub(crate) fn damage_batch(disk: &MemoryDisk, dir: &Path, offset: i64) -> Option<()> {
     let files = disk.files().into_iter().map(|(path, _)| path);
     let is_segment = |path: &PathBuf| path.extension().is_some_and(|ending| ending == "log");
-    files.filter(|path| path.starts_with(folder)).filter(is_segment).find_map(|path| {
+    files.filter(|path| path.starts_with(dir)).filter(is_segment).find_map(|path| {
         let (_, bytes) = batches(disk, &path).find(|(base, _)| *base == offset)?;
         disk.flip_bit(&path, bytes.end * 8 - 1);
         Some(())
     })
 }
 
-fn change_bits(
+fn flip_bits(
     disk: &MemoryDisk,
     bits: u64,
     may_rot: impl Fn(&Path) -> bool,
     random: &mut Random,
-) -> Rotten {
+) -> Corruption {
     let files: Vec<_> = disk.files().into_iter().filter(|(_, length)| *length > 0).collect();
     let candidates: Vec<_> = files.iter().filter(|(path, _)| may_rot(path)).collect();
-    let mut rotten = Rotten::default();
+    let mut corruption = Corruption::default();
     for _ in 0..bits {
         let Some((path, length)) = random.pick(&candidates) else { break };
         let bit = random.below(length * 8);
@@ -212,14 +212,14 @@ fn change_bits(
                 let sectors = length / SECTOR_BYTES;
                 misdirect(disk, path, random.below(sectors), random.below(sectors));
             }
-            if !rotten.lost.contains(&damage) {
-                rotten.lost.push(damage);
+            if !corruption.lost.contains(&damage) {
+                corruption.lost.push(damage);
             }
         }
         disk.flip_bit(path, bit);
-        rotten.files.push((path.clone(), bit));
+        corruption.files.push((path.clone(), bit));
     }
-    rotten
+    corruption
 }
 
 /// Simulates a misdirected write: the data of sector `meant` overwrites sector `hit`, and is missing from `meant`.
@@ -242,17 +242,17 @@ fn may_rot(path: &Path) -> bool {
     }
     let is_victim = partition_of(path)
         .is_some_and(|damage| TopicKind::of(&damage.topic) == Some(TopicKind::Victim));
-    REBUILT.iter().any(|ending| name.ends_with(ending))
-        || SPARED_TIME.contains(&name)
+    REBUILDABLE.iter().any(|ending| name.ends_with(ending))
+        || OPTIONAL_CHECKPOINTS.contains(&name)
         || (is_victim && name.ends_with(".log"))
 }
 
 /// The partition whose directory contains a file.
 fn partition_of(path: &Path) -> Option<Damage> {
     // Exclude log directories, whose names look like those of partition directories.
-    let folder = path.parent().filter(|folder| folder.parent() != Some(Path::new("/")))?;
-    let folder = folder.file_name()?.to_str()?;
-    let (topic, partition) = folder.rsplit_once('-')?;
+    let dir = path.parent().filter(|dir| dir.parent() != Some(Path::new("/")))?;
+    let dir = dir.file_name()?.to_str()?;
+    let (topic, partition) = dir.rsplit_once('-')?;
     Some(Damage { topic: topic.to_owned(), partition: partition.parse().ok()? })
 }
 

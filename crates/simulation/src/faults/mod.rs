@@ -5,7 +5,7 @@ mod atlas;
 mod scenes;
 mod swarm;
 
-pub use atlas::{Damage, Rotten, decay, spared};
+pub use atlas::{Corruption, Damage, decay, spared};
 pub(crate) use atlas::{damage_batch, is_journal};
 pub use scenes::scenes;
 pub use swarm::draw;
@@ -14,8 +14,13 @@ use crate::agenda::{Micros, SECOND};
 use crate::machine::SLOW_COMMANDS_TIME;
 use crate::network::Side;
 
+// Former names, which released programs use.
+pub use self::Corruption as Rotten;
+pub use self::PLANNED_CRASH_TIMEOUT as DOOM_TIME;
+
 /// How long a crash that is planned for a disk operation waits for that operation.
-pub const DOOM_TIME: Micros = 2 * SECOND;
+#[doc(alias = "DOOM_TIME")]
+pub const PLANNED_CRASH_TIMEOUT: Micros = 2 * SECOND;
 /// How long it takes to replace a machine.
 pub const REPLACE_TIME: Micros = SECOND;
 
@@ -299,7 +304,7 @@ impl FaultKind {
     pub fn lasts(&self) -> Micros {
         match *self {
             // A crash that is planned for a disk operation may have to wait for that operation.
-            Self::Kill { down, .. } | Self::PowerCut { down, .. } => down + DOOM_TIME,
+            Self::Kill { down, .. } | Self::PowerCut { down, .. } => down + PLANNED_CRASH_TIMEOUT,
             Self::Stop { down }
             | Self::Blackout { down, .. }
             | Self::Roll { down, .. }

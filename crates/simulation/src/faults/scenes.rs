@@ -8,12 +8,12 @@ use crate::agenda::{MS, Micros, SECOND};
 use crate::random::Random;
 
 /// The share of runs that have each scene, per mille.
-const LATECOMER_PER_MILLE: u64 = 200;
+const LATE_START_PER_MILLE: u64 = 200;
 const SLOW_JOIN_PER_MILLE: u64 = 400;
-const SUCCESSION_PER_MILLE: u64 = 300;
-const COMEBACK_PER_MILLE: u64 = 500;
+const REMOVE_AND_ADD_VOTER_PER_MILLE: u64 = 300;
+const REGAIN_LEADERSHIP_PER_MILLE: u64 = 500;
 const STALE_LEADER_PER_MILLE: u64 = 200;
-const STRANDED_MOVE_PER_MILLE: u64 = 500;
+const STUCK_REASSIGNMENT_PER_MILLE: u64 = 500;
 
 /// The smallest cluster that keeps its quorum with two machines down.
 const MACHINES_FOR_TWO_AWAY: usize = 5;
@@ -31,43 +31,43 @@ pub fn scenes(
     times: std::ops::Range<Micros>,
 ) -> Vec<Fault> {
     let random = Random::named(seed, "scenes");
-    let mut stage = Stage { random, machines, faults: Vec::new() };
+    let mut builder = SceneBuilder { random, machines, faults: Vec::new() };
     let (from, until) = (times.start, times.end.saturating_sub(session + SCENE_TIME_MAX));
     // Kill one broker during the first startup, so that the first groups may be created before it is up.
-    if let Some((at, machine)) = stage.draw(LATECOMER_PER_MILLE, 0, FIRST_START_TIME) {
-        let down = stage.random.between(SECOND, 3 * SECOND);
-        stage.add(at, machine, FaultKind::Kill { operations: None, down, again: None });
+    if let Some((at, machine)) = builder.draw(LATE_START_PER_MILLE, 0, FIRST_START_TIME) {
+        let down = builder.random.between(SECOND, 3 * SECOND);
+        builder.add(at, machine, FaultKind::Kill { operations: None, down, again: None });
     }
-    if let Some((at, machine)) = stage.draw(SLOW_JOIN_PER_MILLE, from, until) {
-        let time = stage.random.between(SECOND, 4 * SECOND);
-        let down = stage.random.between(10 * MS, 500 * MS);
-        stage.add(at, machine, FaultKind::SlowJoin { time, down });
+    if let Some((at, machine)) = builder.draw(SLOW_JOIN_PER_MILLE, from, until) {
+        let time = builder.random.between(SECOND, 4 * SECOND);
+        let down = builder.random.between(10 * MS, 500 * MS);
+        builder.add(at, machine, FaultKind::SlowJoin { time, down });
     }
     // Early, because the second phase of a run waits until the voters are back.
-    if let Some((at, machine)) = stage.draw(SUCCESSION_PER_MILLE, from, until / 2) {
-        stage.succession(at, machine);
+    if let Some((at, machine)) = builder.draw(REMOVE_AND_ADD_VOTER_PER_MILLE, from, until / 2) {
+        builder.remove_and_add_voter(at, machine);
     }
-    if let Some((at, machine)) = stage.draw(COMEBACK_PER_MILLE, from, until) {
-        stage.comeback(at, machine, session);
+    if let Some((at, machine)) = builder.draw(REGAIN_LEADERSHIP_PER_MILLE, from, until) {
+        builder.regain_leadership(at, machine, session);
     }
     if machines >= MACHINES_FOR_TWO_AWAY
-        && let Some((at, machine)) = stage.draw(STRANDED_MOVE_PER_MILLE, from, until)
+        && let Some((at, machine)) = builder.draw(STUCK_REASSIGNMENT_PER_MILLE, from, until)
     {
-        stage.stranded_move(at, machine);
+        builder.stuck_reassignment(at, machine);
     }
-    if let Some((at, machine)) = stage.draw(STALE_LEADER_PER_MILLE, from, until) {
-        stage.stale_leader(at, machine);
+    if let Some((at, machine)) = builder.draw(STALE_LEADER_PER_MILLE, from, until) {
+        builder.stale_leader(at, machine);
     }
-    stage.faults
+    builder.faults
 }
 
-struct Stage {
+struct SceneBuilder {
     random: Random,
     machines: usize,
     faults: Vec<Fault>,
 }
 
-impl Stage {
+impl SceneBuilder {
     /// The time and the machine of a scene, if the run has it.
     fn draw(&mut self, per_mille: u64, from: Micros, until: Micros) -> Option<(Micros, usize)> {
         let machine = usize::try_from(self.random.below(self.machines as u64)).unwrap_or(0);
@@ -81,7 +81,7 @@ impl Stage {
 
     /// The operator removes a voter and adds it back at once. If that voter was the leader, the second request reaches
     /// a new leader that has not committed its first entry yet, because its disk is slow.
-    fn succession(&mut self, at: Micros, machine: usize) {
+    fn remove_and_add_voter(&mut self, at: Micros, machine: usize) {
         for other in 1..self.machines {
             self.add(at, machine + other, FaultKind::SlowDisk { time: 3 * SECOND });
         }
@@ -103,7 +103,7 @@ impl Stage {
     }
 
     /// Reassignments wait for a broker that is down. Then an old replica stops too, and the operator cancels them.
-    fn stranded_move(&mut self, at: Micros, machine: usize) {
+    fn stuck_reassignment(&mut self, at: Micros, machine: usize) {
         self.add(at, machine, FaultKind::Stop { down: 8 * SECOND });
         // Each reassignment moves only some of the partitions.
         for cancel_after in [None, None, None, None, None, Some(5 * SECOND)] {
@@ -114,7 +114,7 @@ impl Stage {
     }
 
     /// A broker loses and regains the leadership of its partitions, while its workers still hold old requests.
-    fn comeback(&mut self, at: Micros, machine: usize, session: Micros) {
+    fn regain_leadership(&mut self, at: Micros, machine: usize, session: Micros) {
         let time = session + 200 * MS;
         self.add(at, machine, FaultKind::Split { further: 0, time });
         let stall = self.random.between(1_500 * MS, 3 * SECOND);

@@ -1,6 +1,6 @@
 //! Rules for the queues, sessions and files that a broker holds.
 
-use super::{Invariant, Sight};
+use super::{Invariant, Observation};
 use headwater_controller::storage::METADATA_TOPIC;
 use headwater_metadata::image::PartitionImage;
 use headwater_metadata::limits::RECOVERY_EPOCH_JUMP;
@@ -8,7 +8,8 @@ use std::path::Path;
 
 /// A broker's usage of one resource, and its limit.
 #[derive(Clone, Copy, Debug)]
-pub struct Account {
+#[doc(alias = "Account")]
+pub struct ResourceUsage {
     /// The name of the resource.
     pub name: &'static str,
     /// How much the broker holds.
@@ -26,8 +27,10 @@ impl Invariant for BoundedAccounts {
         "a broker holds no more than its bounds allow"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Holds { broker, account: Account { name, held, bound } } = *sight else {
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Holds { broker, account: ResourceUsage { name, held, bound } } =
+            *observation
+        else {
             return None;
         };
         (held > bound).then(|| format!("broker {broker} has {held} {name}, and may have {bound}"))
@@ -43,8 +46,10 @@ impl Invariant for NoTicketHeld {
         "a ticket is held by a request that waits"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Rests { broker, parked, in_flight, .. } = *sight else { return None };
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Rests { broker, parked, in_flight, .. } = *observation else {
+            return None;
+        };
         (parked > in_flight).then(|| {
             format!(
                 "broker {broker} has parked {parked} requests, and {in_flight} are not answered"
@@ -63,8 +68,8 @@ impl Invariant for NoOrphans {
         "no file is left that belongs to nothing"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Rests { broker, image, files, .. } = *sight else { return None };
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Rests { broker, image, files, .. } = *observation else { return None };
         let mut homes = std::collections::BTreeMap::new();
         let orphan = files.iter().find(|file| {
             let Some(folder) = file.parent() else { return false };
@@ -112,8 +117,8 @@ mod tests {
     #[test]
     fn a_bound_may_be_reached_but_not_exceeded() {
         let broken = [4, 5].map(|held| {
-            let account = Account { name: "sessions", held, bound: 4 };
-            BoundedAccounts.see(&Sight::Holds { broker: ONE, account }).is_some()
+            let usage = ResourceUsage { name: "sessions", held, bound: 4 };
+            BoundedAccounts.see(&Observation::Holds { broker: ONE, account: usage }).is_some()
         });
         assert_eq!(broken, [false, true]);
     }
@@ -126,14 +131,14 @@ mod tests {
         let broken = [kept, left].map(|pair| {
             pair.map(|one| {
                 let (files, parked) = ([one.0.into()].into(), one.1);
-                let sight = Sight::Rests {
+                let observation = Observation::Rests {
                     broker: ONE,
                     image: &image,
                     files: &files,
                     parked,
                     in_flight: 1,
                 };
-                (NoOrphans.see(&sight).is_some(), NoTicketHeld.see(&sight).is_some())
+                (NoOrphans.see(&observation).is_some(), NoTicketHeld.see(&observation).is_some())
             })
         });
         assert_eq!(broken, [[(false, false); 2], [(true, true); 2]]);

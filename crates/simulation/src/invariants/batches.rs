@@ -1,6 +1,6 @@
 //! Batches, as disks hold them and as clients get them.
 
-use super::{Invariant, Sight};
+use super::{Invariant, Observation};
 use headwater_log::check::Meaning;
 use headwater_protocol::records::ReceivedBatches;
 use headwater_types::Offset;
@@ -15,8 +15,8 @@ impl Invariant for GaplessSequences {
         "a producer's sequences have no gap and no repeat"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Stored(stored) = *sight else { return None };
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Stored(stored) = *observation else { return None };
         let mut replicas = stored.replicas.iter().filter(|_| !stored.is_compacted);
         replicas.find_map(|(broker, replica)| {
             let mut next = BTreeMap::new();
@@ -39,8 +39,8 @@ impl Invariant for VerifiedFiles {
         "a clean stop leaves files that pass `log verify`"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Found { broker, finding } = *sight else { return None };
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Found { broker, finding } = *observation else { return None };
         // A power cut may tear a snapshot. Then its checksum fails, and a broker does without it.
         let is_torn = finding.file.extension().is_some_and(|is| is == "snapshot")
             && !finding.problem.contains("offset");
@@ -60,7 +60,7 @@ impl SameLookups {
 
     /// Compares the first offset that a read of each offset returns, before and after the damage. `after` is `None` if
     /// the log cannot be read any more.
-    pub fn see(before: &[Offset], after: Option<&[Offset]>) -> Option<String> {
+    pub fn check(before: &[Offset], after: Option<&[Offset]>) -> Option<String> {
         let Some(after) = after.filter(|after| after.len() == before.len()) else {
             return Some("its log cannot be read to its end".to_owned());
         };
@@ -78,8 +78,8 @@ impl Invariant for ServedChecksums {
         "every batch that is served passes its checksum"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Served { key, records } = *sight else { return None };
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Served { key, records } = *observation else { return None };
         let batches = ReceivedBatches::parse_fetched(records.clone()).batches;
         let error = batches.into_iter().find_map(|batch| batch.validate().err())?;
         Some(format!("{key}: {error}"))
@@ -89,7 +89,7 @@ impl Invariant for ServedChecksums {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::{Known, Stored};
+    use crate::invariants::{PartitionView, StoredReplicas};
     use crate::machine::Replica;
     use headwater_history::Key;
     use headwater_metadata::image::PartitionImage;
@@ -103,10 +103,15 @@ mod tests {
             let of = |epoch| (ProducerId(9), ProducerEpoch(epoch));
             let sequences = vec![(of(0), 5..7), (of(epoch), first..first + 2)];
             let replica = Replica { sequences, ..Replica::default() };
-            let (partition, replicas) = (Known::example(&state), vec![(BrokerId(1), &replica)]);
-            let stored =
-                Stored { partition, replicas, committed: EndOffset(0), is_compacted: false };
-            GaplessSequences.see(&Sight::Stored(&stored)).is_some()
+            let (partition, replicas) =
+                (PartitionView::example(&state), vec![(BrokerId(1), &replica)]);
+            let stored = StoredReplicas {
+                partition,
+                replicas,
+                committed: EndOffset(0),
+                is_compacted: false,
+            };
+            GaplessSequences.see(&Observation::Stored(&stored)).is_some()
         });
         assert_eq!(broken, [false, true, true, false]);
     }
@@ -119,7 +124,9 @@ mod tests {
         let broken = [0, 1].map(|flipped| {
             let mut bytes = sound.to_vec();
             *bytes.last_mut().unwrap() ^= flipped;
-            ServedChecksums.see(&Sight::Served { key: Key(1), records: &bytes.into() }).is_some()
+            ServedChecksums
+                .see(&Observation::Served { key: Key(1), records: &bytes.into() })
+                .is_some()
         });
         assert_eq!(broken, [false, true]);
     }

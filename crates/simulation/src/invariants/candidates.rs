@@ -1,6 +1,6 @@
 //! The replicas that a clean election may choose.
 
-use super::{Invariant, Sight};
+use super::{Invariant, Observation};
 
 /// Every replica that is in sync or eligible reaches the true high watermark, which is the highest one that any
 /// replica has ever known. So no such replica is truncated below it, and no leader commits without one of them.
@@ -12,8 +12,9 @@ impl Invariant for CompleteCandidates {
         "a replica that may be elected has all committed records"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Running { partition, broker, log_end, committed, .. } = *sight else {
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Running { partition, broker, log_end, committed, .. } = *observation
+        else {
             return None;
         };
         (partition.is_candidate(broker) && log_end < committed)
@@ -31,8 +32,10 @@ impl Invariant for KnownEnds {
         "a leader tells no end before the committed records"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Running { partition, high_watermark, committed, tells_end, .. } = *sight else {
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Running { partition, high_watermark, committed, tells_end, .. } =
+            *observation
+        else {
             return None;
         };
         (tells_end && high_watermark < committed)
@@ -50,8 +53,8 @@ impl Invariant for CountedCandidates {
         "a leader waits for every replica that the controller has in sync"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Counts { partition, epoch, counted } = *sight else { return None };
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Counts { partition, epoch, counted } = *observation else { return None };
         let mut in_sync =
             partition.state.isr.iter().filter(|_| epoch == partition.state.leader_epoch);
         let missing = in_sync.find(|broker| !counted.contains(broker))?;
@@ -62,13 +65,14 @@ impl Invariant for CountedCandidates {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::Known;
+    use crate::invariants::PartitionView;
     use headwater_metadata::image::PartitionImage;
     use headwater_types::{BrokerId, EndOffset, LeaderEpoch};
 
-    fn running(state: &PartitionImage, broker: i32, end: i64, tells_end: bool) -> Sight<'_> {
-        let (partition, broker, end) = (Known::example(state), BrokerId(broker), EndOffset(end));
-        Sight::Running {
+    fn running(state: &PartitionImage, broker: i32, end: i64, tells_end: bool) -> Observation<'_> {
+        let (partition, broker, end) =
+            (PartitionView::example(state), BrokerId(broker), EndOffset(end));
+        Observation::Running {
             partition,
             broker,
             log_end: end,
@@ -101,9 +105,9 @@ mod tests {
         let (all, leader_epoch) = ([1, 2, 3].map(BrokerId), LeaderEpoch(5));
         let state = PartitionImage { isr: all[..2].to_vec(), leader_epoch, ..Default::default() };
         let broken = [(5, 3), (5, 1), (4, 1)].map(|(epoch, count)| {
-            let (partition, epoch) = (Known::example(&state), LeaderEpoch(epoch));
+            let (partition, epoch) = (PartitionView::example(&state), LeaderEpoch(epoch));
             let counted = &all[..count];
-            CountedCandidates.see(&Sight::Counts { partition, epoch, counted }).is_some()
+            CountedCandidates.see(&Observation::Counts { partition, epoch, counted }).is_some()
         });
         assert_eq!(broken, [false, true, false]);
     }

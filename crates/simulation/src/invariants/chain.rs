@@ -1,6 +1,6 @@
 //! Checks that the record at an offset never changes.
 
-use super::{Invariant, Sight};
+use super::{Invariant, Observation};
 use headwater_history::Key;
 use std::collections::BTreeMap;
 
@@ -19,8 +19,8 @@ impl Invariant for LogChains {
         "a committed record never changes"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Record { key, offset, value } = *sight else { return None };
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Record { key, offset, value } = *observation else { return None };
         let index = usize::try_from(offset).ok().filter(|index| *index < OFFSETS_MAX)?;
         let log = self.logs.entry(key).or_default();
         if log.len() <= index {
@@ -46,7 +46,8 @@ mod tests {
     #[test]
     fn a_changed_value_at_an_offset_is_reported() {
         let mut chains = LogChains::default();
-        let mut see = |offset, value| chains.see(&Sight::Record { key: Key(1), offset, value });
+        let mut see =
+            |offset, value| chains.see(&Observation::Record { key: Key(1), offset, value });
         assert_eq!(see(5, 50), None);
         assert_eq!(see(4, 40), None);
         assert_eq!(see(5, 50), None);

@@ -1,6 +1,6 @@
 //! The number of disks that hold a committed record.
 
-use super::{Invariant, Known, Sight, Stored};
+use super::{Invariant, Observation, PartitionView, StoredReplicas};
 use crate::network::MachineId;
 use headwater_types::{EndOffset, TopicPartition};
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 /// after a check at which all machines knew it.
 #[derive(Debug, Default)]
 pub struct EnoughCopies {
-    promises: BTreeMap<TopicPartition, Promise>,
+    required: BTreeMap<TopicPartition, RequiredCopies>,
     /// The end of the metadata that each machine has applied.
     applied: BTreeMap<MachineId, EndOffset>,
     /// The highest of these ends so far. A machine that restarts applies older metadata first.
@@ -20,41 +20,50 @@ pub struct EnoughCopies {
 
 /// The required numbers of copies for a partition. None exceeds its replication factor.
 #[derive(Debug)]
-struct Promise {
+struct RequiredCopies {
     /// The minimum in the newest metadata.
     latest: usize,
     /// The minimum for the last committed record.
-    due: usize,
+    current: usize,
     /// An end offset, and the minimum that applies once a record beyond it is committed.
     pending: Option<(EndOffset, usize)>,
 }
 
 impl EnoughCopies {
-    fn note_minimum(&mut self, Known { id, state, .. }: Known<'_>, minimum: usize) {
+    fn record_minimum(
+        &mut self,
+        PartitionView { id, state, .. }: PartitionView<'_>,
+        minimum: usize,
+    ) {
         let moving = state.adding_replicas.len().max(state.removing_replicas.len());
         let latest = minimum.min(state.replicas.len().saturating_sub(moving));
-        let old = self.promises.entry(id).or_insert(Promise { latest, due: latest, pending: None });
+        let old = self.required.entry(id).or_insert(RequiredCopies {
+            latest,
+            current: latest,
+            pending: None,
+        });
         let pending = old.pending.map(|(end, minimum)| (end, minimum.min(latest)));
-        *old = Promise { latest, due: old.due.min(latest), pending };
+        *old = RequiredCopies { latest, current: old.current.min(latest), pending };
     }
 
-    fn judge(
+    fn check_copies(
         &mut self,
-        Stored { partition, replicas, committed, .. }: &Stored<'_>,
+        StoredReplicas { partition, replicas, committed, .. }: &StoredReplicas<'_>,
     ) -> Option<String> {
-        let promise = self.promises.get_mut(&partition.id)?;
-        if let Some((_, minimum)) = promise.pending.take_if(|(end, _)| *end < *committed) {
-            promise.due = minimum;
+        let required = self.required.get_mut(&partition.id)?;
+        if let Some((_, minimum)) = required.pending.take_if(|(end, _)| *end < *committed) {
+            required.current = minimum;
         }
         let ends = replicas.iter().map(|(_, replica)| replica.end);
         if self.applied.values().all(|end| *end == self.newest)
             && replicas.len() == partition.state.replicas.len()
         {
-            promise.pending = Some((ends.clone().fold(*committed, Ord::max), promise.latest));
+            required.pending = Some((ends.clone().fold(*committed, Ord::max), required.latest));
         }
         // A disk that could not be read may hold the records.
         let short = ends.filter(|end| end < committed).count();
-        let (copies, due) = (partition.state.replicas.len().saturating_sub(short), promise.due);
+        let (copies, due) =
+            (partition.state.replicas.len().saturating_sub(short), required.current);
         (copies < due).then(|| format!("{partition}: {copies} of {due} reach {committed}"))
     }
 }
@@ -64,16 +73,16 @@ impl Invariant for EnoughCopies {
         "committed records are on as many disks as promised"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        match *sight {
-            Sight::Applied { machine, image } => {
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        match *observation {
+            Observation::Applied { machine, image } => {
                 self.applied.insert(machine, image.position().end);
                 self.newest = self.newest.max(image.position().end);
             }
-            Sight::Decided { partition, image } => {
-                self.note_minimum(partition, partition.minimum(image).unwrap_or(1))
+            Observation::Decided { partition, image } => {
+                self.record_minimum(partition, partition.min_isr(image).unwrap_or(1))
             }
-            Sight::Copies(stored) => return self.judge(stored),
+            Observation::Copies(stored) => return self.check_copies(stored),
             _ => {}
         }
         None
@@ -90,12 +99,17 @@ mod tests {
     /// Whether it is wrong that only one of two replicas has the committed records.
     fn is_broken(rule: &mut EnoughCopies, (minimum, committed): (usize, i64)) -> bool {
         let state = PartitionImage { replicas: [1, 2].map(BrokerId).into(), ..Default::default() };
-        let (partition, committed) = (Known::example(&state), EndOffset(committed));
+        let (partition, committed) = (PartitionView::example(&state), EndOffset(committed));
         let (sound, empty) = (Replica { end: committed, ..Replica::default() }, Replica::default());
         let replicas = vec![(BrokerId(1), &sound), (BrokerId(2), &empty)];
-        rule.note_minimum(partition, minimum);
-        rule.see(&Sight::Copies(&Stored { partition, replicas, committed, is_compacted: false }))
-            .is_some()
+        rule.record_minimum(partition, minimum);
+        rule.see(&Observation::Copies(&StoredReplicas {
+            partition,
+            replicas,
+            committed,
+            is_compacted: false,
+        }))
+        .is_some()
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Checks that deleted records do not come back.
 
-use super::{Invariant, Sight};
+use super::{Invariant, Observation};
 use headwater_history::Key;
 use std::collections::BTreeMap;
 
@@ -15,14 +15,14 @@ impl Invariant for DeletedRecords {
         "deleted records do not come back"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        match *sight {
-            Sight::Deleted { key, below } => {
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        match *observation {
+            Observation::Deleted { key, below } => {
                 let known = self.below.entry(key).or_insert(below);
                 *known = below.max(*known);
                 None
             }
-            Sight::LastReading { key, offset } => {
+            Observation::LastReading { key, offset } => {
                 let below = self.below.get(&key).copied().unwrap_or(0);
                 (offset < below).then(|| {
                     format!("{key}: offset {offset} is read, and all before {below} was deleted")
@@ -41,9 +41,9 @@ mod tests {
     fn reading_a_deleted_record_is_reported() {
         let mut deleted = DeletedRecords::default();
         let key = Key(1);
-        assert_eq!(deleted.see(&Sight::LastReading { key, offset: 0 }), None);
-        assert_eq!(deleted.see(&Sight::Deleted { key, below: 5 }), None);
-        assert_eq!(deleted.see(&Sight::LastReading { key, offset: 5 }), None);
-        assert!(deleted.see(&Sight::LastReading { key, offset: 4 }).is_some());
+        assert_eq!(deleted.see(&Observation::LastReading { key, offset: 0 }), None);
+        assert_eq!(deleted.see(&Observation::Deleted { key, below: 5 }), None);
+        assert_eq!(deleted.see(&Observation::LastReading { key, offset: 5 }), None);
+        assert!(deleted.see(&Observation::LastReading { key, offset: 4 }).is_some());
     }
 }

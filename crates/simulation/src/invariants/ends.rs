@@ -1,6 +1,6 @@
 //! Checks the high watermarks that clients see.
 
-use super::{Invariant, Sight};
+use super::{Invariant, Observation};
 use headwater_history::{Key, Process};
 use std::collections::BTreeMap;
 
@@ -15,8 +15,8 @@ impl Invariant for HighWatermarks {
         "a high watermark never moves back"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::HighWatermark { reader, key, offset } = *sight else { return None };
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::HighWatermark { reader, key, offset } = *observation else { return None };
         let highest = self.highest.entry((reader, key)).or_insert(offset);
         if offset < *highest {
             return Some(format!("{key}: it is {offset} and was {highest}"));
@@ -34,7 +34,7 @@ mod tests {
     fn a_high_watermark_that_moves_back_is_reported() {
         let mut marks = HighWatermarks::default();
         let mut see = |reader, offset| {
-            marks.see(&Sight::HighWatermark { reader: Process(reader), key: Key(1), offset })
+            marks.see(&Observation::HighWatermark { reader: Process(reader), key: Key(1), offset })
         };
         assert_eq!((see(1, 3), see(1, 3), see(1, 9), see(2, 8)), (None, None, None, None));
         assert!(see(1, 8).is_some());

@@ -1,6 +1,6 @@
 //! The owners and the offsets of a group's partitions.
 
-use super::{Invariant, Sight};
+use super::{Invariant, Observation};
 use headwater_history::Key;
 use std::collections::BTreeMap;
 
@@ -15,8 +15,10 @@ impl Invariant for OneOwner {
         "a partition has one owner in a generation"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Assigned { group, generation, key, member } = *sight else { return None };
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Assigned { group, generation, key, member } = *observation else {
+            return None;
+        };
         let place = (group.to_owned(), generation, key);
         let owner = self.owners.entry(place).or_insert_with(|| member.to_owned());
         (owner != member)
@@ -33,8 +35,8 @@ impl Invariant for FencedCommits {
         "a former owner commits nothing"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::OffsetCommitted { rival } = *sight else { return None };
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::OffsetCommitted { rival } = *observation else { return None };
         rival.map(str::to_owned)
     }
 }
@@ -48,8 +50,10 @@ impl Invariant for KeptOffsets {
         "a committed offset that was answered stays"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::OffsetFetched { group, key, found, floor } = *sight else { return None };
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::OffsetFetched { group, key, found, floor } = *observation else {
+            return None;
+        };
         (found.unwrap_or(0) < floor).then(|| format!("{group} {key}: {found:?} after {floor}"))
     }
 }

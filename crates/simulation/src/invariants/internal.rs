@@ -1,6 +1,6 @@
 //! The topics that the brokers create for themselves.
 
-use super::{Invariant, Sight};
+use super::{Invariant, Observation};
 use headwater_types::TopicPartition;
 use std::collections::BTreeSet;
 
@@ -16,8 +16,8 @@ impl Invariant for OffsetsReplicated {
         "the offsets topic gets its replicas once the brokers are there"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Offsets { partition, wanted, active } = *sight else { return None };
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Offsets { partition, wanted, active } = *observation else { return None };
         if partition.state.replicas.len() >= wanted {
             self.complete.insert(partition.id);
         }
@@ -29,7 +29,7 @@ impl Invariant for OffsetsReplicated {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::Known;
+    use crate::invariants::PartitionView;
     use headwater_metadata::image::PartitionImage;
     use headwater_types::BrokerId;
 
@@ -39,8 +39,8 @@ mod tests {
         let broken = [(2, 2), (2, 3), (3, 3), (2, 3)].map(|(replicas, active)| {
             let replicas = (0..replicas).map(BrokerId).collect();
             let state = PartitionImage { replicas, ..PartitionImage::default() };
-            let partition = Known::example(&state);
-            rule.see(&Sight::Offsets { partition, wanted: 3, active }).is_some()
+            let partition = PartitionView::example(&state);
+            rule.see(&Observation::Offsets { partition, wanted: 3, active }).is_some()
         });
         assert_eq!(broken, [false, true, false, false]);
     }

@@ -1,6 +1,6 @@
 //! Checks how followers join the ISR.
 
-use super::{Invariant, Sight};
+use super::{Invariant, Observation};
 use headwater_metadata::image::PartitionImage;
 use headwater_types::{BrokerId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,13 +10,13 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug, Default)]
 pub struct CurrentJoins {
     /// The ISR members that leaders have requested, each with its broker epoch.
-    wished: BTreeSet<(TopicPartition, BrokerId, i64)>,
+    proposed: BTreeSet<(TopicPartition, BrokerId, i64)>,
     in_sync: BTreeMap<TopicPartition, Vec<BrokerId>>,
 }
 
 impl CurrentJoins {
     /// Records a partition's ISR. Returns a follower that joined with a broker epoch that no leader requested.
-    fn stranger(
+    fn unrequested_join(
         &mut self,
         id: TopicPartition,
         state: &PartitionImage,
@@ -25,7 +25,7 @@ impl CurrentJoins {
         let before = self.in_sync.insert(id, state.isr.clone())?;
         let followers = state.isr.iter().copied().filter(|one| state.leader != Some(*one));
         followers.filter(|one| !before.contains(one)).find(|one| {
-            epoch_of(*one).is_none_or(|epoch| !self.wished.contains(&(id, *one, epoch)))
+            epoch_of(*one).is_none_or(|epoch| !self.proposed.contains(&(id, *one, epoch)))
         })
     }
 }
@@ -35,20 +35,21 @@ impl Invariant for CurrentJoins {
         "no broker joins the in-sync set under an old broker epoch"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        match *sight {
-            Sight::Wished(wish) => {
-                let members = wish.new_isr.iter();
-                self.wished.extend(members.map(|&(broker, epoch)| (wish.partition, broker, epoch)));
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        match *observation {
+            Observation::Wished(proposal) => {
+                let members = proposal.new_isr.iter();
+                self.proposed
+                    .extend(members.map(|&(broker, epoch)| (proposal.partition, broker, epoch)));
                 None
             }
-            Sight::QuorumRecovered => {
+            Observation::QuorumRecovered => {
                 self.in_sync.clear();
                 None
             }
-            Sight::Decided { partition, image } => {
+            Observation::Decided { partition, image } => {
                 let epoch_of = |broker| image.broker(broker).map(|known| known.epoch);
-                let broker = self.stranger(partition.id, partition.state, epoch_of)?;
+                let broker = self.unrequested_join(partition.id, partition.state, epoch_of)?;
                 Some(format!("{partition}: no leader has asked for this run of broker {broker}"))
             }
             _ => None,
@@ -59,7 +60,7 @@ impl Invariant for CurrentJoins {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::Known;
+    use crate::invariants::PartitionView;
 
     #[test]
     fn an_isr_request_counts_only_for_the_broker_epoch_that_it_names() {
@@ -69,11 +70,11 @@ mod tests {
                 isr: isr.iter().copied().map(BrokerId).collect(),
                 ..PartitionImage::default()
             };
-            let id = Known::example(&state(&[])).id;
+            let id = PartitionView::example(&state(&[])).id;
             let mut rule = CurrentJoins::default();
-            rule.wished.insert((id, BrokerId(2), 7));
-            assert_eq!(rule.stranger(id, &state(&[1]), |_| Some(epoch)), None);
-            rule.stranger(id, &state(&[1, 2]), |_| Some(epoch))
+            rule.proposed.insert((id, BrokerId(2), 7));
+            assert_eq!(rule.unrequested_join(id, &state(&[1]), |_| Some(epoch)), None);
+            rule.unrequested_join(id, &state(&[1, 2]), |_| Some(epoch))
         });
         assert_eq!(strangers, [None, Some(BrokerId(2))]);
     }

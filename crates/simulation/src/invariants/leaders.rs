@@ -1,6 +1,6 @@
 //! The leaders of partitions.
 
-use super::{Invariant, Sight};
+use super::{Invariant, Observation};
 use crate::machine::{AnsweredFetch, LedLog};
 use headwater_types::{BrokerId, LeaderEpoch, TopicPartition};
 use std::collections::BTreeMap;
@@ -17,10 +17,10 @@ impl Invariant for OneLeader {
         "a partition has one leader in an epoch"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let (partition, epoch, leader) = match *sight {
-            Sight::Leads { partition, epoch, leader } => (partition, epoch, leader),
-            Sight::Leading { partition, broker, log } => (partition.id, log.epoch, broker),
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let (partition, epoch, leader) = match *observation {
+            Observation::Leads { partition, epoch, leader } => (partition, epoch, leader),
+            Observation::Leading { partition, broker, log } => (partition.id, log.epoch, broker),
             _ => return None,
         };
         let known = *self.leaders.entry((partition, epoch)).or_insert(leader);
@@ -40,8 +40,8 @@ impl Invariant for OwnEpoch {
         "a leader's log holds its own epoch"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Leading { partition, broker, log } = *sight else { return None };
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Leading { partition, broker, log } = *observation else { return None };
         let LedLog { epoch, latest_epoch, .. } = log;
         (latest_epoch != Some(epoch)).then(|| {
             format!("{partition}: broker {broker} leads in epoch {epoch}, and its log has {latest_epoch:?}")
@@ -58,8 +58,8 @@ impl Invariant for FencedFetches {
         "a leader refuses a fetch of another epoch"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Fetched { fetch, earliest, latest } = *sight else { return None };
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Fetched { fetch, earliest, latest } = *observation else { return None };
         let AnsweredFetch { partition: TopicPartition { topic, partition }, leader, epoch, .. } =
             fetch;
         (!(earliest..=latest).contains(&epoch)).then(|| {
@@ -73,7 +73,7 @@ impl Invariant for FencedFetches {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::Known;
+    use crate::invariants::PartitionView;
     use headwater_metadata::image::PartitionImage;
     use headwater_types::{PartitionIndex, Uuid};
 
@@ -83,7 +83,7 @@ mod tests {
         let partition = TopicPartition { topic: Uuid::ZERO, partition: PartitionIndex(1) };
         let mut see = |epoch, leader| {
             let (epoch, leader) = (LeaderEpoch(epoch), BrokerId(leader));
-            leaders.see(&Sight::Leads { partition, epoch, leader })
+            leaders.see(&Observation::Leads { partition, epoch, leader })
         };
         assert_eq!((see(1, 1), see(2, 3), see(1, 1)), (None, None, None));
         assert!(see(2, 1).is_some());
@@ -95,8 +95,8 @@ mod tests {
         let broken = [None, Some(4), Some(5)].map(|latest| {
             let latest_epoch = latest.map(LeaderEpoch);
             let log = LedLog { epoch: LeaderEpoch(5), latest_epoch, ..LedLog::default() };
-            let (partition, broker) = (Known::example(&state), BrokerId(1));
-            OwnEpoch.see(&Sight::Leading { partition, broker, log }).is_some()
+            let (partition, broker) = (PartitionView::example(&state), BrokerId(1));
+            OwnEpoch.see(&Observation::Leading { partition, broker, log }).is_some()
         });
         assert_eq!(broken, [true, true, false]);
     }
@@ -107,7 +107,7 @@ mod tests {
         let broken = [3, 4, 5, 6].map(LeaderEpoch).map(|epoch| {
             let fetch = AnsweredFetch { partition, leader: BrokerId(1), epoch, asked_at: 0 };
             let (earliest, latest) = (LeaderEpoch(4), LeaderEpoch(5));
-            FencedFetches.see(&Sight::Fetched { fetch, earliest, latest }).is_some()
+            FencedFetches.see(&Observation::Fetched { fetch, earliest, latest }).is_some()
         });
         assert_eq!(broken, [true, false, false, true]);
     }

@@ -1,6 +1,6 @@
 //! The metadata of a cluster.
 
-use super::{Invariant, Sight};
+use super::{Invariant, Observation};
 use headwater_metadata::image::{Image, PartitionImage};
 use headwater_types::{EndOffset, TopicPartition};
 use std::collections::BTreeMap;
@@ -20,8 +20,8 @@ impl Invariant for SameMetadata {
         "metadata is the same everywhere"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Applied { machine, image } = *sight else { return None };
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Applied { machine, image } = *observation else { return None };
         if self.images.len() > IMAGES_MAX {
             self.images.pop_first();
         }
@@ -43,8 +43,8 @@ impl Invariant for RisingEpochs {
         "the epochs of a partition rise with its changes"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Decided { partition, .. } = *sight else { return None };
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Decided { partition, .. } = *observation else { return None };
         let new = partition.state;
         if self.states.get(&partition.id) == Some(new) {
             return None;
@@ -68,8 +68,8 @@ impl Invariant for RisingCounters {
         "the counters of producer ids and broker epochs never fall"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Applied { image, .. } = *sight else { return None };
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Applied { image, .. } = *observation else { return None };
         if image.position().end <= self.newest.position().end {
             return None;
         }
@@ -90,8 +90,8 @@ impl Invariant for SoundSets {
         "the sets of a partition's replicas fit each other"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Decided { partition, image } = *sight else { return None };
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Decided { partition, image } = *observation else { return None };
         let PartitionImage { replicas, isr, elr, leader, .. } = partition.state;
         let problem = if leader.is_some_and(|leader| !isr.contains(&leader)) {
             "the leader is not in sync"
@@ -100,7 +100,7 @@ impl Invariant for SoundSets {
         } else if isr.iter().any(|id| elr.contains(id)) {
             "a replica is in sync and eligible"
         } else if !elr.is_empty()
-            && partition.minimum(image).is_some_and(|minimum| isr.len() >= minimum)
+            && partition.min_isr(image).is_some_and(|minimum| isr.len() >= minimum)
         {
             "a replica is eligible while the leader commits without it"
         } else if isr.iter().any(|id| image.broker(*id).is_none_or(|broker| broker.fenced)) {
@@ -115,13 +115,16 @@ impl Invariant for SoundSets {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::Known;
+    use crate::invariants::PartitionView;
     use headwater_metadata::image::{ConfigResourceKind, apply};
     use headwater_metadata::record::{ConfigRecord, Kind, MetadataRecord, TopicRecord};
     use headwater_types::{BrokerId, LeaderEpoch, Uuid};
 
     fn see(rule: &mut dyn Invariant, state: &PartitionImage) -> Option<String> {
-        rule.see(&Sight::Decided { partition: Known::example(state), image: &Image::default() })
+        rule.see(&Observation::Decided {
+            partition: PartitionView::example(state),
+            image: &Image::default(),
+        })
     }
 
     #[test]
@@ -157,7 +160,7 @@ mod tests {
         let (isr, elr) = (vec![BrokerId(1)], vec![BrokerId(2)]);
         let replicas = vec![BrokerId(1), BrokerId(2)];
         let state = PartitionImage { replicas, isr, elr, ..PartitionImage::default() };
-        let mut partition = Known::example(&state);
+        let mut partition = PartitionView::example(&state);
         partition.id.topic = Uuid([7; 16]);
         let topic_id = Some(partition.id.topic.into());
         let (of_topic, of_cluster) = (ConfigResourceKind::Topic, ConfigResourceKind::Broker);
@@ -180,7 +183,7 @@ mod tests {
             let image = records.into_iter().fold(Image::default(), |image, kind| {
                 apply(&image, &MetadataRecord { kind: Some(kind) }).expect("applied")
             });
-            let told = SoundSets.see(&Sight::Decided { partition, image: &image });
+            let told = SoundSets.see(&Observation::Decided { partition, image: &image });
             assert_eq!(told.is_some_and(|told| told.contains("commits without it")), is_broken);
         }
     }

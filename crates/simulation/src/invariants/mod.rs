@@ -1,6 +1,6 @@
 //! Invariants that hold at every step. They are checked on the state that the step touched.
 //!
-//! Each invariant is a type. Clients, the oracle and the simulation report their observations to it as a [`Sight`].
+//! Each invariant is a type. Clients, the oracle and the simulation report their observations to it as a [`Observation`].
 
 mod accounts;
 mod batches;
@@ -23,12 +23,12 @@ mod topic_ids;
 mod transactions;
 mod unsynced;
 
-pub use accounts::Account;
+pub use accounts::ResourceUsage;
 pub(crate) use accounts::{NoOrphans, NoTicketHeld};
 pub(crate) use batches::SameLookups;
 pub(crate) use programs::KeptRecords;
 pub(crate) use raft::{DurablePromises, last_index_of};
-pub use replicas::Stored;
+pub use replicas::StoredReplicas;
 pub(crate) use settling::Settles;
 pub(crate) use transactions::TransactionsEnd;
 
@@ -68,9 +68,16 @@ use topic_ids::TopicIds;
 use transactions::{IndexedAborts, OneOutcome, PreparedMarkers, SameEndings, StableOffsets};
 use unsynced::UnsyncedIsListed;
 
+// Former names, which released programs use.
+pub use self::Observation as Sight;
+pub use self::PartitionView as Known;
+pub use self::ResourceUsage as Account;
+pub use self::StoredReplicas as Stored;
+
 /// An observation that the invariants check.
 #[derive(Clone, Copy, Debug)]
-pub enum Sight<'a> {
+#[doc(alias = "Sight")]
+pub enum Observation<'a> {
     /// A record is committed at an offset: it was read, or acknowledged by all replicas.
     Record {
         /// The partition.
@@ -138,14 +145,14 @@ pub enum Sight<'a> {
     /// The state of a partition in the newest metadata seen so far.
     Decided {
         /// The partition.
-        partition: Known<'a>,
+        partition: PartitionView<'a>,
         /// The metadata.
         image: &'a Image,
     },
     /// The open log of a replica on a running broker.
     Running {
         /// The partition.
-        partition: Known<'a>,
+        partition: PartitionView<'a>,
         /// The broker.
         broker: BrokerId,
         /// Where the log ends. If the run must survive power cuts, only its synced part counts.
@@ -160,7 +167,7 @@ pub enum Sight<'a> {
     /// The open log of a broker that is the leader according to its own metadata.
     Leading {
         /// The partition.
-        partition: Known<'a>,
+        partition: PartitionView<'a>,
         /// The broker.
         broker: BrokerId,
         /// The log.
@@ -169,7 +176,7 @@ pub enum Sight<'a> {
     /// A leader's log has committed records that are not synced, and its topic now has `durability=fsync`.
     Unsynced {
         /// The partition.
-        partition: Known<'a>,
+        partition: PartitionView<'a>,
         /// The broker.
         broker: BrokerId,
         /// The log.
@@ -180,7 +187,7 @@ pub enum Sight<'a> {
     /// The replicas that a leader waits for before it commits.
     Counts {
         /// The partition.
-        partition: Known<'a>,
+        partition: PartitionView<'a>,
         /// The leader's epoch.
         epoch: LeaderEpoch,
         /// The replicas.
@@ -198,7 +205,7 @@ pub enum Sight<'a> {
         /// Which broker.
         broker: BrokerId,
         /// The resource and its amount.
-        account: Account,
+        account: ResourceUsage,
     },
     /// A broker when all clients are done and the cluster has settled.
     Rests {
@@ -227,7 +234,7 @@ pub enum Sight<'a> {
     /// The state of a partition of the offsets topic in the newest metadata seen so far.
     Offsets {
         /// The partition.
-        partition: Known<'a>,
+        partition: PartitionView<'a>,
         /// The configured replication factor.
         wanted: usize,
         /// How many brokers are active.
@@ -238,7 +245,7 @@ pub enum Sight<'a> {
     /// The quorum was recovered from one survivor. Its metadata may be older than what was seen before.
     QuorumRecovered,
     /// All replicas of a partition were read from their disks.
-    Stored(&'a Stored<'a>),
+    Stored(&'a StoredReplicas<'a>),
     /// A controller has sent a message.
     Raft(&'a RaftMessage),
     /// A controller has sent a vote, or acknowledged entries.
@@ -258,7 +265,7 @@ pub enum Sight<'a> {
         durable: &'a Restored,
     },
     /// All replicas of a partition were read, and no fault has destroyed one.
-    Copies(&'a Stored<'a>),
+    Copies(&'a StoredReplicas<'a>),
     /// A coordinator has accepted a member's commit for a partition.
     OffsetCommitted {
         /// A description of another member that definitely owned the partition meanwhile.
@@ -291,7 +298,7 @@ pub enum Sight<'a> {
     },
 }
 
-impl Sight<'_> {
+impl Observation<'_> {
     fn key(&self) -> Option<Key> {
         match *self {
             Self::Record { key, .. }
@@ -330,7 +337,8 @@ impl Sight<'_> {
 
 /// A partition as the newest metadata knows it.
 #[derive(Clone, Copy, Debug)]
-pub struct Known<'a> {
+#[doc(alias = "Known")]
+pub struct PartitionView<'a> {
     /// Its topic's name.
     pub topic: &'a str,
     /// Its identity.
@@ -339,7 +347,7 @@ pub struct Known<'a> {
     pub state: &'a PartitionImage,
 }
 
-impl<'a> Known<'a> {
+impl<'a> PartitionView<'a> {
     /// All partitions of an image.
     pub fn all(image: &'a Image) -> impl Iterator<Item = Self> {
         image.topics().flat_map(|topic| {
@@ -363,7 +371,7 @@ impl<'a> Known<'a> {
     }
 
     /// The `min.insync.replicas` that the topic has set, or else the cluster.
-    fn minimum(&self, image: &Image) -> Option<usize> {
+    fn min_isr(&self, image: &Image) -> Option<usize> {
         let name = "min.insync.replicas";
         let inherited = || image.configs(&ConfigResource::all_brokers())?.get(name);
         image.topic(self.id.topic)?.configs.get(name).or_else(inherited)?.parse().ok()
@@ -376,7 +384,7 @@ impl<'a> Known<'a> {
     }
 }
 
-impl std::fmt::Display for Known<'_> {
+impl std::fmt::Display for PartitionView<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect::<Vec<_>>();
         let Self { topic, id, state } = self;
@@ -402,7 +410,7 @@ pub trait Invariant {
     fn rule(&self) -> &'static str;
 
     /// Checks an observation. Returns a description of the violation, if there is one.
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String>;
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String>;
 }
 
 /// The set of all invariants.
@@ -471,12 +479,13 @@ impl Default for Invariants {
 
 impl Invariants {
     /// Checks an observation against every invariant.
-    pub fn see(&mut self, sight: &Sight<'_>, broken: &mut Broken) {
-        if sight.key().is_some_and(|key| self.damaged.contains(&key)) {
+    #[doc(alias = "see")]
+    pub fn check(&mut self, observation: &Observation<'_>, broken: &mut Broken) {
+        if observation.key().is_some_and(|key| self.damaged.contains(&key)) {
             return;
         }
         for rule in &mut self.rules {
-            if let Some(what) = rule.see(sight) {
+            if let Some(what) = rule.see(observation) {
                 broken.push((rule.rule(), what));
             }
         }

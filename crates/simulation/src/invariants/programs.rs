@@ -1,6 +1,6 @@
 //! Checks the records of users' programs. The history checker cannot do that, because it needs unique values.
 
-use super::Stored;
+use super::StoredReplicas;
 use headwater_types::{TopicId, TopicPartition};
 use std::collections::BTreeMap;
 
@@ -18,14 +18,14 @@ impl KeptRecords {
     pub const RULE: &str = "a record that a program has written or read stays";
 
     /// A broker has acknowledged or served a record. Returns false if another one had that offset.
-    pub fn note(&mut self, id: TopicPartition, offset: i64, content: u64) -> bool {
+    pub fn record(&mut self, id: TopicPartition, offset: i64, content: u64) -> bool {
         let records = self.known.entry(id.topic).or_default().entry(id.partition.0).or_default();
         *records.entry(offset).or_insert(content) == content
     }
 
     /// Names the first record that a disk has lost or changed.
-    pub fn see(&self, stored: &Stored<'_>) -> Option<String> {
-        let Stored { partition, replicas, is_compacted, .. } = stored;
+    pub fn check(&self, stored: &StoredReplicas<'_>) -> Option<String> {
+        let StoredReplicas { partition, replicas, is_compacted, .. } = stored;
         let known = self.known.get(&partition.id.topic)?.get(&partition.id.partition.0)?;
         let mut candidates = replicas.iter().filter(|(broker, _)| partition.is_candidate(*broker));
         candidates.find_map(|(broker, replica)| {
@@ -60,7 +60,7 @@ impl KeptRecords {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::Known;
+    use crate::invariants::PartitionView;
     use crate::machine::Replica;
     use headwater_metadata::image::PartitionImage;
     use headwater_types::{BrokerId, EndOffset, Offset};
@@ -68,8 +68,8 @@ mod tests {
     #[test]
     fn only_retention_and_compaction_remove_a_record_and_nothing_changes_it() {
         let state = PartitionImage { isr: vec![BrokerId(1)], ..PartitionImage::default() };
-        let (partition, mut rule) = (Known::example(&state), KeptRecords::default());
-        let fits = [7, 7, 8].map(|content| rule.note(partition.id, 0, content));
+        let (partition, mut rule) = (PartitionView::example(&state), KeptRecords::default());
+        let fits = [7, 7, 8].map(|content| rule.record(partition.id, 0, content));
         assert_eq!((fits, rule.count()), ([true, true, false], 1));
         for (broker, held, content, is_compacted, is_broken) in [
             (1, 0..1, Some(7), false, false),
@@ -84,8 +84,8 @@ mod tests {
             let contents = content.map(|content| (0, content)).into_iter().collect();
             let replica = Replica { start, end, contents, ..Replica::default() };
             let replicas = vec![(BrokerId(broker), &replica)];
-            let stored = Stored { partition, replicas, committed: end, is_compacted };
-            assert_eq!(rule.see(&stored).is_some(), is_broken, "{stored:?}");
+            let stored = StoredReplicas { partition, replicas, committed: end, is_compacted };
+            assert_eq!(rule.check(&stored).is_some(), is_broken, "{stored:?}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Raft's safety rules, checked on the controllers' messages. They hold across restarts and power cuts.
 
-use super::{Invariant, Sight};
+use super::{Invariant, Observation};
 use bytes::Bytes;
 use headwater_controller::VoterStatus;
 use headwater_controller::core::{HardState, Restored};
@@ -56,8 +56,8 @@ impl Invariant for OneVote {
         "a voter votes once in a term"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Raft(message) = *sight else { return None };
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Raft(message) = *observation else { return None };
         let (voter, term) = (message.from, message.term);
         let vote = vote_in(message)?;
         let known = *self.votes.entry((voter, term)).or_insert(vote);
@@ -77,8 +77,8 @@ impl Invariant for OneController {
         "the quorum has one leader in a term"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Raft(message) = *sight else { return None };
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Raft(message) = *observation else { return None };
         let (leader, term) = (message.kind == APPEND).then_some((message.from, message.term))?;
         let known = *self.leaders.entry(term).or_insert(leader);
         (known != leader).then(|| format!("{known} and {leader} lead in term {term}"))
@@ -96,16 +96,16 @@ impl Invariant for SameEntries {
         "an index and a term name one entry of the metadata log"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
         let mut compare = |index, term, data: &Bytes| {
             let known = self.entries.entry((index, term)).or_insert_with(|| data.clone());
             (known != data).then(|| format!("entry {index} of term {term} has changed"))
         };
-        match *sight {
-            Sight::Raft(RaftMessage { entries, .. }) => {
+        match *observation {
+            Observation::Raft(RaftMessage { entries, .. }) => {
                 entries.iter().find_map(|one| compare(one.index, one.term, &one.data))
             }
-            Sight::Voter { durable, .. } => {
+            Observation::Voter { durable, .. } => {
                 durable.entries.iter().find_map(|one| compare(one.index, one.term, &one.data))
             }
             _ => None,
@@ -125,8 +125,9 @@ impl Invariant for CompleteController {
         "a new controller has all committed entries"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Raft(message @ RaftMessage { kind: APPEND, term, .. }) = *sight else {
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Raft(message @ RaftMessage { kind: APPEND, term, .. }) = *observation
+        else {
             return None;
         };
         let own = self.committed.entry(*term).or_default();
@@ -157,8 +158,10 @@ impl Invariant for DurablePromises {
         "a voter's disk holds its promises"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Promised { message, durable, last_index } = *sight else { return None };
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Promised { message, durable, last_index } = *observation else {
+            return None;
+        };
         breaks_promise(message, durable, last_index)
             .then(|| format!("it has {durable:?} and {last_index} entries, and sends {message:?}"))
     }
@@ -182,7 +185,7 @@ struct Promises {
 }
 
 impl Promises {
-    fn note(&mut self, message: &RaftMessage) {
+    fn record(&mut self, message: &RaftMessage) {
         if vote_in(message).is_some() {
             self.vote = Some(message.clone());
         } else if acknowledges(message) {
@@ -206,14 +209,14 @@ impl Invariant for KeptPromises {
         "a voter keeps its earlier promises"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        match *sight {
-            Sight::Raft(message) => {
-                self.promises.entry(node_of(message.from)).or_default().note(message)
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        match *observation {
+            Observation::Raft(message) => {
+                self.promises.entry(node_of(message.from)).or_default().record(message)
             }
-            Sight::DiskLost(node) => drop(self.promises.remove(&node)),
-            Sight::QuorumRecovered => self.promises.clear(),
-            Sight::Voter { node, durable } => {
+            Observation::DiskLost(node) => drop(self.promises.remove(&node)),
+            Observation::QuorumRecovered => self.promises.clear(),
+            Observation::Voter { node, durable } => {
                 let (state, last_index) = (durable.hard_state, last_index_of(durable));
                 let broken =
                     self.promises.get(&node).filter(|one| !one.are_held_by(state, last_index))?;
@@ -240,8 +243,8 @@ impl Invariant for OneChange {
         "the voters change one at a time, after the leader's first entry"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Raft(message) = *sight else { return None };
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Raft(message) = *observation else { return None };
         let (term, committed) = (message.term, message.commit);
         message.entries.iter().filter(|entry| entry.term == term).find_map(|entry| {
             let (index, is_change) = (entry.index, entry.kind == MEMBERS);
@@ -267,20 +270,20 @@ impl Invariant for NewIdentity {
         "a voter with an empty disk is a new voter"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        match *sight {
-            Sight::DiskLost(node) => {
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        match *observation {
+            Observation::DiskLost(node) => {
                 for (&raft_id, is_lost) in &mut self.is_lost {
                     *is_lost |= node_of(raft_id) == node;
                 }
                 None
             }
             // The new quorum has another name, so its members cannot be taken for the old ones.
-            Sight::QuorumRecovered => {
+            Observation::QuorumRecovered => {
                 self.is_lost.clear();
                 None
             }
-            Sight::Raft(message) => (*self.is_lost.entry(message.from).or_default())
+            Observation::Raft(message) => (*self.is_lost.entry(message.from).or_default())
                 .then(|| format!("{} sends again in term {}", message.from, message.term)),
             _ => None,
         }
@@ -293,7 +296,7 @@ mod tests {
     use headwater_controller::messages::RaftEntry;
 
     fn broken<const N: usize>(mut rule: impl Invariant, messages: [RaftMessage; N]) -> [bool; N] {
-        messages.map(|message| rule.see(&Sight::Raft(&message)).is_some())
+        messages.map(|message| rule.see(&Observation::Raft(&message)).is_some())
     }
 
     fn message(kind: u32, from: u64, term: u64) -> RaftMessage {
@@ -338,9 +341,9 @@ mod tests {
         let old = headwater_controller::core::raft_id_of(node);
         let mut rule = NewIdentity::default();
         for from in [old, old + 1] {
-            assert_eq!(rule.see(&Sight::Raft(&message(VOTE, from, 4))), None);
+            assert_eq!(rule.see(&Observation::Raft(&message(VOTE, from, 4))), None);
         }
-        rule.see(&Sight::DiskLost(node));
+        rule.see(&Observation::DiskLost(node));
         let sent = [old, old + 1, (7 << 32) | old].map(|from| message(VOTE, from, 5));
         assert_eq!(broken(rule, sent), [true, false, false]);
     }
@@ -361,7 +364,9 @@ mod tests {
             let broken =
                 [(4, 9, 7), (5, 0, 6), (4, 0, 6), (3, 9, 7)].map(|(term, vote, last_index)| {
                     let durable = HardState { term, vote, commit: 0 };
-                    DurablePromises.see(&Sight::Promised { message, durable, last_index }).is_some()
+                    DurablePromises
+                        .see(&Observation::Promised { message, durable, last_index })
+                        .is_some()
                 });
             assert_eq!(broken, [false, false, true, true], "{kind}");
         }
@@ -372,17 +377,21 @@ mod tests {
         let (node, mut rule) = (BrokerId(1), KeptPromises::default());
         let from = headwater_controller::core::raft_id_of(node);
         for (kind, index) in [(VOTE, 0), (APPENDED, 7), (APPENDED, 5)] {
-            rule.see(&Sight::Raft(&RaftMessage { index, commit: 5, ..message(kind, from, 4) }));
+            rule.see(&Observation::Raft(&RaftMessage {
+                index,
+                commit: 5,
+                ..message(kind, from, 4)
+            }));
         }
         let is_broken = |rule: &mut KeptPromises, (term, vote, index)| {
             let mut durable =
                 Restored { hard_state: HardState { term, vote, commit: 0 }, ..Restored::default() };
             durable.snapshot.index = index;
-            rule.see(&Sight::Voter { node, durable: &durable }).is_some()
+            rule.see(&Observation::Voter { node, durable: &durable }).is_some()
         };
         let disks = [(4, 9, 7), (5, 0, 5), (4, 0, 7), (4, 9, 6), (5, 0, 4)];
         assert_eq!(disks.map(|disk| is_broken(&mut rule, disk)), [false, false, true, true, true]);
-        rule.see(&Sight::DiskLost(node));
+        rule.see(&Observation::DiskLost(node));
         assert!(!is_broken(&mut rule, (0, 0, 0)));
     }
 }

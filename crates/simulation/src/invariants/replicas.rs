@@ -1,6 +1,6 @@
 //! The replicas of a partition, as their disks hold them.
 
-use super::{Invariant, Known, Sight};
+use super::{Invariant, Observation, PartitionView};
 use crate::machine::Replica;
 use crate::oracle::TopicKind;
 use headwater_types::{BrokerId, EndOffset};
@@ -8,9 +8,10 @@ use std::collections::BTreeMap;
 
 /// The replicas of one partition.
 #[derive(Debug)]
-pub struct Stored<'a> {
+#[doc(alias = "Stored")]
+pub struct StoredReplicas<'a> {
     /// The partition.
-    pub partition: Known<'a>,
+    pub partition: PartitionView<'a>,
     /// The replicas on the disks that could be read.
     pub replicas: Vec<(BrokerId, &'a Replica)>,
     /// A broker or a producer knows that all records before this offset are committed.
@@ -19,7 +20,7 @@ pub struct Stored<'a> {
     pub is_compacted: bool,
 }
 
-impl Stored<'_> {
+impl StoredReplicas<'_> {
     /// The offset below which this replica's records are committed.
     pub(super) fn committed_on(&self, broker: BrokerId, replica: &Replica) -> EndOffset {
         if self.partition.is_candidate(broker) { self.committed } else { replica.high_watermark }
@@ -35,8 +36,10 @@ impl Invariant for CommittedIsHeld {
         "committed records are on the disk of every replica that may be elected"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Stored(Stored { partition, replicas, committed, .. }) = *sight else {
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Stored(StoredReplicas { partition, replicas, committed, .. }) =
+            *observation
+        else {
             return None;
         };
         let mut candidates = replicas.iter().filter(|(broker, _)| partition.is_candidate(*broker));
@@ -55,8 +58,10 @@ impl Invariant for KeptFronts {
         "no replica deletes records that its topic keeps"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Stored(Stored { partition, replicas, .. }) = *sight else { return None };
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Stored(StoredReplicas { partition, replicas, .. }) = *observation else {
+            return None;
+        };
         let (broker, replica) = replicas.iter().find(|(_, replica)| replica.start.0 > 0)?;
         (TopicKind::of(partition.topic)?.keeps_its_front())
             .then(|| format!("{partition}: broker {broker} begins at {}", replica.start))
@@ -72,8 +77,8 @@ impl Invariant for SameRecords {
         "replicas hold the same committed records"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Stored(stored) = *sight else { return None };
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Stored(stored) = *observation else { return None };
         let partition = stored.partition;
         // Fast path: the replicas are usually equal, which is far cheaper to check.
         let (_, first) = stored.replicas.first()?;
@@ -116,8 +121,8 @@ impl Invariant for SameTables {
         "compacted replicas have the same value for each key"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Stored(stored) = *sight else { return None };
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Stored(stored) = *observation else { return None };
         let partition = stored.partition;
         let mut level = stored.replicas.iter().filter(|(broker, replica)| {
             stored.is_compacted
@@ -143,8 +148,10 @@ impl Invariant for EpochsInOrder {
         "the epochs of a log never fall"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Stored(Stored { partition, replicas, .. }) = *sight else { return None };
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Stored(StoredReplicas { partition, replicas, .. }) = *observation else {
+            return None;
+        };
         let newest = &partition.state.leader_epoch;
         let (broker, replica) = replicas
             .iter()
@@ -163,8 +170,10 @@ impl Invariant for EpochsMatchBatches {
         "a log knows the epoch of each batch"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Stored(Stored { partition, replicas, .. }) = *sight else { return None };
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Stored(StoredReplicas { partition, replicas, .. }) = *observation else {
+            return None;
+        };
         replicas.iter().find_map(|(broker, replica)| {
             Some(format!("{partition}: broker {broker} errs at {}", replica.wrong_epoch?))
         })
@@ -177,7 +186,7 @@ mod tests {
     use headwater_metadata::image::PartitionImage;
     use headwater_types::{LeaderEpoch, Offset};
 
-    fn sound() -> Replica {
+    fn healthy_replica() -> Replica {
         let (records, table) = ([(0, 10), (1, 11)].into(), [(7, 1)].into());
         Replica { end: EndOffset(2), records, table, ..Replica::default() }
     }
@@ -185,39 +194,48 @@ mod tests {
     /// Whether `replica` breaks a rule when it is in the ISR together with a healthy replica.
     fn breaks(mut rule: impl Invariant, replica: &Replica, is_compacted: bool) -> bool {
         let (isr, leader_epoch) = (vec![BrokerId(1), BrokerId(2)], LeaderEpoch(5));
-        let (state, sound) = (PartitionImage { isr, leader_epoch, ..Default::default() }, sound());
+        let (state, sound) =
+            (PartitionImage { isr, leader_epoch, ..Default::default() }, healthy_replica());
         let replicas = vec![(BrokerId(1), &sound), (BrokerId(2), replica)];
-        let partition = Known { topic: "stable-0", ..Known::example(&state) };
-        let stored = Stored { partition, replicas, committed: EndOffset(2), is_compacted };
-        rule.see(&Sight::Stored(&stored)).is_some()
+        let partition = PartitionView { topic: "stable-0", ..PartitionView::example(&state) };
+        let stored = StoredReplicas { partition, replicas, committed: EndOffset(2), is_compacted };
+        rule.see(&Observation::Stored(&stored)).is_some()
     }
 
     #[test]
     fn a_short_log_is_reported() {
-        assert!(!breaks(CommittedIsHeld, &sound(), false));
-        assert!(breaks(CommittedIsHeld, &Replica { end: EndOffset(1), ..sound() }, false));
+        assert!(!breaks(CommittedIsHeld, &healthy_replica(), false));
+        assert!(breaks(
+            CommittedIsHeld,
+            &Replica { end: EndOffset(1), ..healthy_replica() },
+            false
+        ));
     }
 
     #[test]
     fn compaction_may_remove_a_record_and_not_change_it() {
-        let lacking = Replica { records: [(1, 11)].into(), ..sound() };
+        let lacking = Replica { records: [(1, 11)].into(), ..healthy_replica() };
         assert!(breaks(SameRecords, &lacking, false));
         assert!(!breaks(SameRecords, &lacking, true));
-        assert!(breaks(SameRecords, &Replica { records: [(1, 12)].into(), ..sound() }, true));
+        assert!(breaks(
+            SameRecords,
+            &Replica { records: [(1, 12)].into(), ..healthy_replica() },
+            true
+        ));
     }
 
     #[test]
     fn a_key_that_only_one_replica_has_is_reported() {
-        assert!(!breaks(SameTables, &sound(), true));
+        assert!(!breaks(SameTables, &healthy_replica(), true));
         for table in [BTreeMap::new(), [(7, 1), (8, 0)].into()] {
-            assert!(breaks(SameTables, &Replica { table, ..sound() }, true));
+            assert!(breaks(SameTables, &Replica { table, ..healthy_replica() }, true));
         }
     }
 
     #[test]
     fn epochs_never_fall_or_exceed_the_leader_epoch() {
         let broken = [[1, 5], [2, 1], [1, 6]].map(|epochs| {
-            let replica = Replica { epochs: epochs.map(LeaderEpoch).into(), ..sound() };
+            let replica = Replica { epochs: epochs.map(LeaderEpoch).into(), ..healthy_replica() };
             breaks(EpochsInOrder, &replica, false)
         });
         assert_eq!(broken, [false, true, true]);
@@ -225,7 +243,7 @@ mod tests {
 
     #[test]
     fn a_wrongly_advanced_log_start_is_reported() {
-        assert!(!breaks(KeptFronts, &sound(), false));
-        assert!(breaks(KeptFronts, &Replica { start: Offset(1), ..sound() }, false));
+        assert!(!breaks(KeptFronts, &healthy_replica(), false));
+        assert!(breaks(KeptFronts, &Replica { start: Offset(1), ..healthy_replica() }, false));
     }
 }

@@ -1,6 +1,6 @@
 //! Ids of topics.
 
-use super::{Invariant, Sight};
+use super::{Invariant, Observation};
 use headwater_types::TopicId;
 use std::collections::BTreeMap;
 
@@ -15,8 +15,8 @@ impl Invariant for TopicIds {
         "a topic's id is never used again"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::TopicCreated { name, id } = *sight else { return None };
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::TopicCreated { name, id } = *observation else { return None };
         let before = self.names.insert(id, name.to_owned())?;
         Some(format!("{name} was given id {id}, which {before} had"))
     }

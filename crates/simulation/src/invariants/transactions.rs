@@ -1,14 +1,14 @@
 //! Transactions, as the disks hold them and as a reader sees them end.
 
-use super::{Invariant, Sight, Stored};
+use super::{Invariant, Observation, StoredReplicas};
 use crate::agenda::Micros;
-use crate::machine::Ending;
+use crate::machine::TxnMarker;
 use headwater_node::TRANSACTIONS_TOPIC;
 use headwater_types::{PartitionIndex, ProducerEpoch, ProducerId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The committed markers of all replicas, each with whether it raises its producer's epoch.
-fn markers<'a>(stored: &'a Stored<'_>) -> impl Iterator<Item = (Ending, bool)> + 'a {
+fn markers<'a>(stored: &'a StoredReplicas<'_>) -> impl Iterator<Item = (TxnMarker, bool)> + 'a {
     stored.replicas.iter().flat_map(|(broker, replica)| {
         replica.markers.range(..stored.committed_on(*broker, replica).0).map(|(_, marker)| *marker)
     })
@@ -16,7 +16,7 @@ fn markers<'a>(stored: &'a Stored<'_>) -> impl Iterator<Item = (Ending, bool)> +
 
 /// A transaction has one outcome in all partitions and offsets (I9).
 ///
-/// In transaction protocol V1 an epoch has many transactions, and only the bank workload's `Books` can tell them apart.
+/// In transaction protocol V1 an epoch has many transactions, and only the bank workload's `Ledger` can tell them apart.
 #[derive(Debug, Default)]
 pub struct OneOutcome {
     commits: BTreeMap<(ProducerId, ProducerEpoch), bool>,
@@ -27,8 +27,8 @@ impl Invariant for OneOutcome {
         "a transaction has one outcome in all partitions"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Stored(stored) = *sight else { return None };
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Stored(stored) = *observation else { return None };
         let mut raising = markers(stored).filter_map(|(ending, raises)| raises.then_some(ending));
         let ending = raising.find(|&(producer, epoch, commits)| {
             *self.commits.entry((producer, epoch)).or_insert(commits) != commits
@@ -51,8 +51,8 @@ impl Invariant for StableOffsets {
         "no open transaction begins before the last stable offset"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Stored(stored) = *sight else { return None };
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Stored(stored) = *observation else { return None };
         // Skip replicas whose disk ends below the high watermark, because they may lack an unsynced marker.
         let mut whole = stored.replicas.iter().filter(|(_, one)| one.end >= one.high_watermark);
         whole.find_map(|(broker, replica)| {
@@ -78,8 +78,8 @@ impl Invariant for SameEndings {
         "a transaction ends with the same marker on all replicas"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Stored(stored) = *sight else { return None };
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Stored(stored) = *observation else { return None };
         let mut endings = BTreeMap::new();
         for (broker, replica) in &stored.replicas {
             let committed = stored.committed_on(*broker, replica).0;
@@ -109,8 +109,11 @@ impl Invariant for IndexedAborts {
         "the index of aborted transactions fits the log"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Stored(Stored { partition, replicas, is_compacted: false, .. }) = *sight else {
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Stored(StoredReplicas {
+            partition, replicas, is_compacted: false, ..
+        }) = *observation
+        else {
             return None;
         };
         replicas.iter().find_map(|(broker, replica)| {
@@ -139,8 +142,8 @@ impl Invariant for IndexedAborts {
 /// Each marker has a committed Prepare record. The rule is checked at rest, unless compaction has removed such records.
 #[derive(Debug, Default)]
 pub struct PreparedMarkers {
-    markers: BTreeSet<Ending>,
-    decisions: BTreeSet<Ending>,
+    markers: BTreeSet<TxnMarker>,
+    decisions: BTreeSet<TxnMarker>,
     /// For each partition of `__transaction_state`, whether a replica had all its records at the last check.
     is_whole: BTreeMap<PartitionIndex, bool>,
     /// The recovery of a quorum may lose Prepare records.
@@ -152,9 +155,9 @@ impl Invariant for PreparedMarkers {
         "no marker is written without its Prepare record"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        match *sight {
-            Sight::Stored(stored) if stored.partition.topic == TRANSACTIONS_TOPIC => {
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        match *observation {
+            Observation::Stored(stored) if stored.partition.topic == TRANSACTIONS_TOPIC => {
                 let mut is_whole = false;
                 for (broker, replica) in &stored.replicas {
                     let committed = stored.committed_on(*broker, replica);
@@ -167,9 +170,11 @@ impl Invariant for PreparedMarkers {
                 }
                 self.is_whole.insert(stored.partition.id.partition, is_whole);
             }
-            Sight::Stored(stored) => self.markers.extend(markers(stored).map(|(ending, _)| ending)),
-            Sight::QuorumRecovered => self.is_recovered = true,
-            Sight::Rests { .. }
+            Observation::Stored(stored) => {
+                self.markers.extend(markers(stored).map(|(ending, _)| ending))
+            }
+            Observation::QuorumRecovered => self.is_recovered = true,
+            Observation::Rests { .. }
                 if !self.is_recovered && self.is_whole.values().all(|is_whole| *is_whole) =>
             {
                 return self
@@ -196,7 +201,13 @@ impl TransactionsEnd {
     pub const RULE: &str = "a transaction ends soon after its timeout";
 
     /// Returns for how long an open transaction has held a partition at this last stable offset.
-    pub fn see(&mut self, partition: i32, stable: i64, high_watermark: i64, now: Micros) -> Micros {
+    pub fn observe(
+        &mut self,
+        partition: i32,
+        stable: i64,
+        high_watermark: i64,
+        now: Micros,
+    ) -> Micros {
         let known = self.held.remove(&partition).filter(|(known, _)| *known == stable);
         if stable >= high_watermark {
             return 0;
@@ -208,7 +219,7 @@ impl TransactionsEnd {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::Known;
+    use crate::invariants::PartitionView;
     use crate::machine::Replica;
     use headwater_log::AbortedTransaction;
     use headwater_metadata::image::{Image, PartitionImage};
@@ -216,7 +227,7 @@ mod tests {
 
     const ONE: BrokerId = BrokerId(1);
 
-    fn ending(commits: bool) -> Ending {
+    fn ending(commits: bool) -> TxnMarker {
         (ProducerId(9), ProducerEpoch(1), commits)
     }
 
@@ -224,9 +235,9 @@ mod tests {
     fn breaks(rule: &mut dyn Invariant, topic: &str, replica: Replica) -> bool {
         let (state, end) = (PartitionImage::default(), EndOffset(2));
         let replica = Replica { end, high_watermark: end, ..replica };
-        let partition = Known { topic, ..Known::example(&state) };
+        let partition = PartitionView { topic, ..PartitionView::example(&state) };
         let replicas = vec![(ONE, &replica)];
-        rule.see(&Sight::Stored(&Stored {
+        rule.see(&Observation::Stored(&StoredReplicas {
             partition,
             replicas,
             committed: end,
@@ -269,7 +280,8 @@ mod tests {
             breaks(rule, TRANSACTIONS_TOPIC, Replica { records, decisions, ..Replica::default() });
             breaks(rule, "t", marked(true, true));
             let (image, files) = (&Image::default(), &BTreeSet::new());
-            rule.see(&Sight::Rests { broker: ONE, image, files, parked: 0, in_flight: 0 }).is_some()
+            rule.see(&Observation::Rests { broker: ONE, image, files, parked: 0, in_flight: 0 })
+                .is_some()
         });
         assert_eq!(broken, [false, true, false]);
     }
@@ -278,7 +290,10 @@ mod tests {
     fn the_time_counts_while_the_last_stable_offset_stands_still() {
         let mut rule = TransactionsEnd::default();
         let seen = [(3, 5, 10), (3, 6, 30), (4, 6, 40), (6, 6, 50), (6, 6, 90)];
-        assert_eq!(seen.map(|(stable, end, now)| rule.see(0, stable, end, now)), [0, 20, 0, 0, 0]);
+        assert_eq!(
+            seen.map(|(stable, end, now)| rule.observe(0, stable, end, now)),
+            [0, 20, 0, 0, 0]
+        );
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Checks committed records that would be lost in a power cut.
 
-use super::{Invariant, Sight};
+use super::{Invariant, Observation};
 
 /// While a replica has committed records that are not synced, its disk lists the topic as unsynced. After a crash the
 /// controller knows only by this list that it must not elect the replica.
@@ -12,8 +12,9 @@ impl Invariant for UnsyncedIsListed {
         "a raised durability counts only once the committed records are synced"
     }
 
-    fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
-        let Sight::Unsynced { partition, broker, log, is_listed: false } = *sight else {
+    fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
+        let Observation::Unsynced { partition, broker, log, is_listed: false } = *observation
+        else {
             return None;
         };
         let (synced, committed) = (log.durable_end, log.high_watermark);
@@ -26,7 +27,7 @@ impl Invariant for UnsyncedIsListed {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::Known;
+    use crate::invariants::PartitionView;
     use crate::machine::LedLog;
     use headwater_metadata::image::PartitionImage;
     use headwater_types::{BrokerId, EndOffset};
@@ -36,8 +37,10 @@ mod tests {
         let state = PartitionImage::default();
         let log = LedLog { high_watermark: EndOffset(1), ..LedLog::default() };
         let broken = [true, false].map(|is_listed| {
-            let (partition, broker) = (Known::example(&state), BrokerId(1));
-            UnsyncedIsListed.see(&Sight::Unsynced { partition, broker, log, is_listed }).is_some()
+            let (partition, broker) = (PartitionView::example(&state), BrokerId(1));
+            UnsyncedIsListed
+                .see(&Observation::Unsynced { partition, broker, log, is_listed })
+                .is_some()
         });
         assert_eq!(broken, [false, true]);
     }

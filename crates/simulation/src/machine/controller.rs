@@ -4,7 +4,7 @@ use crate::network::PipeId;
 use crate::random::Random;
 use headwater_controller::messages::{RaftMessage, SnapshotRequest};
 use headwater_controller::storage::SnapshotJob;
-use headwater_controller::{Committed, DiskJob, EndedJob, Surroundings};
+use headwater_controller::{Committed, DiskJob, DriverEnvironment, EndedJob};
 use headwater_metadata::command::{CommandError, CommandReply};
 use headwater_metadata::internal::{OpenOutcome, OpenReply};
 use headwater_node::{Node, Now, Outbox, Ticket};
@@ -18,7 +18,7 @@ pub enum Waiter {
     /// A request.
     Request(Ticket),
     /// This broker's partition leaders, which requested ISR changes.
-    InSync,
+    AlterPartition,
     /// The broker's startup.
     Start,
     /// The broker's controlled shutdown.
@@ -28,20 +28,20 @@ pub enum Waiter {
 }
 
 /// The controller's environment during one step.
-pub struct ControllerWorld<'a> {
+pub struct ControllerEnvironment<'a> {
     node: &'a Node,
     now: Now,
     random: &'a mut Random,
     out: &'a mut Outbox,
     /// The effects that the controller requested in this step.
-    pub wishes: Wishes,
+    pub effects: ControllerEffects,
 }
 
 /// The effects that a controller requests from its machine.
 #[derive(Default)]
-pub struct Wishes {
+pub struct ControllerEffects {
     /// The results of commands.
-    pub answers: Vec<(Waiter, OpenOutcome)>,
+    pub results: Vec<(Waiter, OpenOutcome)>,
     /// Snapshots that are to be written.
     pub snapshots: Vec<SnapshotJob>,
     /// Messages for other members.
@@ -52,10 +52,10 @@ pub struct Wishes {
     pub jobs: Vec<DiskJob>,
 }
 
-impl<'a> ControllerWorld<'a> {
+impl<'a> ControllerEnvironment<'a> {
     /// The environment at time `now`.
     pub fn new(node: &'a Node, now: Now, random: &'a mut Random, out: &'a mut Outbox) -> Self {
-        Self { node, now, random, out, wishes: Wishes::default() }
+        Self { node, now, random, out, effects: ControllerEffects::default() }
     }
 
     /// The random number generator for ids.
@@ -64,7 +64,7 @@ impl<'a> ControllerWorld<'a> {
     }
 }
 
-impl Surroundings for ControllerWorld<'_> {
+impl DriverEnvironment for ControllerEnvironment<'_> {
     type Ticket = Waiter;
 
     fn now_ms(&mut self) -> i64 {
@@ -80,29 +80,29 @@ impl Surroundings for ControllerWorld<'_> {
     }
 
     fn answer(&mut self, ticket: Waiter, outcome: Result<CommandReply, CommandError>) {
-        self.answer_open(ticket, outcome.map(OpenReply::from));
+        self.respond(ticket, outcome.map(OpenReply::from));
     }
 
-    fn answer_open(&mut self, ticket: Waiter, outcome: OpenOutcome) {
-        self.wishes.answers.push((ticket, outcome));
+    fn respond(&mut self, ticket: Waiter, outcome: OpenOutcome) {
+        self.effects.results.push((ticket, outcome));
     }
 
     fn stalled(&mut self, _: Option<&str>) {}
 
     fn write_snapshot(&mut self, job: SnapshotJob) {
-        self.wishes.snapshots.push(job);
+        self.effects.snapshots.push(job);
     }
 
     fn send(&mut self, message: RaftMessage) {
-        self.wishes.messages.push(message);
+        self.effects.messages.push(message);
     }
 
     fn fetch(&mut self, from: u64, request: SnapshotRequest) {
-        self.wishes.fetches.push((from, request));
+        self.effects.fetches.push((from, request));
     }
 
     fn run(&mut self, job: DiskJob) -> Option<EndedJob> {
-        self.wishes.jobs.push(job);
+        self.effects.jobs.push(job);
         None
     }
 }

@@ -1,6 +1,6 @@
 //! A hung disk. The threads that wait for it finish no work until it is released.
 
-use super::{Alarm, Machine};
+use super::{Machine, Timer};
 
 impl Machine {
     /// The disk hangs from now on.
@@ -9,7 +9,7 @@ impl Machine {
     }
 
     /// Ends the hang. Returns the timers of the work that was blocked.
-    pub(crate) fn release_disk(&mut self) -> Vec<Alarm> {
+    pub(crate) fn release_disk(&mut self) -> Vec<Timer> {
         self.held.take().unwrap_or_default()
     }
 
@@ -20,15 +20,15 @@ impl Machine {
     }
 
     /// Holds a timer back if its work needs the hung disk, and returns whether it did. The node's disk probe hangs too.
-    pub(super) fn holds_back(&mut self, alarm: Alarm) -> bool {
+    pub(super) fn defer_if_hung(&mut self, timer: Timer) -> bool {
         if let Some(member) = self.process.as_mut().and_then(|process| process.member()) {
             member.probe.hangs = self.held.is_some();
         }
-        let (Some(held), Alarm::Todo { number, .. }) = (&mut self.held, alarm) else {
+        let (Some(held), Timer::Todo { number, .. }) = (&mut self.held, timer) else {
             return false;
         };
-        let waits = self.todos.get(&number).is_some_and(|todo| todo.is_work());
-        held.extend(waits.then_some(alarm));
+        let waits = self.tasks.get(&number).is_some_and(|task| task.is_work());
+        held.extend(waits.then_some(timer));
         waits
     }
 }

@@ -2,7 +2,7 @@
 //! connection for its requests and their responses. It reconnects when the connection breaks. A refused connection
 //! shows that the other process is gone.
 
-use super::parcels::{Body, Parcel};
+use super::envelope::{Body, Envelope};
 use super::process::{Line, Output, Step};
 use crate::agenda::{MS, Micros, SECOND};
 use crate::network::{MachineId, PipeId, Port};
@@ -10,10 +10,10 @@ use bytes::{Bytes, BytesMut};
 use std::collections::BTreeMap;
 
 /// The initial and the maximum reconnect backoff, as in the shell.
-const PAUSE_MIN: Micros = 50 * MS;
-const PAUSE_MAX: Micros = 500 * MS;
+const BACKOFF_MIN: Micros = 50 * MS;
+const BACKOFF_MAX: Micros = 500 * MS;
 /// A connection that has lasted this long is reopened without backoff, as in the shell.
-const LASTED: Micros = 2 * SECOND;
+const STABLE_AFTER: Micros = 2 * SECOND;
 /// How long connecting may take, as in the shell.
 const CONNECT_TIME_MAX: Micros = 5 * SECOND;
 /// The maximum number of messages queued for a connection.
@@ -35,8 +35,8 @@ struct Link {
     /// The messages to send once the connection is open.
     waiting: Vec<Bytes>,
     received: BytesMut,
-    pause: Micros,
-    begun: Micros,
+    backoff: Micros,
+    started_at: Micros,
     /// Whether anything was ever sent.
     is_used: bool,
 }
@@ -44,7 +44,7 @@ struct Link {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Idle { not_before: Micros },
-    Asked,
+    Requested,
     Opening { pipe: PipeId, until: Micros },
     Open { pipe: PipeId },
 }
@@ -65,8 +65,19 @@ impl Links {
             let state = State::Idle { not_before: 0 };
             let received = BytesMut::new();
             let waiting = Vec::new();
-            let (pause, begun) = (PAUSE_MIN, 0);
-            (peer, Link { machine, state, waiting, received, pause, begun, is_used: false })
+            let (pause, begun) = (BACKOFF_MIN, 0);
+            (
+                peer,
+                Link {
+                    machine,
+                    state,
+                    waiting,
+                    received,
+                    backoff: pause,
+                    started_at: begun,
+                    is_used: false,
+                },
+            )
         };
         Self { peers: peers.map(link).collect(), accepted: BTreeMap::new() }
     }
@@ -81,7 +92,7 @@ impl Links {
         let Some(link) = self.peers.get_mut(&to) else { return };
         link.is_used = true;
         if link.waiting.len() < WAITING_MAX {
-            link.waiting.push(Parcel { number, body }.encode());
+            link.waiting.push(Envelope { correlation_id: number, body }.encode());
         }
     }
 
@@ -94,8 +105,8 @@ impl Links {
                     step.outputs.push(Output::Send(pipe, bytes.into()));
                 }
                 State::Idle { not_before } if link.is_used && not_before <= now => {
-                    link.state = State::Asked;
-                    link.begun = now;
+                    link.state = State::Requested;
+                    link.started_at = now;
                     let line = Line::Controller(peer);
                     step.outputs.push(Output::Connect(line, link.machine, Port::Controller));
                 }
@@ -141,7 +152,7 @@ impl Links {
 
     /// Handles received bytes. Returns the complete messages, with the sender's Raft id if this controller opened the
     /// connection.
-    pub fn receive(&mut self, pipe: PipeId, bytes: &[u8]) -> Vec<(Option<u64>, Parcel)> {
+    pub fn receive(&mut self, pipe: PipeId, bytes: &[u8]) -> Vec<(Option<u64>, Envelope)> {
         let (peer, received) = match self.accepted.get_mut(&pipe) {
             Some(received) => (None, received),
             None => match self.peers.iter_mut().find(|(_, link)| link.pipe() == Some(pipe)) {
@@ -150,8 +161,8 @@ impl Links {
             },
         };
         received.extend_from_slice(bytes);
-        let parcels = std::iter::from_fn(|| Parcel::take(received));
-        parcels.flatten().map(|parcel| (peer, parcel)).collect()
+        let envelopes = std::iter::from_fn(|| Envelope::take(received));
+        envelopes.flatten().map(|envelope| (peer, envelope)).collect()
     }
 
     /// A connection is gone, or was refused.
@@ -177,7 +188,7 @@ impl Link {
     fn pipe(&self) -> Option<PipeId> {
         match self.state {
             State::Opening { pipe, .. } | State::Open { pipe } => Some(pipe),
-            State::Idle { .. } | State::Asked => None,
+            State::Idle { .. } | State::Requested => None,
         }
     }
 
@@ -185,12 +196,12 @@ impl Link {
         self.received.clear();
         // Drop the queue, because Raft retransmits its messages, and the other requests have failed.
         self.waiting.clear();
-        if now.saturating_sub(self.begun) > LASTED {
-            self.pause = PAUSE_MIN;
+        if now.saturating_sub(self.started_at) > STABLE_AFTER {
+            self.backoff = BACKOFF_MIN;
             self.state = State::Idle { not_before: now };
         } else {
-            self.state = State::Idle { not_before: now + self.pause };
-            self.pause = (self.pause * 2).min(PAUSE_MAX);
+            self.state = State::Idle { not_before: now + self.backoff };
+            self.backoff = (self.backoff * 2).min(BACKOFF_MAX);
         }
     }
 }

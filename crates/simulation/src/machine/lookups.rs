@@ -37,8 +37,8 @@ impl Machine {
                 && log.damage().is_some()
         };
         // The broker cannot record the damage on a full or failing disk.
-        self.is_sound()
-            && self.doom.is_none()
+        self.is_disk_healthy()
+            && self.planned_crash.is_none()
             && self.with_log_of(self.disk.crash(|_| Fate::Kept), &damage.file, now, forgets)
                 == Some(true)
     }
@@ -53,12 +53,12 @@ impl Machine {
     ) -> Option<T> {
         let (copy, path): (Arc<dyn Disk>, _) = (Arc::new(copy), file.parent()?);
         buggify::paused(|| {
-            let folder = self.open_copy(&copy, path.parent()?).ok()?;
-            let found = folder.found().iter().find(|found| found.folder == path)?;
+            let log_dir = self.open_copy(&copy, path.parent()?).ok()?;
+            let found = log_dir.found().iter().find(|found| found.folder == path)?;
             let (topic, partition) = (found.topic.clone(), found.partition);
             let identity = LogIdentity { topic, topic_id: found.topic_id?, partition };
             let now_ms = self.clock.now(now).wall_ms;
-            Some(read(&folder.open_log(identity, Arc::new(LogConfig::default()), now_ms).ok()?))
+            Some(read(&log_dir.open_log(identity, Arc::new(LogConfig::default()), now_ms).ok()?))
         })
     }
 }

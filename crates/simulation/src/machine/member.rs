@@ -3,21 +3,21 @@
 //! controlled shutdown.
 
 mod joining;
-mod left_behind;
+mod metadata_lag;
 mod probe;
 
-pub(super) use left_behind::LeftBehind;
+pub(super) use metadata_lag::MetadataLag;
 
-use super::Todo;
-use super::controller::{ControllerWorld, Waiter, Wishes};
+use super::ScheduledTask;
+use super::controller::{ControllerEffects, ControllerEnvironment, Waiter};
+use super::envelope::{Body, Envelope};
 use super::links::{Broken, Links};
-use super::parcels::{Body, Parcel};
 use super::process::{Output, Step};
 use crate::agenda::{MS, Micros, SECOND};
 use crate::network::{MachineId, PipeId};
 use crate::random::Random;
 use headwater_controller::core::{VoterStatus, raft_id_of};
-use headwater_controller::first_start::{FirstStart, Next, Report, VoterFolder};
+use headwater_controller::first_start::{FirstStart, MetadataDir, Next, Report};
 use headwater_controller::storage::SnapshotJob;
 use headwater_controller::{
     ControllerOptions, DiskJob, Driver, Heartbeat, Membership, SessionState,
@@ -26,9 +26,9 @@ use headwater_metadata::command::{
     AlterPartition, BrokerStateChange, ChangeBrokerState, Command, CommandError, RegisterBroker,
 };
 use headwater_metadata::internal::{OpenCommand, OpenOutcome};
-use headwater_node::{Asker, Node, Now, Outbox, Ticket};
+use headwater_node::{Node, Now, Outbox, Requester, Ticket};
 use headwater_types::{EndOffset, ErrorCode, Uuid};
-use joining::Joining;
+use joining::JoinState;
 use probe::Probe;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -42,24 +42,24 @@ const LEADER_WAIT: Micros = 10 * SECOND;
 /// How long a forwarded command may take, as in the shell.
 const FORWARD_TIME_MAX: Micros = 30 * SECOND;
 /// The timeout of all other requests to a peer, as in the shell.
-const ANSWER_TIME_MAX: Micros = 2 * SECOND;
+const REQUEST_TIMEOUT: Micros = 2 * SECOND;
 /// How long a command's result waits for this node's own metadata to catch up, as in the shell.
 const APPLY_TIME_MAX: Micros = 5 * SECOND;
 /// The heartbeat interval while the broker is not active, as in the shell.
-const BEAT_SOON: Micros = 100 * MS;
+const INACTIVE_HEARTBEAT_INTERVAL: Micros = 100 * MS;
 /// How long a broker that stops waits until others have taken over, as in the shell.
-const HAND_OVER_TIME_MAX: Micros = 3 * SECOND;
+const CONTROLLED_SHUTDOWN_TIMEOUT: Micros = 3 * SECOND;
 /// How long an active controller that stops waits until another one is active, as in the shell.
 const ELECTION_TIME_MAX: Micros = SECOND;
 
 /// The context in which a member runs.
-pub struct Hands<'a> {
+pub struct MemberContext<'a> {
     /// The broker.
     pub node: &'a Node,
     /// The time.
     pub now: Micros,
     /// The time according to the machine's clocks.
-    pub told: Now,
+    pub local_now: Now,
     /// The random number generator.
     pub random: &'a mut Random,
     /// The effects that the node requests.
@@ -76,33 +76,33 @@ pub struct Member {
     report: Report,
     links: Links,
     /// The in-flight requests to peers, by request number.
-    asked: BTreeMap<u64, Asked>,
-    last_number: u64,
+    in_flight: BTreeMap<u64, InFlightRequest>,
+    last_correlation_id: u64,
     /// Commands that wait to be executed locally or forwarded.
     requests: VecDeque<Request>,
     /// Command results that wait until this node's own metadata includes the change.
-    held: Vec<Held>,
+    held: Vec<HeldResult>,
     /// Command results for parked requests.
-    answers: Vec<(Ticket, OpenOutcome)>,
+    results: Vec<(Ticket, OpenOutcome)>,
     /// This broker's latest AlterPartition command, until its result arrives.
-    in_sync_asked: Option<AlterPartition>,
+    pending_alter_partition: Option<AlterPartition>,
     /// AlterPartition commands are delayed until this time.
-    wishes_held_until: Micros,
-    joining: Joining,
+    alter_partition_delayed_until: Micros,
+    joining: JoinState,
     registration: RegisterBroker,
     cluster_id: String,
-    beat_at: Micros,
-    beat_every: Micros,
+    heartbeat_at: Micros,
+    heartbeat_interval: Micros,
     session_ticks: u32,
     retry_at: Micros,
     pub(super) probe: Probe,
     /// Set once the broker is to stop.
-    leaving: Option<Leaving>,
+    shutdown: Option<ShutdownStage>,
 }
 
 /// The stage of a controlled shutdown, with its deadline.
 #[derive(Clone, Copy, Debug)]
-enum Leaving {
+enum ShutdownStage {
     /// Waits for other brokers to take over the partition leaderships.
     Partitions(Micros),
     /// Waits for another controller to become active.
@@ -111,22 +111,22 @@ enum Leaving {
 
 enum Stage {
     /// The controller is agreeing with the others on the initial voters.
-    Agrees(Box<(FirstStart, VoterFolder, ControllerOptions)>),
-    Votes(Box<Driver<Waiter>>),
+    Bootstrapping(Box<(FirstStart, MetadataDir, ControllerOptions)>),
+    Voting(Box<Driver<Waiter>>),
 }
 
-struct Asked {
+struct InFlightRequest {
     peer: u64,
     until: Micros,
-    what: Question,
+    kind: RequestKind,
 }
 
-enum Question {
+enum RequestKind {
     Report,
     /// A request for a snapshot chunk from the member with this Raft id.
-    Piece(u64),
+    SnapshotChunk(u64),
     Command(Request),
-    Session,
+    Heartbeat,
 }
 
 struct Request {
@@ -138,7 +138,7 @@ struct Request {
     not_before: Micros,
 }
 
-struct Held {
+struct HeldResult {
     end: EndOffset,
     until: Micros,
     waiter: Waiter,
@@ -154,7 +154,7 @@ pub struct MemberStart {
     /// The broker's registration command.
     pub registration: RegisterBroker,
     /// Time between heartbeats.
-    pub beat_every: Micros,
+    pub heartbeat_interval: Micros,
     /// The broker's session timeout.
     pub session: Micros,
 }
@@ -164,11 +164,12 @@ impl Member {
     ///
     /// # Errors
     /// The directory cannot be used.
-    pub fn open(start: MemberStart, hands: &mut Hands<'_>) -> Result<Self, String> {
-        let MemberStart { options, peers, registration, beat_every, session } = start;
-        let new = (Uuid::from_random(hands.random.bytes()), options.initialize.cluster_id.clone());
+    pub fn open(start: MemberStart, context: &mut MemberContext<'_>) -> Result<Self, String> {
+        let MemberStart { options, peers, registration, heartbeat_interval, session } = start;
+        let new =
+            (Uuid::from_random(context.random.bytes()), options.initialize.cluster_id.clone());
         let opened =
-            VoterFolder::open(Arc::clone(&options.disk), &options.log_folder, options.node, new);
+            MetadataDir::open(Arc::clone(&options.disk), &options.log_folder, options.node, new);
         let (folder, record) = opened.map_err(|error| error.to_string())?;
         let node = options.node;
         let cluster_id = options.initialize.cluster_id.clone();
@@ -178,37 +179,37 @@ impl Member {
         let mut member = Self {
             raft_id: raft_id_of(node),
             report: first_start.report(),
-            stage: Stage::Agrees(Box::new((first_start, folder, options))),
+            stage: Stage::Bootstrapping(Box::new((first_start, folder, options))),
             links: Links::new(peers.into_iter()),
-            asked: BTreeMap::new(),
-            last_number: 0,
+            in_flight: BTreeMap::new(),
+            last_correlation_id: 0,
             requests: VecDeque::new(),
             held: Vec::new(),
-            answers: Vec::new(),
-            in_sync_asked: None,
-            wishes_held_until: 0,
-            joining: Joining::Begins,
+            results: Vec::new(),
+            pending_alter_partition: None,
+            alter_partition_delayed_until: 0,
+            joining: JoinState::Starting,
             registration,
             cluster_id,
-            beat_at: 0,
-            beat_every,
+            heartbeat_at: 0,
+            heartbeat_interval,
             session_ticks: u32::try_from(ticks).unwrap_or(u32::MAX),
             retry_at: 0,
-            probe: Probe::new(hands.node),
-            leaving: None,
+            probe: Probe::new(context.node),
+            shutdown: None,
         };
-        member.agree(hands)?;
+        member.advance_bootstrap(context)?;
         Ok(member)
     }
 
     /// Whether the broker takes requests of clients.
     pub fn serves(&self) -> bool {
-        matches!(self.joining, Joining::Serves | Joining::GivesUpFolders)
+        matches!(self.joining, JoinState::Serving | JoinState::ReportingFailedLogDirs)
     }
 
     /// Whether this controller knows that it is a voter.
     pub fn is_voter(&self) -> bool {
-        let Stage::Votes(driver) = &self.stage else { return false };
+        let Stage::Voting(driver) = &self.stage else { return false };
         driver.quorum().voters.iter().any(|voter| voter.raft_id == self.raft_id)
     }
 
@@ -218,64 +219,66 @@ impl Member {
     }
 
     /// Takes the command results for parked requests.
-    pub fn take_answers(&mut self) -> Vec<(Ticket, OpenOutcome)> {
-        std::mem::take(&mut self.answers)
+    pub fn take_results(&mut self) -> Vec<(Ticket, OpenOutcome)> {
+        std::mem::take(&mut self.results)
     }
 
     /// Queues a command for the active controller.
     pub fn submit(&mut self, waiter: Waiter, command: OpenCommand, now: Micros) {
         let mut not_before = now;
-        if let OpenCommand::Plain(Command::AlterPartition(asked)) = &command
-            && waiter == Waiter::InSync
+        if let OpenCommand::Plain(Command::AlterPartition(in_flight)) = &command
+            && waiter == Waiter::AlterPartition
         {
-            self.in_sync_asked = Some(asked.clone());
-            not_before = now.max(self.wishes_held_until);
+            self.pending_alter_partition = Some(in_flight.clone());
+            not_before = now.max(self.alter_partition_delayed_until);
         }
         self.requests.push_back(Request { waiter, command, until: now + LEADER_WAIT, not_before });
     }
 
     /// Delays all new AlterPartition commands until `until`.
-    pub fn hold_wishes(&mut self, until: Micros) {
-        self.wishes_held_until = until;
+    pub fn delay_alter_partition(&mut self, until: Micros) {
+        self.alter_partition_delayed_until = until;
     }
 
     /// Starts a controlled shutdown. [`Output::Stopped`] signals when the process may end.
-    pub fn hand_over(&mut self, hands: &mut Hands<'_>) {
-        if self.leaving.is_some() {
+    pub fn begin_controlled_shutdown(&mut self, context: &mut MemberContext<'_>) {
+        if self.shutdown.is_some() {
             return;
         }
         if !self.serves() {
-            return self.hand_over_quorum(hands);
+            return self.transfer_quorum_leadership(context);
         }
-        self.leaving = Some(Leaving::Partitions(hands.now + HAND_OVER_TIME_MAX));
+        self.shutdown = Some(ShutdownStage::Partitions(context.now + CONTROLLED_SHUTDOWN_TIMEOUT));
         let leaving = ChangeBrokerState {
-            broker: hands.node.me(),
-            broker_epoch: hands.node.broker_epoch(),
+            broker: context.node.me(),
+            broker_epoch: context.node.broker_epoch(),
             change: BrokerStateChange::ControlledShutdown,
         };
-        self.submit(Waiter::Stop, Command::ChangeBrokerState(leaving).into(), hands.now);
-        self.work(hands);
+        self.submit(Waiter::Stop, Command::ChangeBrokerState(leaving).into(), context.now);
+        self.process_pending(context);
     }
 
     /// Transfers the quorum's leadership if this controller is active.
-    fn hand_over_quorum(&mut self, hands: &mut Hands<'_>) {
+    fn transfer_quorum_leadership(&mut self, context: &mut MemberContext<'_>) {
         let is_active = match &mut self.stage {
-            Stage::Agrees(_) => false,
-            Stage::Votes(driver) => driver.hand_over(),
+            Stage::Bootstrapping(_) => false,
+            Stage::Voting(driver) => driver.transfer_leadership(),
         };
         if !is_active {
-            return hands.step.outputs.push(Output::Stopped);
+            return context.step.outputs.push(Output::Stopped);
         }
-        self.leaving = Some(Leaving::Quorum(hands.now + ELECTION_TIME_MAX));
-        self.drive(hands, |_, _| Ok(()));
+        self.shutdown = Some(ShutdownStage::Quorum(context.now + ELECTION_TIME_MAX));
+        self.drive(context, |_, _| Ok(()));
     }
 
     /// Advances the shutdown when its current stage has completed or timed out.
-    fn leave(&mut self, hands: &mut Hands<'_>) {
-        match self.leaving {
-            Some(Leaving::Partitions(until)) if until <= hands.now => self.hand_over_quorum(hands),
-            Some(Leaving::Quorum(until)) if until <= hands.now || !self.leads_quorum() => {
-                hands.step.outputs.push(Output::Stopped);
+    fn advance_shutdown(&mut self, context: &mut MemberContext<'_>) {
+        match self.shutdown {
+            Some(ShutdownStage::Partitions(until)) if until <= context.now => {
+                self.transfer_quorum_leadership(context)
+            }
+            Some(ShutdownStage::Quorum(until)) if until <= context.now || !self.leads_quorum() => {
+                context.step.outputs.push(Output::Stopped);
             }
             Some(_) | None => {}
         }
@@ -283,141 +286,155 @@ impl Member {
 
     pub(super) fn leads_quorum(&self) -> bool {
         match &self.stage {
-            Stage::Agrees(_) => false,
-            Stage::Votes(driver) => driver.quorum().leader == Some(self.raft_id),
+            Stage::Bootstrapping(_) => false,
+            Stage::Voting(driver) => driver.quorum().leader == Some(self.raft_id),
         }
     }
 
     /// Handles one controller tick.
-    pub fn tick(&mut self, hands: &mut Hands<'_>) {
-        let now = hands.now;
-        for broken in self.links.tick(now, hands.step) {
-            self.broken(broken, now);
+    pub fn tick(&mut self, context: &mut MemberContext<'_>) {
+        let now = context.now;
+        for broken in self.links.tick(now, context.step) {
+            self.handle_disconnect(broken, now);
         }
-        let late: Vec<u64> =
-            self.asked.iter().filter(|(_, asked)| asked.until <= now).map(|(n, _)| *n).collect();
+        let late: Vec<u64> = self
+            .in_flight
+            .iter()
+            .filter(|(_, in_flight)| in_flight.until <= now)
+            .map(|(n, _)| *n)
+            .collect();
         for number in late {
-            self.unanswered(number, false, now);
+            self.fail_request(number, false, now);
         }
-        self.ask_for_reports(now);
+        self.request_reports(now);
         match &mut self.stage {
-            Stage::Agrees(_) => {}
-            Stage::Votes(driver) => {
-                driver.note_disk(self.probe.look(now));
+            Stage::Bootstrapping(_) => {}
+            Stage::Voting(driver) => {
+                driver.set_disk_health(self.probe.check(now));
                 driver.tick();
                 if driver.stalled().is_some() && self.retry_at <= now {
                     self.retry_at = now + FULL_RETRY;
-                    self.drive(hands, |driver, world| driver.retry(world));
+                    self.drive(context, |driver, environment| driver.retry(environment));
                 }
             }
         }
-        self.join(hands);
-        self.beat(hands);
-        self.leave(hands);
-        self.work(hands);
-        hands.step.todo.push((CONTROLLER_TICK, Todo::ControllerTick));
+        self.join(context);
+        self.send_heartbeat(context);
+        self.advance_shutdown(context);
+        self.process_pending(context);
+        context.step.tasks.push((CONTROLLER_TICK, ScheduledTask::ControllerTick));
     }
 
     /// Processes the pending commands, results and messages.
-    pub fn work(&mut self, hands: &mut Hands<'_>) {
+    pub fn process_pending(&mut self, context: &mut MemberContext<'_>) {
         let requests = std::mem::take(&mut self.requests);
         for request in requests {
-            self.decide(request, hands);
+            self.execute_or_forward(request, context);
         }
-        self.drive(hands, |_, _| Ok(()));
-        let applied = hands.node.view().image.position().end;
+        self.drive(context, |_, _| Ok(()));
+        let applied = context.node.view().image.position().end;
         let held = std::mem::take(&mut self.held);
         for one in held {
-            if one.end <= applied || one.until <= hands.now {
-                self.answer(one.waiter, one.outcome, hands);
+            if one.end <= applied || one.until <= context.now {
+                self.respond(one.waiter, one.outcome, context);
             } else {
                 self.held.push(one);
             }
         }
-        self.links.flush(hands.now, hands.step);
+        self.links.flush(context.now, context.step);
     }
 
     /// Calls `act` on the driver, and carries out the resulting effects.
     fn drive(
         &mut self,
-        hands: &mut Hands<'_>,
+        context: &mut MemberContext<'_>,
         act: impl FnOnce(
             &mut Driver<Waiter>,
-            &mut ControllerWorld<'_>,
+            &mut ControllerEnvironment<'_>,
         ) -> Result<(), headwater_controller::driver::DriveError>,
     ) {
-        let Stage::Votes(driver) = &mut self.stage else { return };
-        let mut world = ControllerWorld::new(hands.node, hands.told, hands.random, hands.out);
-        let outcome = act(driver, &mut world).and_then(|()| driver.work(&mut world));
-        let wishes = std::mem::take(&mut world.wishes);
+        let Stage::Voting(driver) = &mut self.stage else { return };
+        let mut environment = ControllerEnvironment::new(
+            context.node,
+            context.local_now,
+            context.random,
+            context.out,
+        );
+        let outcome = act(driver, &mut environment).and_then(|()| driver.work(&mut environment));
+        let effects = std::mem::take(&mut environment.effects);
         if let Err(error) = outcome {
             let reason = format!("the metadata cannot be kept: {error}");
-            return hands.step.outputs.push(Output::Dies(reason));
+            return context.step.outputs.push(Output::Dies(reason));
         }
-        self.grant(wishes, hands);
+        self.apply_effects(effects, context);
     }
 
-    fn grant(&mut self, wishes: Wishes, hands: &mut Hands<'_>) {
-        let Wishes { answers, snapshots, messages, fetches, jobs } = wishes;
+    fn apply_effects(&mut self, effects: ControllerEffects, context: &mut MemberContext<'_>) {
+        let ControllerEffects { results: answers, snapshots, messages, fetches, jobs } = effects;
         for job in jobs {
-            hands.step.todo.push((0, Todo::ControllerJob(job)));
+            context.step.tasks.push((0, ScheduledTask::ControllerJob(job)));
         }
         for job in snapshots {
-            hands.step.todo.push((0, Todo::Snapshot(job)));
+            context.step.tasks.push((0, ScheduledTask::Snapshot(job)));
         }
         for message in messages {
-            hands.step.raft_messages.push(message.clone());
+            context.step.raft_messages.push(message.clone());
             self.links.send(link_of(message.to), 0, Body::Raft(message));
         }
         for (from, request) in fetches {
-            self.ask(from, Question::Piece(from), Body::AskPiece(request), hands.now);
+            self.send_request(
+                from,
+                RequestKind::SnapshotChunk(from),
+                Body::SnapshotRequest(request),
+                context.now,
+            );
         }
         for (waiter, outcome) in answers {
-            self.answer(waiter, outcome, hands);
+            self.respond(waiter, outcome, context);
         }
     }
 
     /// Runs a disk job for the metadata directory that is now due.
-    pub fn run_job(&mut self, job: DiskJob, hands: &mut Hands<'_>) {
+    pub fn run_job(&mut self, job: DiskJob, context: &mut MemberContext<'_>) {
         let ended = job.run();
-        self.drive(hands, |driver, world| driver.job_ended(ended, world));
-        self.work(hands);
+        self.drive(context, |driver, environment| driver.job_ended(ended, environment));
+        self.process_pending(context);
     }
 
     /// Writes a metadata snapshot.
-    pub fn write_snapshot(&mut self, job: SnapshotJob, hands: &mut Hands<'_>) {
-        let (written, now_ms) = (job.run(), hands.told.wall_ms);
-        self.drive(hands, |driver, _| {
+    pub fn write_snapshot(&mut self, job: SnapshotJob, context: &mut MemberContext<'_>) {
+        let (written, now_ms) = (job.run(), context.local_now.wall_ms);
+        self.drive(context, |driver, _| {
             driver.snapshot_ended(written, now_ms);
             Ok(())
         });
-        self.work(hands);
+        self.process_pending(context);
     }
 
     /// Executes a command locally, or forwards it to the active controller.
-    fn decide(&mut self, request: Request, hands: &mut Hands<'_>) {
-        let now = hands.now;
-        let Stage::Votes(driver) = &self.stage else {
+    fn execute_or_forward(&mut self, request: Request, context: &mut MemberContext<'_>) {
+        let now = context.now;
+        let Stage::Voting(driver) = &self.stage else {
             let error = CommandError::new(ErrorCode::NotController, "The controllers agree.");
-            return self.answer(request.waiter, Err(error), hands);
+            return self.respond(request.waiter, Err(error), context);
         };
         if request.not_before > now {
             return self.requests.push_back(request);
         }
         if driver.is_active() || matches!(request.waiter, Waiter::Peer(..)) {
             let Request { waiter, command, .. } = request;
-            return self.drive(hands, |driver, world| {
-                driver.take_open(waiter, command, world);
+            return self.drive(context, |driver, environment| {
+                driver.submit_open(waiter, command, environment);
                 Ok(())
             });
         }
         if request.until <= now {
-            return self.answer(request.waiter, Err(no_leader()), hands);
+            return self.respond(request.waiter, Err(no_leader()), context);
         }
         match driver.quorum().leader.filter(|leader| *leader != self.raft_id) {
             Some(leader) => {
                 let body = Body::Submit(request.command.clone());
-                self.ask(leader, Question::Command(request), body, now);
+                self.send_request(leader, RequestKind::Command(request), body, now);
             }
             None => {
                 self.requests.push_back(Request { not_before: now + CONTROLLER_TICK, ..request });
@@ -425,209 +442,254 @@ impl Member {
         }
     }
 
-    fn answer(&mut self, waiter: Waiter, outcome: OpenOutcome, hands: &mut Hands<'_>) {
+    fn respond(&mut self, waiter: Waiter, outcome: OpenOutcome, context: &mut MemberContext<'_>) {
         match waiter {
             Waiter::Nobody => {}
-            Waiter::Request(ticket) => self.answers.push((ticket, outcome)),
-            Waiter::InSync => {
-                if let Some(asked) = self.in_sync_asked.take() {
-                    hands.node.handle_command_reply(Asker::InSync(asked), outcome, hands.out);
+            Waiter::Request(ticket) => self.results.push((ticket, outcome)),
+            Waiter::AlterPartition => {
+                if let Some(in_flight) = self.pending_alter_partition.take() {
+                    context.node.handle_command_reply(
+                        Requester::InSync(in_flight),
+                        outcome,
+                        context.out,
+                    );
                 }
             }
             Waiter::Peer(pipe, number) => {
                 // The decision is committed here by now.
-                let end = hands.node.view().image.position().end;
+                let end = context.node.view().image.position().end;
                 let body = Body::Outcome(outcome, end);
-                let bytes = Parcel { number, body }.encode();
-                hands.step.outputs.push(Output::Send(pipe, bytes));
+                let bytes = Envelope { correlation_id: number, body }.encode();
+                context.step.outputs.push(Output::Send(pipe, bytes));
             }
             Waiter::Stop => {
-                if let Some(Leaving::Partitions(_)) = self.leaving {
-                    self.hand_over_quorum(hands);
+                if let Some(ShutdownStage::Partitions(_)) = self.shutdown {
+                    self.transfer_quorum_leadership(context);
                 }
             }
-            Waiter::Start => self.joined_further(outcome, hands),
+            Waiter::Start => self.handle_join_result(outcome, context),
         }
     }
 
     /// Sends a broker heartbeat if one is due.
-    fn beat(&mut self, hands: &mut Hands<'_>) {
-        let now = hands.now;
-        let is_asked = self.asked.values().any(|asked| matches!(asked.what, Question::Session));
+    fn send_heartbeat(&mut self, context: &mut MemberContext<'_>) {
+        let now = context.now;
+        let is_asked = self
+            .in_flight
+            .values()
+            .any(|in_flight| matches!(in_flight.kind, RequestKind::Heartbeat));
         // A broker that was paused learns from its metadata that it is fenced, and sends a heartbeat at once.
         let is_fenced = || {
-            let view = hands.node.view();
-            view.image.broker(hands.node.me()).is_none_or(|own| own.fenced)
+            let view = context.node.view();
+            view.image.broker(context.node.me()).is_none_or(|own| own.fenced)
         };
-        if !self.serves() || is_asked || self.beat_at > now && !is_fenced() {
+        if !self.serves() || is_asked || self.heartbeat_at > now && !is_fenced() {
             return;
         }
-        if !self.is_registered(hands.node) {
+        if !self.is_registered(context.node) {
             let reason = "the cluster has removed this broker, or another process has registered";
-            return hands.step.outputs.push(Output::Dies(reason.to_owned()));
+            return context.step.outputs.push(Output::Dies(reason.to_owned()));
         }
-        let view = hands.node.view();
-        let Some(own) = view.image.broker(hands.node.me()) else { return };
+        let view = context.node.view();
+        let Some(own) = view.image.broker(context.node.me()) else { return };
         let applied = view.image.position().end;
         let heartbeat = Heartbeat { broker: own.id, epoch: own.epoch, applied };
-        let Stage::Votes(driver) = &mut self.stage else { return };
+        let Stage::Voting(driver) = &mut self.stage else { return };
         match driver.quorum().leader.filter(|leader| *leader != self.raft_id) {
             Some(leader) => {
-                self.ask(leader, Question::Session, Body::Beat(heartbeat), now);
+                self.send_request(
+                    leader,
+                    RequestKind::Heartbeat,
+                    Body::HeartbeatRequest(heartbeat),
+                    now,
+                );
             }
             None => {
                 let state = driver.heartbeat(&heartbeat);
-                self.beaten(state.ok(), now);
+                self.schedule_heartbeat(state.ok(), now);
             }
         }
     }
 
-    fn beaten(&mut self, state: Option<SessionState>, now: Micros) {
+    fn schedule_heartbeat(&mut self, state: Option<SessionState>, now: Micros) {
         let is_active = state == Some(SessionState::Active);
-        self.beat_at = now + if is_active { self.beat_every } else { BEAT_SOON };
+        self.heartbeat_at =
+            now + if is_active { self.heartbeat_interval } else { INACTIVE_HEARTBEAT_INTERVAL };
     }
 
     /// Sends a request to another controller.
-    fn ask(&mut self, peer: u64, what: Question, body: Body, now: Micros) {
+    fn send_request(&mut self, peer: u64, what: RequestKind, body: Body, now: Micros) {
         let peer = link_of(peer);
-        self.last_number += 1;
+        self.last_correlation_id += 1;
         let time = match &what {
-            Question::Command(_) => FORWARD_TIME_MAX,
-            _ => ANSWER_TIME_MAX,
+            RequestKind::Command(_) => FORWARD_TIME_MAX,
+            _ => REQUEST_TIMEOUT,
         };
-        self.asked.insert(self.last_number, Asked { peer, until: now + time, what });
-        self.links.send(peer, self.last_number, body);
+        self.in_flight.insert(
+            self.last_correlation_id,
+            InFlightRequest { peer, until: now + time, kind: what },
+        );
+        self.links.send(peer, self.last_correlation_id, body);
     }
 
     /// Handles the end of a connection to another controller.
-    pub fn broken(&mut self, broken: Broken, now: Micros) {
+    pub fn handle_disconnect(&mut self, broken: Broken, now: Micros) {
         let Broken { peer, is_refused } = broken;
-        let lost = self.asked.iter().filter(|(_, asked)| asked.peer == peer);
+        let lost = self.in_flight.iter().filter(|(_, in_flight)| in_flight.peer == peer);
         for number in lost.map(|(number, _)| *number).collect::<Vec<_>>() {
-            self.unanswered(number, is_refused, now);
+            self.fail_request(number, is_refused, now);
         }
-        if is_refused && let Stage::Votes(driver) = &mut self.stage {
+        if is_refused && let Stage::Voting(driver) = &mut self.stage {
             driver.refused(peer);
         }
     }
 
     /// Handles a request that gets no response. If `is_refused`, the peer never received it.
-    fn unanswered(&mut self, number: u64, is_refused: bool, now: Micros) {
-        let Some(Asked { what, .. }) = self.asked.remove(&number) else { return };
+    fn fail_request(&mut self, number: u64, is_refused: bool, now: Micros) {
+        let Some(InFlightRequest { kind: what, .. }) = self.in_flight.remove(&number) else {
+            return;
+        };
         match what {
-            Question::Report | Question::Piece(_) => {}
-            Question::Session => self.beaten(None, now),
-            Question::Command(request) if is_refused => self.again(request, now),
-            Question::Command(request) => {
+            RequestKind::Report | RequestKind::SnapshotChunk(_) => {}
+            RequestKind::Heartbeat => self.schedule_heartbeat(None, now),
+            RequestKind::Command(request) if is_refused => self.retry(request, now),
+            RequestKind::Command(request) => {
                 let text = "The outcome is unknown.";
                 let outcome = Err(CommandError::new(ErrorCode::RequestTimedOut, text));
                 let end = EndOffset(0);
-                self.held.push(Held { end, until: now, waiter: request.waiter, outcome });
+                self.held.push(HeldResult { end, until: now, waiter: request.waiter, outcome });
             }
         }
     }
 
     /// Retries a command that definitely was not executed.
-    fn again(&mut self, request: Request, now: Micros) {
+    fn retry(&mut self, request: Request, now: Micros) {
         self.requests.push_back(Request { not_before: now + 50 * MS, ..request });
     }
 
     /// Handles bytes from another controller.
-    pub fn receive(&mut self, pipe: PipeId, bytes: &[u8], hands: &mut Hands<'_>) {
-        for (peer, parcel) in self.links.receive(pipe, bytes) {
-            let Parcel { number, body } = parcel;
+    pub fn receive(&mut self, pipe: PipeId, bytes: &[u8], context: &mut MemberContext<'_>) {
+        for (peer, envelope) in self.links.receive(pipe, bytes) {
+            let Envelope { correlation_id: number, body } = envelope;
             match peer {
-                None => self.serve(pipe, number, body, hands),
-                Some(_) => self.take_answer(number, body, hands),
+                None => self.handle_request(pipe, number, body, context),
+                Some(_) => self.handle_response(number, body, context),
             }
         }
-        self.work(hands);
+        self.process_pending(context);
     }
 
     /// Handles a request from another controller.
-    fn serve(&mut self, pipe: PipeId, number: u64, body: Body, hands: &mut Hands<'_>) {
+    fn handle_request(
+        &mut self,
+        pipe: PipeId,
+        number: u64,
+        body: Body,
+        context: &mut MemberContext<'_>,
+    ) {
         let reply = match body {
-            Body::AskReport(asking) => match &mut self.stage {
-                Stage::Votes(driver) => driver.answer_to(&asking).map(Body::Report),
-                Stage::Agrees(_) => Some(Body::Report(self.report.clone())),
+            Body::ReportRequest(asking) => match &mut self.stage {
+                Stage::Voting(driver) => {
+                    driver.handle_introduction(&asking).map(Body::ReportResponse)
+                }
+                Stage::Bootstrapping(_) => Some(Body::ReportResponse(self.report.clone())),
             },
             Body::Raft(message) => {
-                self.drive(hands, |driver, world| {
+                self.drive(context, |driver, environment| {
                     // A message from before a restart may contradict what the node knows now.
-                    let _ = driver.receive(message, world);
+                    let _ = driver.receive(message, environment);
                     Ok(())
                 });
                 None
             }
-            Body::AskPiece(request) => match &mut self.stage {
-                Stage::Votes(driver) => driver.read_piece(&request).run().ok().map(Body::Piece),
-                Stage::Agrees(_) => None,
+            Body::SnapshotRequest(request) => match &mut self.stage {
+                Stage::Voting(driver) => {
+                    driver.read_snapshot_chunk(&request).run().ok().map(Body::SnapshotResponse)
+                }
+                Stage::Bootstrapping(_) => None,
             },
             Body::Submit(command) => {
-                self.submit(Waiter::Peer(pipe, number), command, hands.now);
+                self.submit(Waiter::Peer(pipe, number), command, context.now);
                 None
             }
-            Body::Beat(heartbeat) => match &mut self.stage {
-                Stage::Votes(driver) => Some(Body::Session(driver.heartbeat(&heartbeat))),
-                Stage::Agrees(_) => None,
+            Body::HeartbeatRequest(heartbeat) => match &mut self.stage {
+                Stage::Voting(driver) => {
+                    Some(Body::HeartbeatResponse(driver.heartbeat(&heartbeat)))
+                }
+                Stage::Bootstrapping(_) => None,
             },
-            Body::Report(_) | Body::Piece(_) | Body::Outcome(..) | Body::Session(_) => None,
+            Body::ReportResponse(_)
+            | Body::SnapshotResponse(_)
+            | Body::Outcome(..)
+            | Body::HeartbeatResponse(_) => None,
         };
         if let Some(body) = reply {
-            let bytes = Parcel { number, body }.encode();
-            hands.step.outputs.push(Output::Send(pipe, bytes));
+            let bytes = Envelope { correlation_id: number, body }.encode();
+            context.step.outputs.push(Output::Send(pipe, bytes));
         }
     }
 
-    fn take_answer(&mut self, number: u64, body: Body, hands: &mut Hands<'_>) {
-        let Some(Asked { what, .. }) = self.asked.remove(&number) else { return };
-        let now = hands.now;
+    fn handle_response(&mut self, number: u64, body: Body, context: &mut MemberContext<'_>) {
+        let Some(InFlightRequest { kind: what, .. }) = self.in_flight.remove(&number) else {
+            return;
+        };
+        let now = context.now;
         match (what, body) {
-            (Question::Report, Body::Report(report)) => {
-                if let Stage::Votes(driver) = &mut self.stage {
+            (RequestKind::Report, Body::ReportResponse(report)) => {
+                if let Stage::Voting(driver) = &mut self.stage {
                     driver.take_report(report);
-                } else if let Stage::Agrees(parts) = &mut self.stage {
+                } else if let Stage::Bootstrapping(parts) = &mut self.stage {
                     parts.0.take(report);
-                    if let Err(reason) = self.agree(hands) {
-                        hands.step.outputs.push(Output::Refuses(reason));
+                    if let Err(reason) = self.advance_bootstrap(context) {
+                        context.step.outputs.push(Output::Refuses(reason));
                     }
                 }
             }
-            (Question::Piece(peer), Body::Piece(piece)) => {
-                self.drive(hands, |driver, world| driver.take_piece(peer, piece, world));
+            (RequestKind::SnapshotChunk(peer), Body::SnapshotResponse(piece)) => {
+                self.drive(context, |driver, environment| {
+                    driver.handle_snapshot_chunk(peer, piece, environment)
+                });
             }
-            (Question::Session, Body::Session(state)) => self.beaten(state.ok(), now),
-            (Question::Command(request), Body::Outcome(outcome, end)) => match outcome {
-                Err(error) if error.code == ErrorCode::NotController => self.again(request, now),
+            (RequestKind::Heartbeat, Body::HeartbeatResponse(state)) => {
+                self.schedule_heartbeat(state.ok(), now)
+            }
+            (RequestKind::Command(request), Body::Outcome(outcome, end)) => match outcome {
+                Err(error) if error.code == ErrorCode::NotController => self.retry(request, now),
                 outcome => {
                     let until = now + APPLY_TIME_MAX;
-                    self.held.push(Held { end, until, waiter: request.waiter, outcome });
+                    self.held.push(HeldResult { end, until, waiter: request.waiter, outcome });
                 }
             },
             _ => {}
         }
     }
 
-    fn ask_for_reports(&mut self, now: Micros) {
+    fn request_reports(&mut self, now: Micros) {
         let report = match &self.stage {
-            Stage::Agrees(_) => Some(self.report.clone()),
-            Stage::Votes(driver) => {
-                driver.question().filter(|_| (now / CONTROLLER_TICK).is_multiple_of(2))
+            Stage::Bootstrapping(_) => Some(self.report.clone()),
+            Stage::Voting(driver) => {
+                driver.introduction().filter(|_| (now / CONTROLLER_TICK).is_multiple_of(2))
             }
         };
         let Some(report) = report else { return };
         for peer in self.links.peers() {
-            let is_asked =
-                |asked: &Asked| asked.peer == peer && matches!(asked.what, Question::Report);
-            if !self.asked.values().any(is_asked) {
-                self.ask(peer, Question::Report, Body::AskReport(report.clone()), now);
+            let is_asked = |in_flight: &InFlightRequest| {
+                in_flight.peer == peer && matches!(in_flight.kind, RequestKind::Report)
+            };
+            if !self.in_flight.values().any(is_asked) {
+                self.send_request(
+                    peer,
+                    RequestKind::Report,
+                    Body::ReportRequest(report.clone()),
+                    now,
+                );
             }
         }
     }
 
     /// Advances the first start, and begins to vote once it is complete.
-    fn agree(&mut self, hands: &mut Hands<'_>) -> Result<(), String> {
-        let Stage::Agrees(parts) = &mut self.stage else { return Ok(()) };
+    fn advance_bootstrap(&mut self, context: &mut MemberContext<'_>) -> Result<(), String> {
+        let Stage::Bootstrapping(parts) = &mut self.stage else { return Ok(()) };
         let (first_start, folder, options) = &mut **parts;
         let set = loop {
             match first_start.next() {
@@ -649,23 +711,28 @@ impl Member {
         options.initialize.cluster_id.clone_from(&set.cluster_id);
         self.cluster_id.clone_from(&set.cluster_id);
         let options = options.clone();
-        self.vote(options, membership, hands)
+        self.start_voting(options, membership, context)
     }
 
-    fn vote(
+    fn start_voting(
         &mut self,
         options: ControllerOptions,
         membership: Membership,
-        hands: &mut Hands<'_>,
+        context: &mut MemberContext<'_>,
     ) -> Result<(), String> {
-        let seed = hands.random.draw();
-        let mut world = ControllerWorld::new(hands.node, hands.told, hands.random, hands.out);
-        let opened = Driver::open_member(options, membership, seed, &mut world);
-        let wishes = std::mem::take(&mut world.wishes);
+        let seed = context.random.draw();
+        let mut environment = ControllerEnvironment::new(
+            context.node,
+            context.local_now,
+            context.random,
+            context.out,
+        );
+        let opened = Driver::open_member(options, membership, seed, &mut environment);
+        let effects = std::mem::take(&mut environment.effects);
         let mut driver = opened.map_err(|error| error.to_string())?;
         driver.keep_sessions(self.session_ticks);
-        self.stage = Stage::Votes(Box::new(driver));
-        self.grant(wishes, hands);
+        self.stage = Stage::Voting(Box::new(driver));
+        self.apply_effects(effects, context);
         Ok(())
     }
 
@@ -675,8 +742,8 @@ impl Member {
     /// A write failed.
     pub fn close(&mut self) -> Result<(), String> {
         match &mut self.stage {
-            Stage::Votes(driver) => driver.close().map_err(|error| error.to_string()),
-            Stage::Agrees(_) => Ok(()),
+            Stage::Voting(driver) => driver.close().map_err(|error| error.to_string()),
+            Stage::Bootstrapping(_) => Ok(()),
         }
     }
 }

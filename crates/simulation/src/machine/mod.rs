@@ -1,26 +1,26 @@
 //! A machine: a disk, clocks, and a broker that runs on it, is killed, and is started again.
 
-mod accounts;
 mod clock;
 mod connection;
 mod controller;
+mod envelope;
 mod hanging;
 mod links;
 mod lookups;
 mod member;
-mod metadata_folder;
+mod metadata_dir;
 mod observed;
-mod parcels;
 mod peers;
 mod power;
 mod process;
 mod replicas;
+mod resources;
 mod sweep;
 
 pub use clock::Clock;
 pub use observed::{AnsweredFetch, LedLog, Observed};
 pub use process::{Line, Output, Process};
-pub use replicas::{Ending, Reading, Replica};
+pub use replicas::{Reading, Replica, TxnMarker};
 #[cfg(feature = "cluster")]
 pub(crate) use {
     connection::take_frame,
@@ -29,7 +29,7 @@ pub(crate) use {
 
 use crate::agenda::{MS, Micros, SECOND};
 use crate::compat::Lane;
-use crate::faults::{self, Damage, Rotten};
+use crate::faults::{self, Corruption, Damage};
 use crate::network::{MachineId, PipeId, Port};
 use crate::random::Random;
 use bytes::Bytes;
@@ -38,13 +38,20 @@ use headwater_controller::messages::RaftMessage;
 use headwater_controller::storage::SnapshotJob;
 use headwater_log::{Completion, Disk, DiskError, DiskTask, Fate, MemoryDisk};
 use headwater_metadata::config::ServerConfig;
-use headwater_node::{ConnectionId, Fact, Node, Outbox, Ticket, Wake};
+use headwater_node::{ConnectionId, Node, NodeEvent, Outbox, Ticket, Wake};
 use headwater_types::{BrokerId, PartitionIndex};
-use metadata_folder::MetadataDamage;
-use process::Step;
+use metadata_dir::MetadataDamage;
+pub(crate) use process::Step;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+// Former names, which released programs use.
+pub use self::BackgroundTask as Errand;
+pub use self::ScheduledTask as Todo;
+pub use self::StepEffects as Reaction;
+pub use self::Timer as Alarm;
+pub use self::TxnMarker as Ending;
 
 /// How long a sync usually takes.
 const SYNC_TIME: Micros = 230;
@@ -71,10 +78,12 @@ pub struct MachineConfig {
 }
 
 /// A task for one of the broker's threads. It may wake a parked request with its outcome.
-pub type Errand = Box<dyn FnOnce(&mut Outbox) -> Option<(Ticket, Wake)>>;
+#[doc(alias = "Errand")]
+pub type BackgroundTask = Box<dyn FnOnce(&mut Outbox) -> Option<(Ticket, Wake)>>;
 
 /// Scheduled work of a broker.
-pub enum Todo {
+#[doc(alias = "Todo")]
+pub enum ScheduledTask {
     /// The node's periodic tick.
     Tick,
     /// Retention, deletions, checkpoints.
@@ -94,9 +103,9 @@ pub enum Todo {
     /// A timer fires for the groups that are stored in this partition.
     Attend(i32),
     /// Other work that the node has scheduled.
-    Due(headwater_node::Due),
+    Due(headwater_node::Timer),
     /// A task runs on another thread.
-    Errand(Errand),
+    Errand(BackgroundTask),
     /// A tick of a controller that has peers.
     ControllerTick,
     /// The disk runs a job of a controller that has peers.
@@ -109,7 +118,7 @@ pub enum Todo {
     Lane(Lane),
 }
 
-impl Todo {
+impl ScheduledTask {
     /// Whether a thread finishes it before the process ends.
     fn is_work(&self) -> bool {
         matches!(
@@ -123,7 +132,7 @@ impl Todo {
     }
 }
 
-impl std::fmt::Debug for Todo {
+impl std::fmt::Debug for ScheduledTask {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Tick => "tick",
@@ -146,14 +155,15 @@ impl std::fmt::Debug for Todo {
     }
 }
 
-/// A timer of a machine. It runs a [`Todo`], or starts the broker.
+/// A timer of a machine. It runs a [`ScheduledTask`], or starts the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Alarm {
+#[doc(alias = "Alarm")]
+pub enum Timer {
     /// Scheduled work of one incarnation of the broker.
     Todo {
         /// The incarnation that scheduled the work.
         life: u32,
-        /// The number of the `Todo`.
+        /// The number of the `ScheduledTask`.
         number: u64,
     },
     /// The broker is started, if none runs.
@@ -190,15 +200,16 @@ pub struct Ended {
 
 /// The effects of one step of a machine.
 #[derive(Debug, Default)]
-pub struct Reaction {
+#[doc(alias = "Reaction")]
+pub struct StepEffects {
     /// Bytes to be sent, and connections to be closed.
     pub outputs: Vec<Output>,
     /// The timers to schedule, with their times.
-    pub alarms: Vec<(Micros, Alarm)>,
+    pub alarms: Vec<(Micros, Timer)>,
     /// Set if the broker process has ended.
     pub ended: Option<Ended>,
     /// The events that an operator would see in the broker's log.
-    pub facts: Vec<Fact>,
+    pub facts: Vec<NodeEvent>,
     /// Rules that were broken, and how.
     pub broken: Vec<(&'static str, String)>,
     /// Copies of the messages that the controller has sent.
@@ -213,22 +224,22 @@ pub struct Machine {
     disk: MemoryDisk,
     clock: Clock,
     /// Identifies the broker's incarnation. It rises with each start and each end.
-    life: u32,
+    incarnation: u32,
     process: Option<Process>,
     /// Boxed, because a map moves its values at each change.
-    todos: BTreeMap<u64, Box<Todo>>,
-    todo_number: u64,
+    tasks: BTreeMap<u64, Box<ScheduledTask>>,
+    task_number: u64,
     /// The crash that is planned for a disk operation, and the downtime after it.
-    doom: Option<(End, Micros)>,
+    planned_crash: Option<(End, Micros)>,
     /// The crash that is planned for the next startup, and the disk operation at which it happens.
-    doomed_start: Option<(End, u64)>,
+    planned_startup_crash: Option<(End, u64)>,
     slow_until: Micros,
     /// While the disk hangs: the work that waits for it.
-    held: Option<Vec<Alarm>>,
+    held: Option<Vec<Timer>>,
     paused_until: Micros,
     random: Random,
     /// The error of the last failed start.
-    refused: Option<String>,
+    start_error: Option<String>,
     /// The number of a sync that has failed or will fail. After that the page cache may hold more than the disk. So
     /// however the broker ends, the machine restarts with only the disk's contents.
     failing_sync: Option<u64>,
@@ -237,45 +248,45 @@ pub struct Machine {
     /// Bytes that the disk may hold, while it is nearly full.
     capacity: Option<u64>,
     /// Whether the failure of a log directory was already reported.
-    told_of_failure: bool,
+    has_reported_failure: bool,
     /// During a controlled shutdown, the downtime that follows it.
-    stops_for: Option<Micros>,
+    shutdown_downtime: Option<Micros>,
     /// The partitions whose local replicas were damaged, while other machines kept good copies.
     decayed: Vec<Damage>,
     /// The damaged files in the machine's log directories.
     decayed_files: Vec<PathBuf>,
     /// The damage to the metadata directory since the last start.
     metadata_damage: Option<MetadataDamage>,
-    peaks: accounts::Peaks,
+    peaks: resources::Peaks,
 }
 
 impl Machine {
-    /// A machine with an empty disk; its broker is started by an [`Alarm::Start`].
+    /// A machine with an empty disk; its broker is started by an [`Timer::Start`].
     pub fn new(config: MachineConfig, clock: Clock, random: Random) -> Self {
         Self {
             config,
             disk: MemoryDisk::new(),
             clock,
-            life: 0,
+            incarnation: 0,
             process: None,
-            todos: BTreeMap::new(),
-            todo_number: 0,
-            doom: None,
-            doomed_start: None,
+            tasks: BTreeMap::new(),
+            task_number: 0,
+            planned_crash: None,
+            planned_startup_crash: None,
             slow_until: 0,
             held: None,
             paused_until: 0,
             random,
-            refused: None,
+            start_error: None,
             failing_sync: None,
             failed_syncs: 0,
             capacity: None,
-            told_of_failure: false,
-            stops_for: None,
+            has_reported_failure: false,
+            shutdown_downtime: None,
             decayed: Vec::new(),
             decayed_files: Vec::new(),
             metadata_damage: None,
-            peaks: accounts::Peaks::default(),
+            peaks: resources::Peaks::default(),
         }
     }
 
@@ -318,8 +329,8 @@ impl Machine {
         let only = self.config.server.log_dirs.get(1).filter(|_| keeps_metadata);
         let loses_metadata = only.is_none();
         let disk = match only {
-            Some(folder) => {
-                self.disk.run(&DiskTask::RemoveFolder(folder.clone()))?;
+            Some(dir) => {
+                self.disk.run(&DiskTask::RemoveFolder(dir.clone()))?;
                 self.disk.crash(|_| Fate::Kept)
             }
             None => MemoryDisk::new(),
@@ -329,14 +340,13 @@ impl Machine {
     }
 
     /// Flips bits in random replicas while no broker runs.
-    pub fn decay(&mut self, bits: u64, random: &mut Random) -> Rotten {
+    pub fn decay(&mut self, bits: u64, random: &mut Random) -> Corruption {
         let before: Arc<dyn Disk> = Arc::new(self.disk.crash(|_| Fate::Kept));
         let mut rotten = faults::decay(&self.disk, bits, random);
         // After a power cut a journal may hold the only copy of a new log.
         let journals = rotten.files.iter().filter(|(file, _)| faults::is_journal(file));
-        for folder in journals.filter_map(|(file, _)| self.open_copy(&before, file.parent()?).ok())
-        {
-            let logs = folder.found().iter();
+        for dir in journals.filter_map(|(file, _)| self.open_copy(&before, file.parent()?).ok()) {
+            let logs = dir.found().iter();
             rotten.lost.extend(
                 logs.map(|log| Damage { topic: log.topic.clone(), partition: log.partition.0 }),
             );
@@ -362,8 +372,8 @@ impl Machine {
 
     /// Whether `decay` has damaged the journal or a checkpoint of a log directory. These also refer to logs that have
     /// no files.
-    pub(crate) fn has_decayed_folder(&self, folder: &Path) -> bool {
-        self.decayed_files.iter().any(|file| file.parent() == Some(folder))
+    pub(crate) fn has_decayed_log_dir(&self, dir: &Path) -> bool {
+        self.decayed_files.iter().any(|file| file.parent() == Some(dir))
     }
 
     /// Whether a file is in a partition directory whose topic id `decay` has damaged. A broker never removes the
@@ -378,17 +388,19 @@ impl Machine {
     }
 
     /// The broker's incarnation counter. It rises with each start and each end.
-    pub fn life(&self) -> u32 {
-        self.life
+    #[doc(alias = "life")]
+    pub fn incarnation(&self) -> u32 {
+        self.incarnation
     }
 
     /// The error of the last start, if it failed.
     pub fn refused(&self) -> Option<&str> {
-        self.refused.as_deref()
+        self.start_error.as_deref()
     }
 
     /// Whether a sync has failed, or will, and the disk was not replaced since.
-    pub fn lies(&self) -> bool {
+    #[doc(alias = "lies")]
+    pub fn has_failing_sync(&self) -> bool {
         self.failing_sync.is_some()
     }
 
@@ -403,8 +415,8 @@ impl Machine {
             return;
         }
         // Cancel planned crashes. Otherwise the broker could be killed, and restart with data that is not on the disk.
-        let _ = self.take_doom();
-        self.doomed_start = None;
+        let _ = self.take_planned_crash();
+        self.planned_startup_crash = None;
         let number = self.disk.syncs() + syncs;
         self.disk.plan_failures(|plan| plan.sync_lost = Some(number));
         self.failed_syncs = self.failed_syncs();
@@ -412,7 +424,8 @@ impl Machine {
     }
 
     /// Limits the disk's free space to `room` bytes. `None` removes the limit.
-    pub fn limit_room(&mut self, room: Option<u64>) {
+    #[doc(alias = "limit_room")]
+    pub fn limit_free_space(&mut self, room: Option<u64>) {
         self.disk.plan_failures(|plan| plan.capacity_bytes = None);
         let space = self.disk.space(Path::new("/")).unwrap_or_default();
         let used = space.total_bytes.saturating_sub(space.usable_bytes);
@@ -422,8 +435,8 @@ impl Machine {
     }
 
     /// Whether nothing is wrong with the disk.
-    fn is_sound(&self) -> bool {
-        !self.lies() && self.capacity.is_none()
+    fn is_disk_healthy(&self) -> bool {
+        !self.has_failing_sync() && self.capacity.is_none()
     }
 
     /// Makes syncs slow until `until`.
@@ -446,30 +459,33 @@ impl Machine {
     pub fn heal(&mut self) {
         self.slow_until = 0;
         self.capacity = None;
-        self.doom = None;
-        self.doomed_start = None;
+        self.planned_crash = None;
+        self.planned_startup_crash = None;
         self.disk.plan_failures(|plan| *plan = headwater_log::FailurePlan::default());
     }
 
     /// Plans a crash of the broker after `operations` further disk operations.
-    pub fn doom(&mut self, end: End, operations: u64, down: Micros) {
-        if self.process.is_some() && self.doom.is_none() {
+    #[doc(alias = "doom")]
+    pub fn plan_crash(&mut self, end: End, operations: u64, down: Micros) {
+        if self.process.is_some() && self.planned_crash.is_none() {
             let from = self.disk.operations().saturating_add(operations);
             self.disk.plan_failures(|plan| plan.all_from = Some(from));
-            self.doom = Some((end, down));
+            self.planned_crash = Some((end, down));
         }
     }
 
     /// Plans a crash during the broker's next startup, after `operations` disk operations.
-    pub fn doom_start(&mut self, end: End, operations: Option<u64>) {
-        let may = !self.lies();
-        self.doomed_start = operations.filter(|_| may).map(|operations| (end, operations));
+    #[doc(alias = "doom_start")]
+    pub fn plan_startup_crash(&mut self, end: End, operations: Option<u64>) {
+        let may = !self.has_failing_sync();
+        self.planned_startup_crash = operations.filter(|_| may).map(|operations| (end, operations));
     }
 
     /// Cancels and returns a planned crash that has not happened yet.
-    pub fn take_doom(&mut self) -> Option<(End, Micros)> {
+    #[doc(alias = "take_doom")]
+    pub fn take_planned_crash(&mut self) -> Option<(End, Micros)> {
         self.disk.plan_failures(|plan| plan.all_from = None);
-        self.doom.take()
+        self.planned_crash.take()
     }
 
     /// Handles an incoming connection. Returns whether the port is open.
@@ -485,79 +501,80 @@ impl Machine {
     }
 
     /// Handles an established connection to another machine.
-    pub fn connected(&mut self, pipe: PipeId, to: MachineId, now: Micros) -> Reaction {
+    pub fn connected(&mut self, pipe: PipeId, to: MachineId, now: Micros) -> StepEffects {
         let mut step = Step::default();
         if let Some(process) = &mut self.process {
             process.connected(pipe, to, &self.clock, now, &mut step);
         }
-        self.after(step, now)
+        self.finish_step(step, now)
     }
 
     /// Handles bytes received on a connection.
-    pub fn receive(&mut self, pipe: PipeId, bytes: &Bytes, now: Micros) -> Reaction {
+    pub fn receive(&mut self, pipe: PipeId, bytes: &Bytes, now: Micros) -> StepEffects {
         let mut step = Step::default();
         if let Some(process) = &mut self.process {
             process.receive(pipe, bytes, &self.clock, now, &mut step);
         }
-        self.after(step, now)
+        self.finish_step(step, now)
     }
 
     /// Handles a connection that was closed or refused.
-    pub fn closed(&mut self, pipe: PipeId, now: Micros) -> Reaction {
+    pub fn closed(&mut self, pipe: PipeId, now: Micros) -> StepEffects {
         let mut step = Step::default();
         if let Some(process) = &mut self.process {
             process.ended(pipe, &self.clock, now, &mut step);
         }
-        self.after(step, now)
+        self.finish_step(step, now)
     }
 
     /// Handles a timer that has fired.
-    pub fn ring(&mut self, alarm: Alarm, now: Micros) -> Reaction {
+    #[doc(alias = "ring")]
+    pub fn handle_timer(&mut self, timer: Timer, now: Micros) -> StepEffects {
         let mut step = Step::default();
-        match alarm {
-            _ if self.holds_back(alarm) => {}
-            Alarm::Start { life } if life == self.life && self.process.is_none() => {
+        match timer {
+            _ if self.defer_if_hung(timer) => {}
+            Timer::Start { life } if life == self.incarnation && self.process.is_none() => {
                 return self.start(now);
             }
-            Alarm::Start { .. } => {}
-            Alarm::Todo { life, number } => {
-                if life == self.life
-                    && let Some(todo) = self.todos.remove(&number)
+            Timer::Start { .. } => {}
+            Timer::Todo { life, number } => {
+                if life == self.incarnation
+                    && let Some(task) = self.tasks.remove(&number)
                     && let Some(process) = &mut self.process
                 {
-                    process.run(*todo, &self.clock, now, &mut step);
+                    process.run(*task, &self.clock, now, &mut step);
                 }
             }
         }
-        self.after(step, now)
+        self.finish_step(step, now)
     }
 
     /// A short description of a timer.
-    pub fn describe(&self, alarm: Alarm) -> String {
-        match alarm {
-            Alarm::Start { .. } => "start".to_owned(),
-            Alarm::Todo { number, .. } => self
-                .todos
+    pub fn describe(&self, timer: Timer) -> String {
+        match timer {
+            Timer::Start { .. } => "start".to_owned(),
+            Timer::Todo { number, .. } => self
+                .tasks
                 .get(&number)
-                .map_or_else(|| "nothing".to_owned(), |todo| format!("{todo:?}")),
+                .map_or_else(|| "nothing".to_owned(), |task| format!("{task:?}")),
         }
     }
 
-    fn start(&mut self, now: Micros) -> Reaction {
-        self.life += 1;
+    fn start(&mut self, now: Micros) -> StepEffects {
+        self.incarnation += 1;
         let mut step = Step::default();
-        if let Some((end, operations)) = self.doomed_start.take() {
+        if let Some((end, operations)) = self.planned_startup_crash.take() {
             let from = self.disk.operations().saturating_add(operations);
             self.disk.plan_failures(|plan| plan.all_from = Some(from));
-            self.doom = Some((end, 100 * MS));
+            self.planned_crash = Some((end, 100 * MS));
         }
         let random = Random::new(self.random.draw());
         let disk = self.disk.clone();
         match Process::start(&self.config, disk, &self.clock, now, random, &mut step) {
             Ok(process) => {
-                self.refused = None;
-                let folders = process.node().folders().iter();
-                let damaged = folders.flat_map(|folder| folder.log_folder().damaged_files());
+                self.start_error = None;
+                let log_dirs = process.node().log_dirs().iter();
+                let damaged = log_dirs.flat_map(|dir| dir.storage().damaged_files());
                 step.failures.extend(
                     damaged
                         .filter(|_| !self.decays())
@@ -566,42 +583,42 @@ impl Machine {
                 self.process = Some(process);
                 if self.metadata_damage.take() == Some(MetadataDamage::Entry) {
                     let broken = vec![("a damaged log is not electable", self.config.id.host())];
-                    return Reaction { broken, ..Reaction::default() };
+                    return StepEffects { broken, ..StepEffects::default() };
                 }
             }
             Err(reason) => {
                 if !self.disk.lost_power() {
-                    return self.refuse(reason, now);
+                    return self.handle_failed_start(reason, now);
                 }
             }
         }
-        self.after(step, now)
+        self.finish_step(step, now)
     }
 
     /// Handles a failed start of the broker.
-    fn refuse(&mut self, reason: String, now: Micros) -> Reaction {
-        let mut reaction = Reaction::default();
+    fn handle_failed_start(&mut self, reason: String, now: Micros) -> StepEffects {
+        let mut effects = StepEffects::default();
         if reason.contains("move the directory") && self.metadata_damage.take().is_some() {
             // The operator moves the directory away, as the error advises.
             self.replace_disk(self.disk.kill());
             let error = self.remove_metadata().err();
-            reaction
+            effects
                 .broken
                 .extend(error.map(|error| ("the simulation is sound", error.to_string())));
-            reaction.observed.push(Observed::MetadataLost);
-        } else if self.is_sound() {
-            reaction.broken.push(("a sound broker starts", reason.clone()));
+            effects.observed.push(Observed::MetadataLost);
+        } else if self.is_disk_healthy() {
+            effects.broken.push(("a sound broker starts", reason.clone()));
         }
-        self.refused = Some(reason);
+        self.start_error = Some(reason);
         if self.process.is_some() {
             // Its connections to other controllers end with it.
-            return Reaction { broken: reaction.broken, ..self.end(End::Kill, SECOND, now) };
+            return StepEffects { broken: effects.broken, ..self.end(End::Kill, SECOND, now) };
         }
         // The service manager tries again.
         self.replace_disk(self.disk.kill());
-        let start = Alarm::Start { life: self.life };
-        reaction.alarms.push((now + SECOND, start));
-        reaction
+        let start = Timer::Start { life: self.incarnation };
+        effects.alarms.push((now + SECOND, start));
+        effects
     }
 
     fn is_alone(&self) -> bool {
@@ -609,38 +626,38 @@ impl Machine {
     }
 
     /// Asks the broker to stop. If it needs a controlled shutdown first, it ends a while later.
-    pub fn stop(&mut self, down: Micros, now: Micros) -> Reaction {
+    pub fn stop(&mut self, down: Micros, now: Micros) -> StepEffects {
         let mut step = Step::default();
         if let Some(process) = &mut self.process
-            && process.hand_over(&self.clock, now, &mut step)
+            && process.begin_controlled_shutdown(&self.clock, now, &mut step)
         {
-            self.stops_for = Some(down);
-            return self.after(step, now);
+            self.shutdown_downtime = Some(down);
+            return self.finish_step(step, now);
         }
         self.end(End::Stop, down, now)
     }
 
     /// Ends the broker process now.
-    pub fn end(&mut self, end: End, down: Micros, now: Micros) -> Reaction {
-        let mut reaction = Reaction::default();
+    pub fn end(&mut self, end: End, down: Micros, now: Micros) -> StepEffects {
+        let mut effects = StepEffects::default();
         let end = match end {
-            End::Kill if self.lies() => End::PowerCut { seed: self.random.draw() },
+            End::Kill if self.has_failing_sync() => End::PowerCut { seed: self.random.draw() },
             other => other,
         };
         let was_running = self.process.is_some();
-        let lied = self.lies();
-        self.take_down(end, now, &mut reaction);
+        let lied = self.has_failing_sync();
+        self.take_down(end, now, &mut effects);
         if was_running || matches!(end, End::PowerCut { .. }) {
-            reaction.ended = Some(Ended { end, why: None, lied });
+            effects.ended = Some(Ended { end, why: None, lied });
         }
         let start = now + down + self.random.around(START_TIME);
-        reaction.alarms.push((start, Alarm::Start { life: self.life }));
-        reaction
+        effects.alarms.push((start, Timer::Start { life: self.incarnation }));
+        effects
     }
 
-    fn take_down(&mut self, end: End, now: Micros, reaction: &mut Reaction) {
-        let doom = self.doom.take();
-        let todos = std::mem::take(&mut self.todos).into_values().map(|todo| *todo);
+    fn take_down(&mut self, end: End, now: Micros, effects: &mut StepEffects) {
+        let doom = self.planned_crash.take();
+        let todos = std::mem::take(&mut self.tasks).into_values().map(|task| *task);
         let process = self.process.take();
         match end {
             End::Stop => {
@@ -651,15 +668,15 @@ impl Machine {
                     // If a log cannot be opened, its log directory gets no clean shutdown marker.
                     let is_named =
                         |file: &PathBuf| error.contains(&format!("{} is damaged", file.display()));
-                    if self.is_sound()
+                    if self.is_disk_healthy()
                         && !self.disk.lost_power()
                         && !self.decayed_files.iter().any(is_named)
                     {
-                        reaction.broken.push(("a sound broker stops cleanly", error.clone()));
+                        effects.broken.push(("a sound broker stops cleanly", error.clone()));
                     }
-                    self.refused = Some(error);
+                    self.start_error = Some(error);
                 }
-                reaction.outputs.append(&mut step.outputs);
+                effects.outputs.append(&mut step.outputs);
                 if self.disk.lost_power() {
                     // A planned crash struck during the shutdown.
                     match doom {
@@ -668,7 +685,7 @@ impl Machine {
                         }
                         _ => self.replace_disk(self.disk.kill()),
                     }
-                } else if self.lies() {
+                } else if self.has_failing_sync() {
                     // After a failed sync the disk may show a clean shutdown marker, which must not be trusted.
                     self.replace_disk(power::cut(&self.disk, self.random.clone().draw()));
                 } else {
@@ -679,9 +696,9 @@ impl Machine {
             End::Kill => self.replace_disk(self.disk.kill()),
             End::PowerCut { seed } => self.replace_disk(power::cut(&self.disk, seed)),
         }
-        self.life += 1;
+        self.incarnation += 1;
         self.paused_until = 0;
-        self.stops_for = None;
+        self.shutdown_downtime = None;
     }
 
     /// Switches to the disk as the next broker process finds it. A full disk stays full.
@@ -693,12 +710,12 @@ impl Machine {
         self.failed_syncs = self.failed_syncs();
         self.failing_sync = None;
         self.disk = disk;
-        self.told_of_failure = false;
+        self.has_reported_failure = false;
     }
 
     /// Reports failures that a broker must not have while its disk is healthy.
-    fn judge(&mut self, step: &Step, reaction: &mut Reaction) {
-        if !self.is_sound() {
+    fn check_failures(&mut self, step: &Step, effects: &mut StepEffects) {
+        if !self.is_disk_healthy() {
             return;
         }
         // Retention deletes nothing from a deliberately damaged log, and reports that as a failure.
@@ -708,52 +725,54 @@ impl Machine {
             failure.contains("/victim-") || self.decayed.iter().any(is_named)
         };
         for failure in step.failures.iter().filter(|failure| !is_damaged(failure)) {
-            reaction.broken.push(("a sound disk does what it is asked to", failure.clone()));
+            effects.broken.push(("a sound disk does what it is asked to", failure.clone()));
         }
-        let failed = self.process.as_ref().and_then(Process::failed_folder);
-        if let Some(error) = failed.filter(|_| !self.told_of_failure) {
-            self.told_of_failure = true;
-            reaction.broken.push(("a sound folder does not fail", error));
+        let failed = self.process.as_ref().and_then(Process::failed_log_dir);
+        if let Some(error) = failed.filter(|_| !self.has_reported_failure) {
+            self.has_reported_failure = true;
+            effects.broken.push(("a sound folder does not fail", error));
         }
     }
 
     /// Processes the results of a step, including a crash in the middle of it.
-    fn after(&mut self, mut step: Step, now: Micros) -> Reaction {
-        self.peaks.note_open_files(self.disk.open_files_count());
-        let mut reaction = Reaction::default();
+    fn finish_step(&mut self, mut step: Step, now: Micros) -> StepEffects {
+        self.peaks.record_open_files(self.disk.open_files_count());
+        let mut effects = StepEffects::default();
         if self.disk.lost_power() {
             // The broker crashed during the step, so the step's outputs are discarded.
-            let (end, down) = self.doom.unwrap_or((End::Kill, SECOND));
+            let (end, down) = self.planned_crash.unwrap_or((End::Kill, SECOND));
             return self.end(end, down, now);
         }
-        for (delay, todo) in std::mem::take(&mut step.todo) {
-            let delay = match &todo {
-                Todo::DiskTask(..) | Todo::ControllerJob(_) | Todo::Snapshot(_) => {
+        for (delay, task) in std::mem::take(&mut step.tasks) {
+            let delay = match &task {
+                ScheduledTask::DiskTask(..)
+                | ScheduledTask::ControllerJob(_)
+                | ScheduledTask::Snapshot(_) => {
                     let slow = self.slow_until > now;
                     self.random.around(if slow { SLOW_SYNC_TIME } else { SYNC_TIME })
                 }
                 // A slow disk delays commands, because the controller must write its decisions first.
-                Todo::Commands if self.slow_until > now && self.is_alone() => {
+                ScheduledTask::Commands if self.slow_until > now && self.is_alone() => {
                     self.random.below(SLOW_COMMANDS_TIME)
                 }
                 _ => delay,
             };
-            self.todo_number += 1;
-            self.todos.insert(self.todo_number, Box::new(todo));
-            let alarm = Alarm::Todo { life: self.life, number: self.todo_number };
-            reaction.alarms.push((now.saturating_add(delay), alarm));
+            self.task_number += 1;
+            self.tasks.insert(self.task_number, Box::new(task));
+            let timer = Timer::Todo { life: self.incarnation, number: self.task_number };
+            effects.alarms.push((now.saturating_add(delay), timer));
         }
         let last = step.outputs.iter().find(|output| {
             matches!(output, Output::Dies(_) | Output::Refuses(_) | Output::Stopped)
         });
         match last {
-            Some(Output::Refuses(reason)) => return self.refuse(reason.clone(), now),
+            Some(Output::Refuses(reason)) => return self.handle_failed_start(reason.clone(), now),
             Some(Output::Stopped) => {
-                let down = self.stops_for.take().unwrap_or(SECOND);
+                let down = self.shutdown_downtime.take().unwrap_or(SECOND);
                 let mut ended = self.end(End::Stop, down, now);
-                reaction.outputs = step.outputs;
-                reaction.outputs.append(&mut ended.outputs);
-                return Reaction { outputs: reaction.outputs, ..ended };
+                effects.outputs = step.outputs;
+                effects.outputs.append(&mut ended.outputs);
+                return StepEffects { outputs: effects.outputs, ..ended };
             }
             _ => {}
         }
@@ -764,17 +783,17 @@ impl Machine {
         if let Some(reason) = dies {
             // A sync has failed, so the page cache may hold data that the disk lacks. Restart the whole machine.
             let seed = self.random.draw();
-            let mut reaction = self.end(End::PowerCut { seed }, 3 * SECOND, now);
-            if let Some(ended) = &mut reaction.ended {
+            let mut effects = self.end(End::PowerCut { seed }, 3 * SECOND, now);
+            if let Some(ended) = &mut effects.ended {
                 ended.why = Some(reason);
             }
-            return reaction;
+            return effects;
         }
-        self.judge(&step, &mut reaction);
-        reaction.outputs = step.outputs;
-        reaction.facts = step.facts;
-        reaction.raft_messages = step.raft_messages;
-        reaction.observed = step.observed;
-        reaction
+        self.check_failures(&step, &mut effects);
+        effects.outputs = step.outputs;
+        effects.facts = step.events;
+        effects.raft_messages = step.raft_messages;
+        effects.observed = step.observed;
+        effects
     }
 }

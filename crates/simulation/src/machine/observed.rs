@@ -51,7 +51,7 @@ impl AnsweredFetch {
         leader: BrokerId,
         request: &'a FetchRequest,
         response: &'a FetchResponse,
-        asked_at: Micros,
+        sent_at: Micros,
     ) -> impl Iterator<Item = Self> + 'a {
         response.responses.iter().flat_map(move |topic| {
             let named = request.topics.iter().filter(|one| one.topic_id == topic.topic_id);
@@ -69,7 +69,7 @@ impl AnsweredFetch {
                 },
                 leader,
                 epoch: LeaderEpoch(one.current_leader_epoch),
-                asked_at,
+                asked_at: sent_at,
             })
         })
     }
@@ -98,11 +98,11 @@ impl Machine {
                 epoch: view.epoch,
                 latest_epoch: view.log.latest_epoch(),
                 durable_end: view.log.durable_end(),
-                high_watermark: view.ends.high_watermark,
+                high_watermark: view.offsets.high_watermark,
                 is_end_unknown: view.is_end_unknown,
             })
         });
-        seen.ok().flatten().filter(|_| !self.lies())
+        seen.ok().flatten().filter(|_| !self.has_failing_sync())
     }
 
     /// Whether the restarted broker would report a topic as unsynced to the controller, if power were lost now.

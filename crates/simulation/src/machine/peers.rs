@@ -4,7 +4,7 @@
 use super::process::{Line, Output, Step};
 use crate::compat::{Lane, lane_of};
 use crate::network::{MachineId, PipeId, Port};
-use headwater_client::core::{Answer, Connection, ConnectionConfig, Event, SendOptions};
+use headwater_client::core::{Connection, ConnectionConfig, Event, RawResponse, SendOptions};
 use headwater_node::internal::{ConnectionKey, OutboundRequest, PeerRequest, PeerResponse};
 use headwater_protocol::Request;
 use headwater_protocol::wire::Reader;
@@ -19,12 +19,12 @@ pub type Completed = (Box<OutboundRequest>, Result<PeerResponse, String>);
 /// All connections to other brokers.
 #[derive(Default)]
 pub struct Peers {
-    connections: BTreeMap<ConnectionKey, Way>,
+    connections: BTreeMap<ConnectionKey, PeerSlot>,
 }
 
 /// One connection to a broker, with its pending request.
 #[derive(Default)]
-struct Way {
+struct PeerSlot {
     /// The request that has no response yet.
     request: Option<Box<OutboundRequest>>,
     state: State,
@@ -34,7 +34,7 @@ struct Way {
 enum State {
     #[default]
     Idle,
-    Asked {
+    Requested {
         until_ms: u64,
     },
     Opening {
@@ -53,42 +53,42 @@ enum State {
 }
 
 impl Peers {
-    /// Queues a request. [`Peers::go_on`] sends it.
-    pub fn take(&mut self, request: Box<OutboundRequest>, step: &mut Step) -> ConnectionKey {
+    /// Queues a request. [`Peers::poll`] sends it.
+    pub fn enqueue(&mut self, request: Box<OutboundRequest>, step: &mut Step) -> ConnectionKey {
         let key = request.id.key();
-        let way = self.connections.entry(key).or_default();
-        if let Some(replaced) = way.request.replace(request) {
+        let slot = self.connections.entry(key).or_default();
+        if let Some(replaced) = slot.request.replace(request) {
             let may_replace = !replaced.id.connection.is_for_share_groups();
             assert!(may_replace, "a connection of share groups has two requests");
-            way.leave(step);
+            slot.abandon(step);
         }
         key
     }
 
     /// Advances a connection. `address` is the broker's machine according to the metadata. If this returns a response,
     /// the caller must call it again.
-    pub fn go_on(
+    pub fn poll(
         &mut self,
         key: ConnectionKey,
         address: Option<MachineId>,
         now_ms: u64,
         step: &mut Step,
     ) -> Option<Completed> {
-        let way = self.connections.get_mut(&key)?;
-        let outcome = way.go_on(key, address, now_ms, step)?;
-        let request = way.request.take()?;
-        let response = outcome.and_then(|Answer { body, version, .. }| {
+        let slot = self.connections.get_mut(&key)?;
+        let outcome = slot.poll(key, address, now_ms, step)?;
+        let request = slot.request.take()?;
+        let response = outcome.and_then(|RawResponse { body, version, .. }| {
             let decoded = request.body.decode_response(&mut Reader::new(body), version);
             decoded.map_err(|error| error.to_string())
         });
         Some((request, response))
     }
 
-    /// When [`Peers::go_on`] is due, by the machine's clock.
+    /// When [`Peers::poll`] is due, by the machine's clock.
     pub fn deadline_ms(&self, key: ConnectionKey) -> Option<u64> {
         match &self.connections.get(&key)?.state {
             State::Idle => None,
-            State::Asked { until_ms } | State::Opening { until_ms, .. } => Some(*until_ms),
+            State::Requested { until_ms } | State::Opening { until_ms, .. } => Some(*until_ms),
             State::Open { connection, until_ms, is_sent, .. } => {
                 let ready = (!is_sent && connection.versions().is_none()).then_some(*until_ms);
                 [connection.deadline_ms(), ready].into_iter().flatten().min()
@@ -98,11 +98,11 @@ impl Peers {
 
     /// Records the pipe of a connection attempt that has started.
     pub fn connecting(&mut self, lane: Lane, pipe: PipeId) {
-        for (key, way) in &mut self.connections {
+        for (key, slot) in &mut self.connections {
             if lane_of(*key) == lane
-                && let State::Asked { until_ms } = way.state
+                && let State::Requested { until_ms } = slot.state
             {
-                way.state = State::Opening { pipe, until_ms };
+                slot.state = State::Opening { pipe, until_ms };
                 return;
             }
         }
@@ -115,27 +115,27 @@ impl Peers {
 
     /// The connection that uses this pipe.
     pub fn key_of(&self, pipe: PipeId) -> Option<ConnectionKey> {
-        let has = |way: &Way| match &way.state {
+        let has = |slot: &PeerSlot| match &slot.state {
             State::Opening { pipe: own, .. } | State::Open { pipe: own, .. } => *own == pipe,
-            State::Idle | State::Asked { .. } => false,
+            State::Idle | State::Requested { .. } => false,
         };
-        self.connections.iter().find(|(_, way)| has(way)).map(|(key, _)| *key)
+        self.connections.iter().find(|(_, slot)| has(slot)).map(|(key, _)| *key)
     }
 
     /// Handles an established connection.
     pub fn connected(&mut self, key: ConnectionKey, to: MachineId, now_ms: u64) {
-        let Some(way) = self.connections.get_mut(&key) else { return };
-        if let State::Opening { pipe, until_ms } = way.state {
+        let Some(slot) = self.connections.get_mut(&key) else { return };
+        if let State::Opening { pipe, until_ms } = slot.state {
             // The node sends the next request once it has processed the previous response.
             let config = ConnectionConfig { idle_ms_max: u64::MAX, ..ConnectionConfig::default() };
             let connection = Box::new(Connection::new(config, now_ms));
-            way.state = State::Open { pipe, to, connection, until_ms, is_sent: false };
+            slot.state = State::Open { pipe, to, connection, until_ms, is_sent: false };
         }
     }
 
     /// Handles received bytes.
     pub fn receive(&mut self, key: ConnectionKey, bytes: &[u8], now_ms: u64) {
-        if let Some(Way { state: State::Open { connection, .. }, .. }) =
+        if let Some(PeerSlot { state: State::Open { connection, .. }, .. }) =
             self.connections.get_mut(&key)
         {
             connection.received_bytes(now_ms, bytes);
@@ -144,50 +144,50 @@ impl Peers {
 
     /// Handles a connection that was closed or refused.
     pub fn closed(&mut self, key: ConnectionKey) -> Option<Completed> {
-        let way = self.connections.get_mut(&key)?;
-        way.state = State::Idle;
-        Some((way.request.take()?, Err("the connection is closed".to_owned())))
+        let slot = self.connections.get_mut(&key)?;
+        slot.state = State::Idle;
+        Some((slot.request.take()?, Err("the connection is closed".to_owned())))
     }
 
     /// All connections.
     pub fn pipes(&self) -> Vec<PipeId> {
-        let pipe = |way: &Way| match &way.state {
+        let pipe = |slot: &PeerSlot| match &slot.state {
             State::Opening { pipe, .. } | State::Open { pipe, .. } => Some(*pipe),
-            State::Idle | State::Asked { .. } => None,
+            State::Idle | State::Requested { .. } => None,
         };
         self.connections.values().filter_map(pipe).collect()
     }
 }
 
-impl Way {
+impl PeerSlot {
     /// Closes the connection of an abandoned request, so that its response cannot arrive.
-    fn leave(&mut self, step: &mut Step) {
+    fn abandon(&mut self, step: &mut Step) {
         if let State::Opening { pipe, .. } | State::Open { pipe, .. } = self.state {
             step.outputs.push(Output::Close(pipe));
             self.state = State::Idle;
         }
     }
 
-    fn go_on(
+    fn poll(
         &mut self,
         key: ConnectionKey,
         address: Option<MachineId>,
         now_ms: u64,
         step: &mut Step,
-    ) -> Option<Result<Answer, String>> {
+    ) -> Option<Result<RawResponse, String>> {
         if let State::Open { pipe, to, connection, is_sent, until_ms } = &mut self.state {
             let pipe = *pipe;
             connection.tick(now_ms);
-            let mut answer = None;
+            let mut response = None;
             let mut is_over = !*is_sent && connection.versions().is_none() && *until_ms <= now_ms;
             while let Some(event) = connection.poll_event() {
                 match event {
                     Event::Ready(_) => {}
-                    Event::Answered { answer: came, .. } => answer = Some(Ok(came)),
-                    Event::Failed { error, .. } => answer = Some(Err(error.to_string())),
+                    Event::Answered { answer: came, .. } => response = Some(Ok(came)),
+                    Event::Failed { error, .. } => response = Some(Err(error.to_string())),
                     Event::Closed(error) => {
                         is_over = true;
-                        answer = answer.or(Some(Err(error.to_string())));
+                        response = response.or(Some(Err(error.to_string())));
                     }
                 }
             }
@@ -196,11 +196,11 @@ impl Way {
                 step.outputs.push(Output::Close(pipe));
                 self.state = State::Idle;
             }
-            if let Some(answer) = answer {
+            if let Some(response) = response {
                 if let State::Open { is_sent, .. } = &mut self.state {
                     *is_sent = false;
                 }
-                return Some(answer);
+                return Some(response);
             }
             if is_over {
                 return Some(Err("no connection in time".to_owned()));
@@ -211,7 +211,7 @@ impl Way {
             State::Idle => match address {
                 None => return Some(Err("the metadata names no address of it".to_owned())),
                 Some(to) => {
-                    self.state = State::Asked { until_ms: now_ms + CONNECT_TIMEOUT_MS };
+                    self.state = State::Requested { until_ms: now_ms + CONNECT_TIMEOUT_MS };
                     step.outputs.push(Output::Connect(
                         Line::Broker(lane_of(key)),
                         to,
@@ -224,7 +224,7 @@ impl Way {
                 self.state = State::Idle;
                 return Some(Err("no connection in time".to_owned()));
             }
-            State::Asked { .. } | State::Opening { .. } => {}
+            State::Requested { .. } | State::Opening { .. } => {}
             State::Open { connection, is_sent, pipe, .. } => {
                 if !*is_sent && connection.versions().is_some() {
                     if let Err(error) = send_request(connection, request, now_ms) {

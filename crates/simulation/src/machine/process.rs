@@ -4,16 +4,16 @@
 //! effects, processes wake-ups and expires deadlines. Delayed events replace the shell's threads.
 //! `docs/contributing/simulation.md` lists what that leaves out.
 
-mod neighbours;
+mod cluster;
 mod shell;
 
 use super::clock::Clock;
 use super::connection::ServerConnection;
-use super::controller::{ControllerWorld, Waiter, Wishes};
-use super::member::{CONTROLLER_TICK, Hands, LeftBehind, Member};
+use super::controller::{ControllerEffects, ControllerEnvironment, Waiter};
+use super::member::{CONTROLLER_TICK, Member, MemberContext, MetadataLag};
 use super::observed::Observed;
 use super::peers::Peers;
-use super::{Errand, MachineConfig, Todo};
+use super::{BackgroundTask, MachineConfig, ScheduledTask};
 use crate::agenda::{MS, Micros, SECOND};
 use crate::compat::Lane;
 use crate::network::{MachineId, PipeId, Port};
@@ -22,15 +22,15 @@ use crate::simulation::PEER_OF_MACHINES;
 use bytes::Bytes;
 use headwater_controller::messages::RaftMessage;
 use headwater_controller::{ControllerOptions, Driver, SnapshotEvery};
-use headwater_log::{Completion, Disk, FolderOptions, MemoryDisk, NO_TOKEN};
+use headwater_log::{Completion, Disk, LogDirOptions, MemoryDisk, NO_TOKEN};
 use headwater_metadata::command::Command;
 use headwater_metadata::image::{Endpoint, SecurityProtocol};
 use headwater_metadata::internal::OpenCommand;
 use headwater_node::authorizer::AllowAll;
 use headwater_node::internal::{ConnectionKey, Wake};
 use headwater_node::{
-    ConnectionId, Fact, Folder, Node, NodeStart, Outbox, RequestContext, Ticket, Worker, WorkerId,
-    start,
+    BrokerLogDir, ConnectionId, Node, NodeEvent, NodeStart, Outbox, RequestContext, Ticket, Worker,
+    WorkerId, start,
 };
 use headwater_types::Uuid;
 use parking_lot::Mutex;
@@ -55,22 +55,22 @@ const LISTENER: &str = "PLAINTEXT";
 pub struct Process {
     node: Arc<Node>,
     disk: MemoryDisk,
-    workers: Vec<WorkerSide>,
+    workers: Vec<WorkerState>,
     /// The worker index and connection id of each accepted connection.
-    places: BTreeMap<PipeId, (usize, ConnectionId)>,
+    accepted: BTreeMap<PipeId, (usize, ConnectionId)>,
     controller: Controller,
     /// Requests to other brokers.
     peers: Peers,
     /// The next timer of each connection to another broker.
     peer_timers: BTreeMap<ConnectionKey, Micros>,
     /// When the node made the last request on each connection.
-    asked_at: BTreeMap<ConnectionKey, Micros>,
+    requested_at: BTreeMap<ConnectionKey, Micros>,
     /// The workers are stalled until this time.
     stalled_until: Micros,
     commands: VecDeque<(Waiter, OpenCommand)>,
     commands_due: bool,
     /// The node's view of its quorum.
-    left_behind: Arc<LeftBehind>,
+    metadata_lag: Arc<MetadataLag>,
     /// The errors of housekeeping.
     failures: Arc<Mutex<Vec<String>>>,
     /// When the threads of each pool are free again.
@@ -98,7 +98,7 @@ pub enum Line {
     Broker(Lane),
 }
 
-struct WorkerSide {
+struct WorkerState {
     worker: Worker,
     mailbox: VecDeque<(Ticket, Wake)>,
     mail_due: bool,
@@ -107,7 +107,7 @@ struct WorkerSide {
     connections: BTreeMap<ConnectionId, ServerConnection>,
 }
 
-/// An action that a process requests from its machine after a step, besides a [`Todo`].
+/// An action that a process requests from its machine after a step, besides a [`ScheduledTask`].
 #[derive(Debug)]
 pub enum Output {
     /// Bytes for the other side of a connection.
@@ -130,9 +130,9 @@ pub struct Step {
     /// The requested actions, in order.
     pub outputs: Vec<Output>,
     /// The work to schedule, with its delay.
-    pub todo: Vec<(Micros, Todo)>,
+    pub tasks: Vec<(Micros, ScheduledTask)>,
     /// The events that an operator would see in the broker's log.
-    pub facts: Vec<Fact>,
+    pub events: Vec<NodeEvent>,
     /// The errors of operations that failed.
     pub failures: Vec<String>,
     /// Copies of the messages that the controller has sent, for the oracle.
@@ -156,22 +156,22 @@ impl Process {
     ) -> Result<Self, String> {
         let shared: Arc<dyn Disk> = Arc::new(disk.clone());
         let server = Arc::clone(&config.server);
-        let opened = start::open_folders(&server, &shared, || FolderOptions {
+        let opened = start::open_log_dirs(&server, &shared, || LogDirOptions {
             journal_bytes: config.journal_bytes,
-            ..FolderOptions::new(server.node_id, None, Uuid::from_random(random.bytes()))
+            ..LogDirOptions::new(server.node_id, None, Uuid::from_random(random.bytes()))
         })
         .map_err(|error| error.to_string())?;
         let cluster_id = match opened.cluster_id {
             Some(id) => id,
             None => Uuid::from_random(random.bytes()).to_string(),
         };
-        let left_behind = Arc::new(LeftBehind::default());
+        let metadata_lag = Arc::new(MetadataLag::default());
         let node = Arc::new(Node::new(NodeStart {
             me: server.node_id,
             server: Arc::clone(&server),
             folders: opened.folders,
             authorizer: Arc::new(AllowAll),
-            quorum: left_behind.clone(),
+            quorum: metadata_lag.clone(),
             seed: random.draw(),
         }));
         let options = ControllerOptions {
@@ -193,27 +193,34 @@ impl Process {
             security_protocol: SecurityProtocol::Plaintext,
         }];
         if server.other_voters().next().is_some() {
-            let told = clock.now(now);
-            let hands =
-                &mut Hands { node: &node, now, told, random: &mut random, out: &mut out, step };
-            let member = Self::join(options, endpoints, hands)?;
+            let local_now = clock.now(now);
+            let context = &mut MemberContext {
+                node: &node,
+                now,
+                local_now,
+                random: &mut random,
+                out: &mut out,
+                step,
+            };
+            let member = Self::join(options, endpoints, context)?;
             let controller = Controller::Member(Box::new(member));
             let process = Self::new(config, node, disk, controller, random, out, clock, now, step);
-            return Ok(Self { left_behind, ..process });
+            return Ok(Self { metadata_lag, ..process });
         }
         let seed = random.draw();
-        let mut world = ControllerWorld::new(&node, clock.now(now), &mut random, &mut out);
+        let mut environment =
+            ControllerEnvironment::new(&node, clock.now(now), &mut random, &mut out);
         let mut controller =
-            Driver::open(options, seed, &mut world).map_err(|error| error.to_string())?;
-        let incarnation = Uuid::from_random(world.random().bytes());
+            Driver::open(options, seed, &mut environment).map_err(|error| error.to_string())?;
+        let incarnation = Uuid::from_random(environment.random().bytes());
         let registration = start::registration(&node, endpoints, incarnation);
-        controller.take_open(
+        controller.submit_open(
             Waiter::Start,
             Command::RegisterBroker(registration).into(),
-            &mut world,
+            &mut environment,
         );
-        controller.work(&mut world).map_err(|error| error.to_string())?;
-        let answers = std::mem::take(&mut world.wishes.answers);
+        controller.work(&mut environment).map_err(|error| error.to_string())?;
+        let answers = std::mem::take(&mut environment.effects.results);
         match answers.into_iter().find(|(waiter, _)| *waiter == Waiter::Start) {
             Some((_, Ok(_))) => {}
             Some((_, Err(error))) => return Err(format!("the cluster refuses: {error}")),
@@ -236,20 +243,20 @@ impl Process {
         now: Micros,
         step: &mut Step,
     ) -> Self {
-        let workers = (0..config.workers).map(|index| WorkerSide::new(WorkerId(index)));
+        let workers = (0..config.workers).map(|index| WorkerState::new(WorkerId(index)));
         let mut process = Self {
             workers: workers.collect(),
             node,
             disk,
-            places: BTreeMap::new(),
+            accepted: BTreeMap::new(),
             controller,
             peers: Peers::default(),
             peer_timers: BTreeMap::new(),
-            asked_at: BTreeMap::new(),
+            requested_at: BTreeMap::new(),
             stalled_until: 0,
             commands: VecDeque::new(),
             commands_due: false,
-            left_behind: Arc::default(),
+            metadata_lag: Arc::default(),
             failures: Arc::default(),
             jobs_free: 0,
             background_free: 0,
@@ -258,12 +265,12 @@ impl Process {
             out,
         };
         let delay_ms = process.node.housekeeping_delay_ms();
-        step.todo.push((TICK_EVERY, Todo::Tick));
+        step.tasks.push((TICK_EVERY, ScheduledTask::Tick));
         if matches!(process.controller, Controller::Member(_)) {
-            step.todo.push((CONTROLLER_TICK, Todo::ControllerTick));
+            step.tasks.push((CONTROLLER_TICK, ScheduledTask::ControllerTick));
         }
         let first_ms = delay_ms.saturating_add(process.node.housekeeping_every_ms());
-        step.todo.push((first_ms.saturating_mul(MS), Todo::Housekeeping));
+        step.tasks.push((first_ms.saturating_mul(MS), ScheduledTask::Housekeeping));
         process.end_step(clock, now, step);
         process
     }
@@ -274,9 +281,10 @@ impl Process {
     }
 
     /// The error of a failed log directory, if there is one.
-    pub fn failed_folder(&self) -> Option<String> {
-        let failure = |folder: &Arc<Folder>| folder.failure().map(ToString::to_string);
-        self.node.folders().iter().find_map(failure)
+    #[doc(alias = "failed_folder")]
+    pub fn failed_log_dir(&self) -> Option<String> {
+        let failure = |folder: &Arc<BrokerLogDir>| folder.failure().map(ToString::to_string);
+        self.node.log_dirs().iter().find_map(failure)
     }
 
     /// The number of parked requests.
@@ -330,7 +338,7 @@ impl Process {
         let mut connection = ServerConnection::new(pipe);
         connection.is_of_broker = listener_peer == PEER_OF_MACHINES;
         side.connections.insert(id, connection);
-        self.places.insert(pipe, (index, id));
+        self.accepted.insert(pipe, (index, id));
     }
 
     /// Handles bytes received on a connection.
@@ -342,13 +350,13 @@ impl Process {
         now: Micros,
         step: &mut Step,
     ) {
-        let Some((index, id)) = self.places.get(&pipe).copied() else {
+        let Some((index, id)) = self.accepted.get(&pipe).copied() else {
             if let Some(key) = self.peers.key_of(pipe) {
                 self.peers.receive(key, bytes, clock.now(now).monotonic_ms);
-                self.exchange(key, clock, now, step);
+                self.poll_peer(key, clock, now, step);
             } else {
-                self.with_member(clock, now, step, |member, hands| {
-                    member.receive(pipe, bytes, hands);
+                self.with_member(clock, now, step, |member, context| {
+                    member.receive(pipe, bytes, context);
                 });
             }
             return self.end_step(clock, now, step);
@@ -364,7 +372,7 @@ impl Process {
 
     /// Forgets a connection that this process has accepted.
     pub fn closed(&mut self, pipe: PipeId) {
-        let Some((index, id)) = self.places.remove(&pipe) else { return };
+        let Some((index, id)) = self.accepted.remove(&pipe) else { return };
         if let Some(side) = self.workers.get_mut(index) {
             side.connections.remove(&id);
             side.worker.disconnect_into(&self.node, id, &mut self.out);
@@ -381,7 +389,9 @@ impl Process {
         step: &mut Step,
     ) {
         if now < self.stalled_until {
-            return step.todo.push((self.stalled_until - now, Todo::Unblocked(index, id)));
+            return step
+                .tasks
+                .push((self.stalled_until - now, ScheduledTask::Unblocked(index, id)));
         }
         let Some(side) = self.workers.get_mut(index) else { return };
         let Some(connection) = side.connections.get_mut(&id) else { return };
@@ -416,7 +426,7 @@ impl Process {
         let blocks = connection.has_outgoing() && self.random.per_mille(BLOCKED_PER_MILLE);
         if blocks && !connection.is_blocked() && !over {
             connection.block(true);
-            step.todo.push((self.random.around(2 * MS), Todo::Unblocked(index, id)));
+            step.tasks.push((self.random.around(2 * MS), ScheduledTask::Unblocked(index, id)));
         }
         if over || !connection.is_blocked() {
             match connection.take_outgoing() {
@@ -444,90 +454,98 @@ impl Process {
     }
 
     /// Runs scheduled work that is due.
-    pub fn run(&mut self, todo: Todo, clock: &Clock, now: Micros, step: &mut Step) {
+    pub fn run(&mut self, todo: ScheduledTask, clock: &Clock, now: Micros, step: &mut Step) {
         match todo {
-            Todo::Tick | Todo::Housekeeping if !self.serves() => step.todo.push((TICK_EVERY, todo)),
-            Todo::Tick => {
-                self.node.tick(clock.now(now), &mut self.out);
-                step.facts = self.node.take_facts();
-                step.todo.push((TICK_EVERY, Todo::Tick));
+            ScheduledTask::Tick | ScheduledTask::Housekeeping if !self.serves() => {
+                step.tasks.push((TICK_EVERY, todo))
             }
-            Todo::Housekeeping => {
+            ScheduledTask::Tick => {
+                self.node.tick(clock.now(now), &mut self.out);
+                step.events = self.node.take_events();
+                step.tasks.push((TICK_EVERY, ScheduledTask::Tick));
+            }
+            ScheduledTask::Housekeeping => {
                 let node = Arc::clone(&self.node);
-                let told = clock.now(now);
+                let local_now = clock.now(now);
                 let failures = Arc::clone(&self.failures);
-                let errand: Errand = Box::new(move |out| {
-                    let failed = node.keep_house(told, out);
+                let errand: BackgroundTask = Box::new(move |out| {
+                    let failed = node.run_housekeeping(local_now, out);
                     let mut failures = failures.lock();
                     failures.extend(failed.retention.iter().map(ToString::to_string));
                     failures.extend(failed.folders.iter().map(ToString::to_string));
                     None
                 });
                 let delay = self.jobs_delay(now);
-                step.todo.push((delay, Todo::Errand(errand)));
+                step.tasks.push((delay, ScheduledTask::Errand(errand)));
                 let every = self.node.housekeeping_every_ms().saturating_mul(MS);
-                step.todo.push((delay.saturating_add(every), Todo::Housekeeping));
+                step.tasks.push((delay.saturating_add(every), ScheduledTask::Housekeeping));
             }
-            Todo::Mail(_) | Todo::Deadline(_) if now < self.stalled_until => {
-                step.todo.push((self.stalled_until - now, todo));
+            ScheduledTask::Mail(_) | ScheduledTask::Deadline(_) if now < self.stalled_until => {
+                step.tasks.push((self.stalled_until - now, todo));
             }
-            Todo::Mail(index) => self.read_mail(index, clock, now, step),
-            Todo::Deadline(index) => self.expire(index, clock, now, step),
-            Todo::Commands => self.decide(clock, now, step),
-            Todo::Unblocked(index, id) => {
+            ScheduledTask::Mail(index) => self.drain_mailbox(index, clock, now, step),
+            ScheduledTask::Deadline(index) => self.expire(index, clock, now, step),
+            ScheduledTask::Commands => self.run_commands(clock, now, step),
+            ScheduledTask::Unblocked(index, id) => {
                 let side = self.workers.get_mut(index);
                 if let Some(connection) = side.and_then(|side| side.connections.get_mut(&id)) {
                     connection.block(false);
                 }
                 self.serve(index, id, clock, now, step);
             }
-            Todo::DiskTask(token, task) => {
+            ScheduledTask::DiskTask(token, task) => {
                 let result = self.disk.run(&task);
                 if token != NO_TOKEN {
                     // Delay the completion, so that the broker may be killed before it arrives.
                     let delay = self.random.around(50);
-                    step.todo.push((delay, Todo::DiskDone(Completion { token, result })));
+                    step.tasks.push((delay, ScheduledTask::DiskDone(Completion { token, result })));
                 }
             }
-            Todo::Attend(partition) => {
-                self.node.attend(partition, clock.now(now), &mut self.out);
+            ScheduledTask::Attend(partition) => {
+                self.node.poll_groups(partition, clock.now(now), &mut self.out);
             }
-            Todo::Due(due) => self.node.run_due(due, clock.now(now), &mut self.out),
-            Todo::ControllerTick => self.with_member(clock, now, step, Member::tick),
-            Todo::ControllerJob(job) => {
-                self.with_member(clock, now, step, |member, hands| member.run_job(job, hands));
+            ScheduledTask::Due(due) => self.node.run_timer(due, clock.now(now), &mut self.out),
+            ScheduledTask::ControllerTick => self.with_member(clock, now, step, Member::tick),
+            ScheduledTask::ControllerJob(job) => {
+                self.with_member(clock, now, step, |member, context| member.run_job(job, context));
             }
-            Todo::Snapshot(job) => {
-                self.with_member(clock, now, step, |member, hands| {
-                    member.write_snapshot(job, hands);
+            ScheduledTask::Snapshot(job) => {
+                self.with_member(clock, now, step, |member, context| {
+                    member.write_snapshot(job, context);
                 });
             }
-            Todo::Replicate(leader) => {
+            ScheduledTask::Replicate(leader) => {
                 self.node.replicate(leader, clock.now(now), &mut self.out);
             }
-            Todo::Lane(lane) => {
+            ScheduledTask::Lane(lane) => {
                 self.peer_timers.retain(|_, at| *at > now);
                 for key in self.peers.keys_in(lane) {
-                    self.exchange(key, clock, now, step);
+                    self.poll_peer(key, clock, now, step);
                 }
             }
-            Todo::DiskDone(completion) => self.node.complete(completion, &mut self.out),
-            Todo::Errand(errand) => {
+            ScheduledTask::DiskDone(completion) => self.node.complete(completion, &mut self.out),
+            ScheduledTask::Errand(errand) => {
                 if let Some((ticket, wake)) = errand(&mut self.out) {
-                    self.mail(ticket, wake.into_internal(), step);
+                    self.post_wake(ticket, wake.into_internal(), step);
                 }
             }
         }
         self.end_step(clock, now, step);
     }
 
-    fn read_mail(&mut self, index: usize, clock: &Clock, now: Micros, step: &mut Step) {
+    fn drain_mailbox(&mut self, index: usize, clock: &Clock, now: Micros, step: &mut Step) {
         let Some(side) = self.workers.get_mut(index) else { return };
         side.mail_due = false;
         let mut ready = Vec::new();
         while let Some((ticket, wake)) = side.mailbox.pop_front() {
-            let told = clock.now(now);
-            ready.extend(side.worker.handle_wake(&self.node, ticket, wake, told, &mut self.out));
+            let local_now = clock.now(now);
+            ready.extend(side.worker.handle_wake(
+                &self.node,
+                ticket,
+                wake,
+                local_now,
+                &mut self.out,
+            ));
         }
         self.node.end_round(&mut self.out);
         for id in ready {
@@ -538,11 +556,17 @@ impl Process {
     fn expire(&mut self, index: usize, clock: &Clock, now: Micros, step: &mut Step) {
         let Some(side) = self.workers.get_mut(index) else { return };
         side.deadline.take_if(|at| *at <= now);
-        let told = clock.now(now);
+        let local_now = clock.now(now);
         let mut ready = Vec::new();
-        while let Some(ticket) = side.worker.pop_expired(told) {
+        while let Some(ticket) = side.worker.pop_expired(local_now) {
             let wake = Wake::Deadline;
-            ready.extend(side.worker.handle_wake(&self.node, ticket, wake, told, &mut self.out));
+            ready.extend(side.worker.handle_wake(
+                &self.node,
+                ticket,
+                wake,
+                local_now,
+                &mut self.out,
+            ));
         }
         self.node.end_round(&mut self.out);
         for id in ready {
@@ -551,30 +575,31 @@ impl Process {
     }
 
     /// Passes the queued commands to the controller.
-    fn decide(&mut self, clock: &Clock, now: Micros, step: &mut Step) {
+    fn run_commands(&mut self, clock: &Clock, now: Micros, step: &mut Step) {
         self.commands_due = false;
         let commands = &mut self.commands;
         let Controller::Alone(controller) = &mut self.controller else {
             let commands = std::mem::take(commands);
-            return self.with_member(clock, now, step, |member, hands| {
+            return self.with_member(clock, now, step, |member, context| {
                 for (waiter, command) in commands {
                     member.submit(waiter, command, now);
                 }
-                member.work(hands);
+                member.process_pending(context);
             });
         };
-        let mut world =
-            ControllerWorld::new(&self.node, clock.now(now), &mut self.random, &mut self.out);
+        let mut environment =
+            ControllerEnvironment::new(&self.node, clock.now(now), &mut self.random, &mut self.out);
         let outcome = match controller.stalled() {
-            Some(_) => controller.retry(&mut world),
+            Some(_) => controller.retry(&mut environment),
             None => {
                 for (waiter, command) in commands.drain(..commands.len().min(COMMANDS_AT_ONCE)) {
-                    controller.take_open(waiter, command, &mut world);
+                    controller.submit_open(waiter, command, &mut environment);
                 }
-                controller.work(&mut world)
+                controller.work(&mut environment)
             }
         };
-        let Wishes { answers, snapshots, .. } = std::mem::take(&mut world.wishes);
+        let ControllerEffects { results: answers, snapshots, .. } =
+            std::mem::take(&mut environment.effects);
         for job in snapshots {
             controller.snapshot_ended(job.run(), clock.now(now).wall_ms);
         }
@@ -583,27 +608,27 @@ impl Process {
         self.deliver(clock, now, step);
         for (waiter, outcome) in answers {
             if let Waiter::Request(ticket) = waiter {
-                self.mail(ticket, Wake::Command(Box::new(outcome)), step);
+                self.post_wake(ticket, Wake::Command(Box::new(outcome)), step);
             }
         }
         if let Err(error) = outcome {
             step.outputs.push(Output::Dies(format!("the metadata cannot be kept: {error}")));
         } else if is_stalled {
             self.commands_due = true;
-            step.todo.push((FULL_RETRY, Todo::Commands));
+            step.tasks.push((FULL_RETRY, ScheduledTask::Commands));
         } else if !self.commands.is_empty() {
             self.commands_due = true;
-            step.todo.push((self.random.around(100), Todo::Commands));
+            step.tasks.push((self.random.around(100), ScheduledTask::Commands));
         }
     }
 
-    fn mail(&mut self, ticket: Ticket, wake: Wake, step: &mut Step) {
+    fn post_wake(&mut self, ticket: Ticket, wake: Wake, step: &mut Step) {
         let index = usize::from(ticket.worker.0);
         let Some(side) = self.workers.get_mut(index) else { return };
         side.mailbox.push_back((ticket, wake));
         if !side.mail_due {
             side.mail_due = true;
-            step.todo.push((self.random.around(30), Todo::Mail(index)));
+            step.tasks.push((self.random.around(30), ScheduledTask::Mail(index)));
         }
     }
 
@@ -612,14 +637,14 @@ impl Process {
         self.deliver(clock, now, step);
         step.failures.append(&mut self.failures.lock());
         while let Some((token, task)) = self.disk.take_submitted() {
-            step.todo.push((0, Todo::DiskTask(token, task)));
+            step.tasks.push((0, ScheduledTask::DiskTask(token, task)));
         }
         for (index, side) in self.workers.iter_mut().enumerate() {
             if let Some(at) = side.worker.next_deadline().map(|at_ms| clock.when(at_ms).max(now))
                 && side.deadline.is_none_or(|asked| asked > at)
             {
                 side.deadline = Some(at);
-                step.todo.push((at - now, Todo::Deadline(index)));
+                step.tasks.push((at - now, ScheduledTask::Deadline(index)));
             }
         }
     }
@@ -653,12 +678,12 @@ impl Process {
     /// The logs or the controller could not be closed cleanly.
     pub fn stop(
         mut self,
-        left: Vec<Todo>,
+        left: Vec<ScheduledTask>,
         clock: &Clock,
         now: Micros,
         step: &mut Step,
     ) -> Result<(), String> {
-        for (pipe, (index, id)) in std::mem::take(&mut self.places) {
+        for (pipe, (index, id)) in std::mem::take(&mut self.accepted) {
             step.outputs.push(Output::Close(pipe));
             if let Some(side) = self.workers.get_mut(index) {
                 side.worker.disconnect_into(&self.node, id, &mut self.out);
@@ -671,7 +696,7 @@ impl Process {
             Controller::Member(_) => true,
         };
         if can_decide {
-            self.decide(clock, now, step);
+            self.run_commands(clock, now, step);
         }
         if let Controller::Alone(driver) = &mut self.controller {
             closed = driver.close().map_err(|error| error.to_string());
@@ -680,13 +705,13 @@ impl Process {
         // Threads finish their queued work before they exit.
         let mut left = VecDeque::from(left);
         let mut rounds = 0;
-        while let Some(todo) = left.pop_front() {
-            if todo.is_work() {
+        while let Some(task) = left.pop_front() {
+            if task.is_work() {
                 let mut next = Step::default();
-                self.run(todo, clock, now, &mut next);
+                self.run(task, clock, now, &mut next);
                 rounds += 1;
                 if rounds < STOP_ROUNDS_MAX {
-                    left.extend(next.todo.into_iter().map(|(_, todo)| todo));
+                    left.extend(next.tasks.into_iter().map(|(_, task)| task));
                 }
             }
         }
@@ -707,7 +732,7 @@ const STOP_ROUNDS_MAX: usize = 10_000;
 
 const _: () = assert!(TICK_EVERY < SECOND);
 
-impl WorkerSide {
+impl WorkerState {
     fn new(id: WorkerId) -> Self {
         Self {
             worker: Worker::new(id),

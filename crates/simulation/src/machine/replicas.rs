@@ -4,7 +4,7 @@ use super::Machine;
 use crate::agenda::Micros;
 use bytes::Bytes;
 use headwater_log::{
-    AbortedTransaction, Disk, Fate, FolderError, FolderOptions, Log, LogConfig, LogFolder,
+    AbortedTransaction, Disk, Fate, Log, LogConfig, LogDir, LogDirError, LogDirOptions,
     LogIdentity, ReadLimit, ReadSlice,
 };
 use headwater_node::TRANSACTIONS_TOPIC;
@@ -55,11 +55,11 @@ pub struct Replica {
     /// The first offset of each transaction with records, and the offset of its marker.
     pub transactions: BTreeMap<i64, Option<i64>>,
     /// Its markers by offset, each with whether its epoch is above that of the records that it ends.
-    pub markers: BTreeMap<i64, (Ending, bool)>,
+    pub markers: BTreeMap<i64, (TxnMarker, bool)>,
     /// Its index of aborted transactions.
     pub aborted: Vec<AbortedTransaction>,
     /// The Prepare records of `__transaction_state` by offset.
-    pub decisions: BTreeMap<i64, Ending>,
+    pub decisions: BTreeMap<i64, TxnMarker>,
 }
 
 /// The way in which the replicas of a topic are read.
@@ -72,7 +72,8 @@ pub struct Reading {
 }
 
 /// The producer and the epoch of a transaction's markers, and whether they commit.
-pub type Ending = (ProducerId, ProducerEpoch, bool);
+#[doc(alias = "Ending")]
+pub type TxnMarker = (ProducerId, ProducerEpoch, bool);
 
 impl Machine {
     /// Opens a log directory on a copy of the disk, as the broker would after a restart.
@@ -80,20 +81,20 @@ impl Machine {
         &self,
         copy: &Arc<dyn Disk>,
         path: &Path,
-    ) -> Result<LogFolder, FolderError> {
-        let options = FolderOptions {
+    ) -> Result<LogDir, LogDirError> {
+        let options = LogDirOptions {
             journal_bytes: self.config.journal_bytes,
-            ..FolderOptions::new(self.config.server.node_id, None, Uuid::ZERO)
+            ..LogDirOptions::new(self.config.server.node_id, None, Uuid::ZERO)
         };
-        LogFolder::open(Arc::clone(copy), path, options)
+        LogDir::open(Arc::clone(copy), path, options)
     }
 
     /// The partition directories whose topic id was torn by a power cut, unless the broker hosts a partition of that
     /// name. The broker reports and keeps them.
-    pub(crate) fn nameless_strays(&self) -> Vec<PathBuf> {
+    pub(crate) fn strays_without_topic_id(&self) -> Vec<PathBuf> {
         let Some(node) = self.node() else { return Vec::new() };
         let view = node.view();
-        let found = node.folders().iter().flat_map(|folder| folder.log_folder().found());
+        let found = node.log_dirs().iter().flat_map(|log_dir| log_dir.storage().found());
         let strays = found.filter(|one| {
             let held =
                 view.image.topic_id(&one.topic).and_then(|id| view.partition(id, one.partition.0));
@@ -111,7 +112,7 @@ impl Machine {
         power_is_lost: bool,
         now: Micros,
     ) -> Option<BTreeMap<TopicPartition, Result<Replica, String>>> {
-        if self.lies() {
+        if self.has_failing_sync() {
             return None;
         }
         let fate = if power_is_lost { Fate::Lost } else { Fate::Kept };
@@ -120,19 +121,19 @@ impl Machine {
         let mut replicas = BTreeMap::new();
         for path in &self.config.server.log_dirs {
             // If a log directory cannot be opened, its replicas count as empty. `CommittedIsHeld` reports them.
-            let Ok(folder) = self.open_copy(&disk, path) else { continue };
-            for found in folder.found() {
+            let Ok(log_dir) = self.open_copy(&disk, path) else { continue };
+            for found in log_dir.found() {
                 let Some(topic_id) = found.topic_id.filter(|_| !spared(&found.topic)) else {
                     continue;
                 };
                 let (topic, partition) = (found.topic.clone(), found.partition);
                 let identity = LogIdentity { topic: topic.clone(), topic_id, partition };
-                let files = disk.list(&path.join(identity.folder_name())).unwrap_or_default();
+                let files = disk.list(&path.join(identity.dir_name())).unwrap_or_default();
                 let snapshots = files
                     .iter()
                     .filter_map(|file| file.name.strip_suffix(".snapshot")?.parse().ok());
                 let snapshot = snapshots.max().unwrap_or(0);
-                let opened = folder.open_log(identity, Arc::new(LogConfig::default()), now_ms);
+                let opened = log_dir.open_log(identity, Arc::new(LogConfig::default()), now_ms);
                 let replica = opened
                     .map_err(|error| error.to_string())
                     .and_then(|log| read(topic, reading(topic_id), &log));
@@ -155,10 +156,10 @@ impl Machine {
 }
 
 /// The transactions that have not ended: the epoch of each, and the keys and offsets of its records.
-type Open = BTreeMap<ProducerId, (ProducerEpoch, Vec<(u64, i64)>)>;
+type OpenTransactions = BTreeMap<ProducerId, (ProducerEpoch, Vec<(u64, i64)>)>;
 
 impl Replica {
-    fn end_transaction(&mut self, open: &mut Open, ending: Ending, marker: i64) {
+    fn end_transaction(&mut self, open: &mut OpenTransactions, ending: TxnMarker, marker: i64) {
         let (producer, epoch, is_commit) = ending;
         let (written_in, written) = open.remove(&producer).unwrap_or((epoch, Vec::new()));
         self.markers.insert(marker, (ending, written_in < epoch));
@@ -171,7 +172,7 @@ impl Replica {
 }
 
 /// The decision in a record of `__transaction_state`, if it is a Prepare record.
-fn decision(key: Option<&[u8]>, value: Option<&[u8]>) -> Option<Ending> {
+fn decision(key: Option<&[u8]>, value: Option<&[u8]>) -> Option<TxnMarker> {
     let (key, value) = (Bytes::copy_from_slice(key?), value.map(Bytes::copy_from_slice));
     let known = Record::decode(key, value).ok()?.transaction?;
     let ending = (known.producer.id, known.producer.epoch, known.state == State::PrepareCommit);
@@ -185,7 +186,7 @@ fn read(topic: String, reading: Reading, log: &Log) -> Result<Replica, String> {
     let mut replica = Replica { topic, start, end, ..Replica::default() };
     let mut from = log.log_start();
     let limit = ReadLimit { max_bytes: READ_BYTES, at_least_one: true, upper: log.log_end() };
-    let (mut open, mut records) = (Open::new(), Vec::new());
+    let (mut open, mut records) = (OpenTransactions::new(), Vec::new());
     while from.0 < log.log_end().0 {
         let read = log.read(from, limit).map_err(|error| error.to_string())?;
         for slice in read.slices {

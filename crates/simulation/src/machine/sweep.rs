@@ -9,11 +9,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 /// One log, as its broker reports it.
-struct Kept {
+struct ReportedLog {
     topic: String,
     id: TopicId,
     partition: PartitionIndex,
-    folder: PathBuf,
+    log_dir: PathBuf,
     high_watermark: EndOffset,
 }
 
@@ -29,13 +29,13 @@ impl Machine {
         now: Micros,
     ) -> Vec<(&'static str, String)> {
         let mut broken = Vec::new();
-        if self.lies() {
+        if self.has_failing_sync() {
             return broken;
         }
         let now_ms = self.clock.now(now).wall_ms;
         let Some(process) = &self.process else { return broken };
         let view = process.node().view();
-        let mut kept = Vec::new();
+        let mut reported = Vec::new();
         for (key, partition) in &view.partitions {
             let status = partition.status();
             let Some(ends) = status.ends.filter(|_| !status.is_damaged) else { continue };
@@ -52,18 +52,18 @@ impl Machine {
             let is_led = leader == Some(self.config.server.node_id);
             let is_synced = partition.config().durability == Durability::Fsync;
             if is_led && is_synced && !spared(&topic.name) {
-                kept.push(Kept {
+                reported.push(ReportedLog {
                     topic: topic.name.to_string(),
                     id: key.topic,
                     partition: key.partition,
-                    folder: partition.folder().path().to_owned(),
+                    log_dir: partition.log_dir().path().to_owned(),
                     high_watermark: ends.high_watermark,
                 });
             }
         }
         // The replicas of a cluster are read when they are compared.
         if self.is_alone() {
-            self.check_after_power_cut(&kept, now_ms, &mut broken);
+            self.check_after_power_cut(&reported, now_ms, &mut broken);
         }
         broken
     }
@@ -71,28 +71,28 @@ impl Machine {
     /// Opens every log as the broker would after a power cut at this moment.
     fn check_after_power_cut(
         &self,
-        kept: &[Kept],
+        reported: &[ReportedLog],
         now_ms: i64,
         broken: &mut Vec<(&'static str, String)>,
     ) {
         const RULE: &str = "what is committed is on the disk";
         let disk: Arc<dyn Disk> = Arc::new(self.disk.crash(|_| Fate::Lost));
         for path in &self.config.server.log_dirs {
-            let folder = match self.open_copy(&disk, path) {
-                Ok(folder) => folder,
+            let log_dir = match self.open_copy(&disk, path) {
+                Ok(log_dir) => log_dir,
                 Err(error) => {
                     broken.push((RULE, error.to_string()));
                     continue;
                 }
             };
-            for log in kept.iter().filter(|log| log.folder == *path) {
+            for log in reported.iter().filter(|log| log.log_dir == *path) {
                 let identity = LogIdentity {
                     topic: log.topic.clone(),
                     topic_id: log.id,
                     partition: log.partition,
                 };
-                let name = identity.folder_name();
-                let found = folder.open_log(identity, Arc::new(LogConfig::default()), now_ms);
+                let name = identity.dir_name();
+                let found = log_dir.open_log(identity, Arc::new(LogConfig::default()), now_ms);
                 let end = match found {
                     Ok(found) if found.damage().is_none() => found.log_end(),
                     Ok(found) => {

@@ -1,10 +1,10 @@
 //! The oracle's knowledge of a cluster: the newest metadata of all machines.
 
-use super::{Oracle, PROMPT, TopicKind};
+use super::{Oracle, RESPONSE_TIME_MAX, TopicKind};
 use crate::agenda::Micros;
 use crate::client::UNCLEAN_TABLE;
 use crate::faults::Hazard;
-use crate::invariants::{Known, Sight};
+use crate::invariants::{Observation, PartitionView};
 use crate::machine::AnsweredFetch;
 use crate::network::MachineId;
 use crate::plan::Plan;
@@ -23,28 +23,32 @@ impl Oracle {
         if self.applied.insert(machine, end) == Some(end) || end == EndOffset(0) {
             return None;
         }
-        self.see(&Sight::Applied { machine, image });
-        let learned = self.learned.entry(machine).or_default();
+        self.observe(&Observation::Applied { machine, image });
+        let learned = self.image_history.entry(machine).or_default();
         if learned.last().is_none_or(|(_, known)| known.position().end < end) {
             learned.push((self.now, Arc::clone(image)));
         }
         if self.image.as_ref().is_some_and(|newest| newest.position().end >= end) {
             return None;
         }
-        for partition in Known::all(image) {
-            let Known { id, state, .. } = partition;
-            self.see(&Sight::Decided { partition, image });
+        for partition in PartitionView::all(image) {
+            let PartitionView { id, state, .. } = partition;
+            self.observe(&Observation::Decided { partition, image });
             if let Some(leader) = state.leader {
-                self.see(&Sight::Leads { partition: id, epoch: state.leader_epoch, leader });
+                self.observe(&Observation::Leads {
+                    partition: id,
+                    epoch: state.leader_epoch,
+                    leader,
+                });
             }
             if partition.topic == TRANSACTIONS_TOPIC {
-                self.note_coordinator(partition);
+                self.record_coordinator(partition);
             }
             if state.leader_recovering {
                 self.elected_uncleanly(partition, image);
             }
         }
-        self.note_policies(image);
+        self.record_policies(image);
         let before = self.image.replace(Arc::clone(image)).unwrap_or_default();
         if before.broker_count() == self.machines() && !voters(&before).eq(voters(image)) {
             self.count("changes of the wanted voters");
@@ -53,7 +57,7 @@ impl Oracle {
     }
 
     /// Remembers the topics that have a cleanup policy, their own or a broker's.
-    pub(crate) fn note_policies(&mut self, image: &Image) {
+    pub(crate) fn record_policies(&mut self, image: &Image) {
         let of_brokers = image.brokers().map(|broker| ConfigResource::broker(broker.id));
         let is_for_all = of_brokers.chain([ConfigResource::all_brokers()]).any(|resource| {
             image.configs(&resource).is_some_and(|set| set.contains_key("log.cleanup.policy"))
@@ -68,13 +72,13 @@ impl Oracle {
         self.with_policy.contains(&topic)
     }
 
-    fn note_coordinator(&mut self, Known { id, state, .. }: Known<'_>) {
+    fn record_coordinator(&mut self, PartitionView { id, state, .. }: PartitionView<'_>) {
         let before =
             self.image.as_ref().and_then(|image| image.topic(id.topic)?.partition(id.partition));
         if state.leader.is_some() && before.is_some_and(|before| before.leader != state.leader) {
             self.count("moves of transaction coordinators");
             self.coordinator_moved_at.insert(id.partition.0, self.now);
-            self.misjudged_at = self.clocks_differ.then_some(self.now);
+            self.skewed_move_at = self.clocks_differ.then_some(self.now);
         }
     }
 
@@ -87,7 +91,7 @@ impl Oracle {
     /// Checks a successful fetch response that a follower received.
     pub fn fetched(&mut self, fetch: AnsweredFetch) {
         let TopicPartition { topic, partition } = fetch.partition;
-        let learned = MachineId::of_broker(fetch.leader).and_then(|id| self.learned.get(&id));
+        let learned = MachineId::of_broker(fetch.leader).and_then(|id| self.image_history.get(&id));
         let mut newest_first = learned.into_iter().flatten().rev().peekable();
         let epoch_in = |(_, image): &(_, Arc<Image>)| {
             Some(image.topic(topic)?.partition(partition)?.leader_epoch)
@@ -96,13 +100,13 @@ impl Oracle {
         let Some(latest) = newest_first.peek().copied().and_then(epoch_in) else { return };
         let before = newest_first.find(|(at, _)| *at < fetch.asked_at);
         let earliest = before.and_then(epoch_in).unwrap_or(LeaderEpoch::NONE);
-        self.see(&Sight::Fetched { fetch, earliest, latest });
+        self.observe(&Observation::Fetched { fetch, earliest, latest });
     }
 
-    fn elected_uncleanly(&mut self, partition: Known<'_>, image: &Image) {
+    fn elected_uncleanly(&mut self, partition: PartitionView<'_>, image: &Image) {
         let id = partition.id;
         // The setting may be turned off before the leader has recovered.
-        let before = self.image().and_then(|before| Known::of(before, id));
+        let before = self.image().and_then(|before| PartitionView::of(before, id));
         let was_allowed =
             self.was_unclean(id) && before.is_some_and(|one| one.state.leader_recovering);
         if !was_allowed && !self.enables_unclean_elections(image, id.topic) {
@@ -119,15 +123,15 @@ impl Oracle {
         self.unclean.insert(id);
         let key = self.partition(id.topic, id.partition.0).map(|place| place.key);
         if let Some(key) = key.filter(|key| !self.is_rotten(*key)) {
-            self.excuse(key);
+            self.allow_loss(key);
         }
     }
 
     /// Records that the quorum was recovered with old metadata. Coordinators' timers may have written records since
     /// then, and those may be lost as in an unclean election.
-    pub(crate) fn note_recovery(&mut self) {
-        self.see(&Sight::QuorumRecovered);
-        let all = self.image.iter().flat_map(|image| Known::all(image));
+    pub(crate) fn record_recovery(&mut self) {
+        self.observe(&Observation::QuorumRecovered);
+        let all = self.image.iter().flat_map(|image| PartitionView::all(image));
         let of_coordinators = all.filter(|one| {
             [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC].contains(&one.topic)
         });
@@ -135,9 +139,9 @@ impl Oracle {
     }
 
     /// Records that a fault or a dead connection delays requests until `until`, regardless of the cluster's state.
-    pub(crate) fn note_delay(&mut self, until: Micros) {
+    pub(crate) fn record_delay(&mut self, until: Micros) {
         self.delay_until = self.delay_until.max(until);
-        self.trouble(until);
+        self.record_disruption(until);
     }
 
     /// Whether a machine of a settled majority answers late. The missing minority is no excuse, except that an earlier
@@ -145,17 +149,17 @@ impl Oracle {
     pub(crate) fn is_late_in_majority(
         &self,
         machine: MachineId,
-        asked_at: Micros,
+        sent_at: Micros,
         timeout: Micros,
     ) -> bool {
-        let took = self.now.saturating_sub(asked_at);
-        took > PROMPT
-            && self.delay_until <= asked_at
-            && self.is_settled_for(machine, took.max(timeout + PROMPT))
+        let took = self.now.saturating_sub(sent_at);
+        took > RESPONSE_TIME_MAX
+            && self.delay_until <= sent_at
+            && self.is_settled_for(machine, took.max(timeout + RESPONSE_TIME_MAX))
     }
 
     /// Records that exactly these machines form a settled majority now.
-    pub(crate) fn note_settled(&mut self, machines: Vec<MachineId>) {
+    pub(crate) fn record_settled(&mut self, machines: Vec<MachineId>) {
         let since = |machine| (machine, self.settled.get(&machine).copied().unwrap_or(self.now));
         self.settled = machines.into_iter().map(since).collect();
     }
@@ -182,7 +186,7 @@ impl Oracle {
     }
 
     /// Remembers the brokers' settings that the metadata does not hold.
-    pub(crate) fn note_settings(&mut self, plan: &Plan) {
+    pub(crate) fn record_settings(&mut self, plan: &Plan) {
         self.unclean_by_default = plan.setting(UNCLEAN_ELECTIONS).map(str::to_owned);
     }
 
@@ -203,7 +207,7 @@ impl Oracle {
     }
 
     /// Records a replica's high watermark. Returns the highest one that any replica has known.
-    pub(crate) fn note_high_watermark(
+    pub(crate) fn record_high_watermark(
         &mut self,
         id: TopicPartition,
         known: EndOffset,
@@ -222,12 +226,12 @@ impl Oracle {
     /// ended.
     pub(crate) fn had_deposed_coordinator(&self, at: Micros) -> bool {
         let Some(newest) = self.image() else { return false };
-        self.learned.iter().any(|(machine, learned)| {
+        self.image_history.iter().any(|(machine, learned)| {
             let own = learned.iter().rfind(|(since, _)| *since <= at);
-            own.into_iter().flat_map(|(_, image)| Known::all(image)).any(|old| {
+            own.into_iter().flat_map(|(_, image)| PartitionView::all(image)).any(|old| {
                 old.topic == TRANSACTIONS_TOPIC
                     && old.state.leader == Some(machine.broker())
-                    && Known::of(newest, old.id)
+                    && PartitionView::of(newest, old.id)
                         .is_some_and(|new| new.state.leader_epoch > old.state.leader_epoch)
             })
         })

@@ -3,13 +3,13 @@
 //! An ordinary run ends after about twenty faults. A long run shows the bugs that need a history: leftovers of one fault
 //! that a later one meets, and resources that grow. It also has more faults for each second of processor time.
 
-use super::{CALM, Plan, draw_faults, hazard_of};
+use super::{FAULTS_START, Plan, draw_faults, hazard_of};
 use crate::agenda::SECOND;
 use crate::faults::{Fault, FaultKind};
 use crate::random::Random;
 
 /// The number of ordinary fault phases in a long run. Each has a different mix of faults.
-const CHAPTERS: u64 = 10;
+const FAULT_PHASES: u64 = 10;
 /// The factor by which the clients' pauses are multiplied in a long run.
 const SLOWDOWN: u64 = 10;
 
@@ -19,15 +19,15 @@ impl Plan {
     pub fn long(mut self) -> Self {
         let mut random = Random::named(self.seed, "long");
         let length = self.heals_at;
-        for chapter in 1..CHAPTERS {
+        for chapter in 1..FAULT_PHASES {
             let faults =
                 draw_faults(random.draw(), self.machines.len(), self.cluster.as_ref(), length);
             // Only the first phase has faults during the cluster's first start.
-            let faults = faults.into_iter().filter(|fault| fault.at >= CALM);
+            let faults = faults.into_iter().filter(|fault| fault.at >= FAULTS_START);
             self.faults.extend(faults.map(|one| Fault { at: one.at + chapter * length, ..one }));
         }
-        self.heals_at = CHAPTERS * length;
-        self.lighten(&mut random);
+        self.heals_at = FAULT_PHASES * length;
+        self.reduce_load(&mut random);
         self.fail_more_syncs(&mut random);
         self
     }
@@ -42,7 +42,7 @@ impl Plan {
         }
         let (syncs, replaced_after) = (random.below(10), random.between(2 * SECOND, 8 * SECOND));
         let fault = Fault {
-            at: random.between(CALM, self.heals_at),
+            at: random.between(FAULTS_START, self.heals_at),
             machine: usize::try_from(random.below(self.machines.len() as u64)).unwrap_or(0),
             kind: FaultKind::FailedSync { syncs, replaced_after, seed: random.draw() },
         };
@@ -50,7 +50,7 @@ impl Plan {
         self.faults.sort_by_key(|fault| fault.at);
     }
 
-    fn lighten(&mut self, random: &mut Random) {
+    fn reduce_load(&mut self, random: &mut Random) {
         self.slowdown = SLOWDOWN;
         self.admin.every_ms *= SLOWDOWN;
         self.producers.truncate(3);

@@ -1,6 +1,6 @@
 //! The plan for a user's programs: the cluster of a seed, with few of the simulator's own clients.
 
-use super::{CALM, ClusterPlan, Plan, is_replicated};
+use super::{ClusterPlan, FAULTS_START, Plan, is_replicated};
 use crate::agenda::{Micros, SECOND};
 use crate::faults::{self, Hazard};
 use crate::oracle::TopicKind;
@@ -35,7 +35,7 @@ impl Plan {
         for producer in &mut plan.producers {
             (producer.every, producer.records_max) = (SECOND / 2, 5);
         }
-        let faults = faults::draw(seed, machines, CALM, heals_at).into_iter();
+        let faults = faults::draw(seed, machines, FAULTS_START, heals_at).into_iter();
         Ok(Self {
             heals_at,
             faults: faults.filter_map(|fault| fault.within(hazard)).collect(),

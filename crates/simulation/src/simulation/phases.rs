@@ -4,19 +4,19 @@
 use super::recovery::RecoveryStep;
 use super::{Event, Simulation};
 use crate::agenda::{MS, Micros, SECOND};
-use crate::client::{Reader, ReaderPlan, Role, Single, Workload};
+use crate::client::{RawClient, Reader, ReaderPlan, Role, Workload};
 use crate::faults::{Fault, FaultKind, Hazard, REPLACE_TIME};
-use crate::invariants::{Invariant, NoOrphans, NoTicketHeld, Settles, Sight};
-use crate::machine::{Alarm, End, Machine};
+use crate::invariants::{Invariant, NoOrphans, NoTicketHeld, Observation, Settles};
+use crate::machine::{End, Machine, Timer};
 use crate::network::{ClientId, MachineId};
 use crate::random::Random;
 use headwater_history::{Key, Process};
 use headwater_metadata::image::Vote;
 
 /// How long faults may hold up a request of the operator.
-const ORDER_TIME_MAX: Micros = 40 * SECOND;
+const ADMIN_COMMAND_TIME_MAX: Micros = 40 * SECOND;
 /// How often the simulation checks whether the cluster has settled.
-const LOOK_EVERY: Micros = 200 * MS;
+const PHASE_CHECK_INTERVAL: Micros = 200 * MS;
 /// The share of runs, per mille, in which the minority stays up with hung disks.
 const HANGING_PER_MILLE: u64 = 400;
 /// How long a node whose disk hangs may keep its roles.
@@ -50,7 +50,7 @@ pub(super) enum Phase {
 
 impl Simulation {
     /// Moves to the next phase if the current one has finished.
-    pub(super) fn look(&mut self, now: Micros) {
+    pub(super) fn advance_phase(&mut self, now: Micros) {
         match self.phase {
             Phase::Faults => {
                 self.heal(now);
@@ -60,14 +60,14 @@ impl Simulation {
             }
             Phase::AwaitingVoters => self.begin_majority(now),
             Phase::Majority(until) => {
-                self.oracle.trouble(now + self.aftermath);
+                self.oracle.record_disruption(now + self.grace_period);
                 let has_handed_over = self.check_hand_over(now);
                 let is_due = now >= until && has_handed_over;
                 let unsettled = self.unsettled();
                 let present = self.machine_ids().filter(|id| !self.away.contains(id));
-                self.oracle.note_settled(present.filter(|_| unsettled.is_none()).collect());
+                self.oracle.record_settled(present.filter(|_| unsettled.is_none()).collect());
                 let unsettled = unsettled.or_else(|| self.uncommitted());
-                match unsettled.or_else(|| is_due.then(|| self.leftover()).flatten()) {
+                match unsettled.or_else(|| is_due.then(|| self.find_leak()).flatten()) {
                     None if is_due => {
                         // Compare the replicas now, when records have the fewest copies.
                         self.compare_replicas(now);
@@ -89,7 +89,7 @@ impl Simulation {
                 if self.is_at_rest(now) {
                     // In this order, because a rule at rest may need all replicas.
                     self.compare_replicas_at_rest(now);
-                    self.check_rest();
+                    self.check_at_rest();
                     self.plan_verification();
                     match self.plan.cluster.as_ref().and_then(|cluster| cluster.survivor) {
                         _ if nth + 1 == FINAL_READERS.len() => self.phase = Phase::Over,
@@ -108,17 +108,17 @@ impl Simulation {
             }
             Phase::Over => {}
         }
-        self.agenda.after(LOOK_EVERY, Event::Look);
+        self.queue.after(PHASE_CHECK_INTERVAL, Event::CheckPhase);
     }
 
     /// Ends all faults.
     fn heal(&mut self, now: Micros) {
-        self.trace.say(now, || "faults are over".to_owned());
+        self.trace.log(now, || "faults are over".to_owned());
         self.network.heal();
         for id in self.machine_ids() {
             let Some(machine) = self.machines.get_mut(id.0) else { continue };
             machine.heal();
-            if machine.lies() {
+            if machine.has_failing_sync() {
                 let seed = self.random.draw();
                 self.end(id, End::PowerCut { seed }, REPLACE_TIME, now);
             }
@@ -144,10 +144,11 @@ impl Simulation {
     /// machines may not be a majority of the voters.
     fn may_lack_voters(&self, now: Micros) -> bool {
         let is_recent = |fault: &Fault| {
-            matches!(fault.kind, FaultKind::Demote { .. }) && fault.at + ORDER_TIME_MAX > now
+            matches!(fault.kind, FaultKind::Demote { .. })
+                && fault.at + ADMIN_COMMAND_TIME_MAX > now
         };
         let mut members = self.oracle.image().into_iter().flat_map(|image| image.members());
-        self.happened.iter().any(is_recent) || members.any(|member| member.vote == Vote::Removed)
+        self.injected.iter().any(is_recent) || members.any(|member| member.vote == Vote::Removed)
     }
 
     /// Stops the brokers of the largest possible minority, or makes their disks hang. A machine that has lost records
@@ -159,7 +160,7 @@ impl Simulation {
             (self.impaired != Some(*id) && !decays(id), self.random.draw())
         });
         away.truncate((away.len() - 1) / 2);
-        self.trace.say(now, || format!("FAULT {away:?} stay away"));
+        self.trace.log(now, || format!("FAULT {away:?} stay away"));
         // The time limit for a hand-over holds only while the other machines are healthy.
         let hangs = Random::named(self.plan.seed, "hanging disks").per_mille(HANGING_PER_MILLE)
             && self.unsettled().is_none();
@@ -167,7 +168,7 @@ impl Simulation {
             if let Some(machine) = self.machines.get_mut(id.0).filter(|_| hangs) {
                 machine.hang_disk();
                 self.oracle.count("hanging disks");
-                self.trace.say(now, || format!("FAULT the disk of {} hangs", id.host()));
+                self.trace.log(now, || format!("FAULT the disk of {} hangs", id.host()));
                 continue;
             }
             let end = match self.hazard() {
@@ -199,17 +200,17 @@ impl Simulation {
     /// Brings all machines back, and tells the clients to start no new work.
     fn wind_down(&mut self, now: Micros) {
         self.phase = Phase::WindingDown;
-        self.oracle.note_settled(Vec::new());
+        self.oracle.record_settled(Vec::new());
         self.settles = Settles::with_all(now.max(self.work_until));
         for id in std::mem::take(&mut self.away) {
             let Some(machine) = self.machines.get_mut(id.0) else { continue };
-            let start = Alarm::Start { life: machine.life() };
-            for alarm in machine.release_disk().into_iter().chain([start]) {
-                self.agenda.at(now, Event::Alarm(id, alarm));
+            let start = Timer::Start { life: machine.incarnation() };
+            for timer in machine.release_disk().into_iter().chain([start]) {
+                self.queue.at(now, Event::Timer(id, timer));
             }
         }
         // A request to a machine that was gone waits until it times out.
-        self.oracle.trouble(now + self.aftermath);
+        self.oracle.record_disruption(now + self.grace_period);
         for id in 0..self.clients.len() {
             if let Some(client) = self.clients.get_mut(id) {
                 client.wind_down();
@@ -267,8 +268,8 @@ impl Simulation {
     }
 
     fn begin_reading(&mut self, nth: usize) {
-        let now = self.agenda.now();
-        self.trace.say(now, || format!("everything is read for the {nth}. time"));
+        let now = self.queue.now();
+        self.trace.log(now, || format!("everything is read for the {nth}. time"));
         self.oracle.history().final_phase();
         self.phase = Phase::Reading(nth);
         self.settles = Settles::with_all(now);
@@ -285,7 +286,7 @@ impl Simulation {
     pub(super) fn start_client(&mut self, workload: Box<dyn Workload>) -> ClientId {
         let id = ClientId(self.clients.len());
         let random = Random::named(self.plan.seed, &format!("client {}", id.0));
-        self.clients.push(Box::new(Single::new(
+        self.clients.push(Box::new(RawClient::new(
             workload,
             random,
             MachineId(0),
@@ -297,30 +298,32 @@ impl Simulation {
     }
 
     /// Checks the invariants of a cluster at rest.
-    fn check_rest(&mut self) {
+    fn check_at_rest(&mut self) {
         for machine in &mut self.machines {
-            show_rest(machine, |sight| self.oracle.see(sight));
+            observe_at_rest(machine, |observation| self.oracle.observe(observation));
         }
     }
 
     /// Describes a leaked parked request or an orphaned file. While clients work, one may exist briefly.
-    fn leftover(&mut self) -> Option<String> {
+    fn find_leak(&mut self) -> Option<String> {
         let mut present =
             self.machines.iter_mut().filter(|one| !self.away.contains(&one.config().id));
         present.find_map(|machine| {
-            show_rest(machine, |sight| NoTicketHeld.see(sight).or_else(|| NoOrphans.see(sight)))?
+            observe_at_rest(machine, |observation| {
+                NoTicketHeld.see(observation).or_else(|| NoOrphans.see(observation))
+            })?
         })
     }
 }
 
 /// Calls `see` with a machine's files and requests, if its broker runs.
-fn show_rest<T>(machine: &mut Machine, see: impl FnOnce(&Sight<'_>) -> T) -> Option<T> {
+fn observe_at_rest<T>(machine: &mut Machine, see: impl FnOnce(&Observation<'_>) -> T) -> Option<T> {
     let files = machine.disk().files().into_iter().map(|(path, _)| path);
-    let nameless = machine.nameless_strays();
+    let nameless = machine.strays_without_topic_id();
     let files = files.filter(|path| !nameless.iter().any(|stray| path.starts_with(stray)));
     let files = &files.filter(|path| !machine.may_be_stray(path)).collect();
     let process = machine.process()?;
     let (parked, in_flight) = (process.parked(), process.in_flight());
     let (broker, image) = (process.node().me(), &process.node().view().image);
-    Some(see(&Sight::Rests { broker, image, files, parked, in_flight }))
+    Some(see(&Observation::Rests { broker, image, files, parked, in_flight }))
 }

@@ -5,9 +5,9 @@
 
 use super::{Event, Phase, Simulation};
 use crate::agenda::{Micros, SECOND};
-use crate::client::Newcomer;
+use crate::client::ProducerIdClient;
 use crate::invariants::Settles;
-use crate::machine::{Alarm, End, Machine};
+use crate::machine::{End, Machine, Timer};
 use crate::network::{ClientId, MachineId};
 
 /// How long a stopped broker stays down by itself: longer than the recovery takes.
@@ -25,7 +25,7 @@ pub(super) enum RecoveryStep {
 impl Simulation {
     /// Stops the survivor.
     pub(super) fn begin_recovery(&mut self, survivor: MachineId, now: Micros) {
-        self.trace.say(now, || format!("FAULT only {} keeps its metadata", survivor.host()));
+        self.trace.log(now, || format!("FAULT only {} keeps its metadata", survivor.host()));
         self.phase = Phase::Recovering { survivor, step: RecoveryStep::SurvivorStops };
         self.settles = Settles::with_all(now);
         self.stop(survivor, DOWN_TIME, now);
@@ -33,7 +33,7 @@ impl Simulation {
 
     /// Takes the next step, if it is due. Returns true once the quorum is recovered and all machines are starting.
     pub(super) fn recover(&mut self, survivor: MachineId, step: RecoveryStep, now: Micros) -> bool {
-        self.oracle.trouble(now + self.aftermath);
+        self.oracle.record_disruption(now + self.grace_period);
         if self.settles.is_overdue(now) {
             self.oracle.violated(self.settles.rule(), format!("a recovery is stuck at {step:?}"));
         }
@@ -44,7 +44,7 @@ impl Simulation {
         let step = match step {
             RecoveryStep::SurvivorStops if !runs(survivor) => {
                 others.for_each(|id| self.end(id, End::Stop, 0, now));
-                RecoveryStep::OthersGoOn(self.start_client(Box::<Newcomer>::default()))
+                RecoveryStep::OthersGoOn(self.start_client(Box::<ProducerIdClient>::default()))
             }
             RecoveryStep::OthersGoOn(newcomer) if has_id(newcomer) => {
                 others.for_each(|id| self.stop(id, DOWN_TIME, now));
@@ -61,7 +61,7 @@ impl Simulation {
     }
 
     fn recover_from(&mut self, survivor: MachineId, now: Micros) {
-        self.oracle.note_recovery();
+        self.oracle.record_recovery();
         for (id, machine) in (0..).map(MachineId).zip(&mut self.machines) {
             let outcome = if id == survivor {
                 machine.recover_quorum(now).map_err(|error| error.to_string())
@@ -71,7 +71,7 @@ impl Simulation {
             if let Err(error) = outcome {
                 self.oracle.violated("one survivor is enough to recover a quorum", error);
             }
-            self.agenda.at(now, Event::Alarm(id, Alarm::Start { life: machine.life() }));
+            self.queue.at(now, Event::Timer(id, Timer::Start { life: machine.incarnation() }));
         }
     }
 }

@@ -3,7 +3,9 @@
 use super::{Phase, Simulation};
 use crate::agenda::Micros;
 use crate::faults::Hazard;
-use crate::invariants::{DurablePromises, KeptRecords, Known, Sight, Stored, last_index_of};
+use crate::invariants::{
+    DurablePromises, KeptRecords, Observation, PartitionView, StoredReplicas, last_index_of,
+};
 use crate::machine::{AnsweredFetch, LedLog, Machine, Reading, Replica};
 use crate::network::MachineId;
 use crate::oracle::Oracle;
@@ -18,62 +20,71 @@ use std::sync::Arc;
 
 impl Simulation {
     /// Checks a machine's metadata, if it has changed.
-    pub(super) fn note_metadata(&mut self, id: MachineId, now: Micros) {
+    pub(super) fn observe_metadata(&mut self, id: MachineId, now: Micros) {
         let Some(node) = self.machines.get(id.0).and_then(Machine::node) else { return };
         let view = node.view();
         let Some(before) = self.oracle.applied(id, &view.image) else { return };
         for broker in view.image.brokers().filter(|one| before.broker(one.id) != Some(one)) {
             let state = if broker.is_active() { "active" } else { "not active" };
-            self.trace.say(now, || {
+            self.trace.log(now, || {
                 format!("METADATA broker {} is {state} in epoch {}", broker.id, broker.epoch)
             });
         }
-        for partition in Known::all(&view.image) {
+        for partition in PartitionView::all(&view.image) {
             let old = before.topic(partition.id.topic);
             if old.and_then(|topic| topic.partition(partition.id.partition))
                 != Some(partition.state)
             {
-                self.trace.say(now, || format!("METADATA {partition}"));
+                self.trace.log(now, || format!("METADATA {partition}"));
             }
         }
-        self.show_offsets_topic(&view.image);
-        self.survey(now);
+        self.observe_offsets_topic(&view.image);
+        self.check_end_offsets(now);
     }
 
-    fn show_offsets_topic(&mut self, image: &Image) {
+    fn observe_offsets_topic(&mut self, image: &Image) {
         let active = image.brokers().filter(|broker| broker.is_active()).count();
-        for partition in Known::all(image).filter(|one| one.topic == OFFSETS_TOPIC) {
-            self.oracle.see(&Sight::Offsets { partition, wanted: self.offsets_replicas, active });
+        for partition in PartitionView::all(image).filter(|one| one.topic == OFFSETS_TOPIC) {
+            self.oracle.observe(&Observation::Offsets {
+                partition,
+                wanted: self.offsets_replicas,
+                active,
+            });
         }
     }
 
     /// Checks the end offsets of all open logs.
-    pub(super) fn survey(&mut self, now: Micros) {
+    pub(super) fn check_end_offsets(&mut self, now: Micros) {
         let Some(image) = self.oracle.image().cloned() else { return };
         if self.impaired.is_some() && self.away.is_empty() && self.unsettled().is_none() {
             self.impaired = None;
         }
-        for id in self.accountable(&image) {
-            self.show_replicas(id, Known::all(&image), now);
+        for id in self.checkable_machines(&image) {
+            self.observe_replicas(id, PartitionView::all(&image), now);
         }
     }
 
     /// Checks a follower and its leader after a fetch response, which may have moved their end offsets.
-    pub(super) fn survey_fetch(&mut self, follower: MachineId, fetch: &AnsweredFetch, now: Micros) {
+    pub(super) fn check_after_fetch(
+        &mut self,
+        follower: MachineId,
+        fetch: &AnsweredFetch,
+        now: Micros,
+    ) {
         let Some(image) = self.oracle.image().cloned() else { return };
-        let partition = Known::of(&image, fetch.partition);
+        let partition = PartitionView::of(&image, fetch.partition);
         for id in MachineId::of_broker(fetch.leader).into_iter().chain([follower]) {
-            if self.is_accountable(id, &image) {
-                self.show_replicas(id, partition.into_iter(), now);
+            if self.is_checkable(id, &image) {
+                self.observe_replicas(id, partition.into_iter(), now);
             }
         }
     }
 
     /// Reports the end offsets of a machine's open logs to the invariants.
-    fn show_replicas<'a>(
+    fn observe_replicas<'a>(
         &mut self,
         id: MachineId,
-        partitions: impl Iterator<Item = Known<'a>>,
+        partitions: impl Iterator<Item = PartitionView<'a>>,
         now: Micros,
     ) {
         let Some(node) = self.machines.get(id.0).and_then(Machine::node) else { return };
@@ -83,9 +94,9 @@ impl Simulation {
             let status = replica.status();
             let Some(ends) = status.ends else { continue };
             let is_leader = status.is_leader && !status.is_damaged;
-            let led = is_leader.then(|| self.show_leader(id, partition, replica, now)).flatten();
+            let led = is_leader.then(|| self.observe_leader(id, partition, replica, now)).flatten();
             let (log_end, high_watermark) = (ends.log_end, ends.high_watermark);
-            self.trace.say_of(id, now, || {
+            self.trace.log_for(id, now, || {
                 let (topic, index, start) = (partition.topic, partition.id.partition, ends.log_start);
                 format!("REPLICA {topic}-{index} holds {start}..{log_end}, committed to {high_watermark}")
             });
@@ -95,7 +106,7 @@ impl Simulation {
                     || self
                         .machines
                         .get(id.0)
-                        .is_some_and(|one| one.has_decayed_folder(replica.folder().path())));
+                        .is_some_and(|one| one.has_decayed_log_dir(replica.log_dir().path())));
             if !self.oracle.has_rotten(partition.id.topic)
                 && !self.oracle.was_unclean(partition.id)
                 && !may_be_short
@@ -106,8 +117,8 @@ impl Simulation {
                 // If the run must survive power cuts, only synced records count.
                 let synced = replica.durable_end().filter(|_| !self.hazard().allows_unsynced());
                 let log_end = synced.unwrap_or(log_end);
-                let committed = self.oracle.note_high_watermark(partition.id, high_watermark);
-                self.oracle.see(&Sight::Running {
+                let committed = self.oracle.record_high_watermark(partition.id, high_watermark);
+                self.oracle.observe(&Observation::Running {
                     partition,
                     broker,
                     log_end,
@@ -121,24 +132,24 @@ impl Simulation {
 
     /// Reports a Raft message to the invariants. For votes and sampled acknowledgements, it also reports the sender's
     /// disk.
-    pub(super) fn show_raft_message(&mut self, id: MachineId, message: &RaftMessage) {
-        self.oracle.see(&Sight::Raft(message));
+    pub(super) fn observe_raft_message(&mut self, id: MachineId, message: &RaftMessage) {
+        self.oracle.observe(&Observation::Raft(message));
         if DurablePromises::is_sampled(message)
             && let Some(restored) = self.durable_metadata(id)
         {
             let (durable, last_index) = (restored.hard_state, last_index_of(&restored));
-            self.oracle.see(&Sight::Promised { message, durable, last_index });
+            self.oracle.observe(&Observation::Promised { message, durable, last_index });
         }
     }
 
     /// Reports the disk of each running controller to the invariants. A stopped controller's disk may have been damaged
     /// by a fault.
-    fn show_voters(&mut self) {
+    fn observe_voters(&mut self) {
         for id in self.machine_ids() {
             if self.machines.get(id.0).and_then(Machine::node).is_some()
                 && let Some(durable) = &buggify::paused(|| self.durable_metadata(id))
             {
-                self.oracle.see(&Sight::Voter { node: id.broker(), durable });
+                self.oracle.observe(&Observation::Voter { node: id.broker(), durable });
             }
         }
     }
@@ -150,19 +161,19 @@ impl Simulation {
     }
 
     /// Reports a leader's open log to the invariants, and returns it.
-    fn show_leader(
+    fn observe_leader(
         &mut self,
         id: MachineId,
-        partition: Known<'_>,
+        partition: PartitionView<'_>,
         replica: &Partition,
         now: Micros,
     ) -> Option<LedLog> {
         let machine = self.machines.get(id.0)?;
         let log = machine.led_log(replica, now)?;
         let broker = id.broker();
-        self.oracle.see(&Sight::Leading { partition, broker, log });
-        let counted = &replica.counted_replicas();
-        self.oracle.see(&Sight::Counts { partition, epoch: log.epoch, counted });
+        self.oracle.observe(&Observation::Leading { partition, broker, log });
+        let counted = &replica.maximal_isr();
+        self.oracle.observe(&Observation::Counts { partition, epoch: log.epoch, counted });
         // Skip an ISR of one, whose replica is elected in any case. Reading the list of unsynced topics is slow, so do
         // it only after `durability` was raised. Skip unclean elections too, which may choose a follower that has not
         // synced its copy yet, and may lose those records.
@@ -172,18 +183,18 @@ impl Simulation {
             && replica.config().durability == Durability::Fsync
         {
             let is_listed = machine.lists_unsynced(partition.id.topic);
-            self.oracle.see(&Sight::Unsynced { partition, broker, log, is_listed });
+            self.oracle.observe(&Observation::Unsynced { partition, broker, log, is_listed });
         }
         Some(log)
     }
 
     /// The machines whose replicas must be as the metadata says. The controller learns of lost records only when the
     /// broker returns.
-    fn accountable(&self, image: &Image) -> Vec<MachineId> {
-        self.machine_ids().filter(|id| self.is_accountable(*id, image)).collect()
+    fn checkable_machines(&self, image: &Image) -> Vec<MachineId> {
+        self.machine_ids().filter(|id| self.is_checkable(*id, image)).collect()
     }
 
-    fn is_accountable(&self, id: MachineId, image: &Image) -> bool {
+    fn is_checkable(&self, id: MachineId, image: &Image) -> bool {
         self.impaired != Some(id) || self.is_active(id, image)
     }
 
@@ -195,7 +206,7 @@ impl Simulation {
         }
     }
 
-    fn has_decayed(&self, broker: BrokerId, partition: &Known<'_>) -> bool {
+    fn has_decayed(&self, broker: BrokerId, partition: &PartitionView<'_>) -> bool {
         let machine = MachineId::of_broker(broker).and_then(|id| self.machines.get(id.0));
         machine.is_some_and(|machine| machine.has_decayed(partition.topic, partition.id.partition))
     }
@@ -203,7 +214,7 @@ impl Simulation {
     /// Checks a broker's decision to discard a log and replicate it again. While another machine has bit rot, a healthy
     /// log may be the only good copy. Under other hazards, and after a quorum recovery, a leader may really lack
     /// records.
-    pub(super) fn judge_repair(&mut self, id: MachineId, replica: &headwater_node::Replica) {
+    pub(super) fn check_repair(&mut self, id: MachineId, replica: &headwater_node::Replica) {
         if self.hazard() == Hazard::Decay
             && self.phase == Phase::Faults
             && !self.machines.get(id.0).is_some_and(Machine::decays)
@@ -216,10 +227,10 @@ impl Simulation {
 
     /// Compares the replicas on all disks while faults go on.
     pub(super) fn compare_replicas(&mut self, now: Micros) {
-        self.show_voters();
+        self.observe_voters();
         self.compare(
             |_| true,
-            Moment { power_is_lost: !self.hazard().allows_unsynced(), is_at_rest: false },
+            Conditions { power_is_lost: !self.hazard().allows_unsynced(), is_at_rest: false },
             now,
         );
     }
@@ -227,16 +238,16 @@ impl Simulation {
     /// Compares the replicas when the cluster has settled. If a topic's durability was raised, all its records are
     /// synced by now.
     pub(super) fn compare_replicas_at_rest(&mut self, now: Micros) {
-        self.show_voters();
+        self.observe_voters();
         let by_default = self.plan.syncs_by_default();
         let is_synced = |topic: &TopicImage| {
             topic.configs.get("durability").map_or(by_default, |value| **value == *"fsync")
         };
-        self.compare(is_synced, Moment { power_is_lost: true, is_at_rest: true }, now);
+        self.compare(is_synced, Conditions { power_is_lost: true, is_at_rest: true }, now);
         if self.hazard().allows_unsynced() {
             self.compare(
                 |topic| !is_synced(topic),
-                Moment { power_is_lost: false, is_at_rest: true },
+                Conditions { power_is_lost: false, is_at_rest: true },
                 now,
             );
         }
@@ -246,13 +257,18 @@ impl Simulation {
         self.oracle.has_had_policy(topic) || self.plan.setting("log.cleanup.policy").is_some()
     }
 
-    fn compare(&mut self, wanted: impl Fn(&TopicImage) -> bool, moment: Moment, now: Micros) {
+    fn compare(
+        &mut self,
+        wanted: impl Fn(&TopicImage) -> bool,
+        conditions: Conditions,
+        now: Micros,
+    ) {
         // The oracle tracks metadata only in a cluster. A single machine is compared only at rest, and the sweep checks
         // it until then.
-        let alone = self.machines.first().and_then(Machine::node).filter(|_| moment.is_at_rest);
+        let alone = self.machines.first().and_then(Machine::node).filter(|_| conditions.is_at_rest);
         let of_alone = || Some(Arc::clone(&alone?.view().image));
         let Some(image) = self.oracle.image().cloned().or_else(of_alone) else { return };
-        self.oracle.note_policies(&image);
+        self.oracle.record_policies(&image);
         let spared = |name: &str| {
             image
                 .topic_named(name)
@@ -265,17 +281,23 @@ impl Simulation {
         let read = |id: MachineId| {
             Some((
                 id.broker(),
-                self.machines.get(id.0)?.replicas(spared, reading, moment.power_is_lost, now)?,
+                self.machines.get(id.0)?.replicas(
+                    spared,
+                    reading,
+                    conditions.power_is_lost,
+                    now,
+                )?,
             ))
         };
-        let disks: Vec<_> = self.accountable(&image).into_iter().filter_map(read).collect();
-        let partitions: Vec<_> = Known::all(&image).filter(|one| !spared(one.topic)).collect();
+        let disks: Vec<_> = self.checkable_machines(&image).into_iter().filter_map(read).collect();
+        let partitions: Vec<_> =
+            PartitionView::all(&image).filter(|one| !spared(one.topic)).collect();
         let empty = Replica::default();
         for partition in partitions {
             let id = partition.id;
             // After an unclean election the replicas differ until all have followed the new leader.
             let was_unclean = self.oracle.was_unclean(id);
-            if was_unclean && !moment.is_at_rest {
+            if was_unclean && !conditions.is_at_rest {
                 continue;
             }
             let mut replicas = Vec::new();
@@ -285,7 +307,7 @@ impl Simulation {
                 }
                 let has_decayed = self.has_decayed(*broker, &partition);
                 match disk.get(&id) {
-                    _ if has_decayed && !moment.is_at_rest => {}
+                    _ if has_decayed && !conditions.is_at_rest => {}
                     // The broker has not read the damaged part yet.
                     Some(Err(_)) if has_decayed => {}
                     Some(Ok(replica)) => replicas.push((*broker, replica)),
@@ -297,13 +319,14 @@ impl Simulation {
                 }
             }
             let place = self.oracle.partition(id.topic, id.partition.0).filter(|_| !was_unclean);
-            let told = EndOffset(place.map_or(0, |place| self.oracle.told_before(place.key)));
+            let told =
+                EndOffset(place.map_or(0, |place| self.oracle.acknowledged_before(place.key)));
             let known = replicas.iter().map(|(_, replica)| replica.high_watermark);
             let committed = known.chain(self.oracle.true_high_watermark(id)).fold(told, Ord::max);
             let is_compacted = self.may_be_compacted(id.topic);
-            let stored = &Stored { partition, replicas, committed, is_compacted };
-            self.oracle.see(&Sight::Stored(stored));
-            if !was_unclean && let Some(problem) = self.oracle.program_records().see(stored) {
+            let stored = &StoredReplicas { partition, replicas, committed, is_compacted };
+            self.oracle.observe(&Observation::Stored(stored));
+            if !was_unclean && let Some(problem) = self.oracle.program_records().check(stored) {
                 self.oracle.violated(KeptRecords::RULE, problem);
             }
             // Skip this check if a fault may have destroyed a copy, or if the topic allows losses, because a cancelled
@@ -312,7 +335,7 @@ impl Simulation {
                 && !self.machines.iter().any(Machine::decays)
                 && !self.oracle.enables_unclean_elections(&image, id.topic)
             {
-                self.oracle.see(&Sight::Copies(stored));
+                self.oracle.observe(&Observation::Copies(stored));
             }
         }
     }
@@ -320,7 +343,7 @@ impl Simulation {
 
 /// The conditions of a comparison.
 #[derive(Clone, Copy)]
-struct Moment {
+struct Conditions {
     /// Whether the disks are read as a power cut would leave them.
     power_is_lost: bool,
     /// Whether all replicas are in sync.
@@ -340,8 +363,8 @@ mod tests {
             let mut simulation = Simulation::new(plan, Trace::default());
             simulation.schedule_wake(crate::network::ClientId(0));
             while simulation.oracle.topic("stable-0").is_none() {
-                let event = simulation.agenda.take().unwrap();
-                simulation.happen(event);
+                let event = simulation.queue.take().unwrap();
+                simulation.handle_event(event);
             }
             let topic = simulation.oracle.topic("stable-0").unwrap().id;
             let id = TopicPartition { topic, partition: PartitionIndex(0) };

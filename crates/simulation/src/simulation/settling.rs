@@ -1,7 +1,7 @@
 //! Checks whether a cluster has recovered as far as its available machines allow.
 
 use super::Simulation;
-use crate::invariants::Known;
+use crate::invariants::PartitionView;
 use crate::machine::Machine;
 use crate::network::MachineId;
 use headwater_metadata::image::Image;
@@ -21,11 +21,11 @@ impl Simulation {
                 }
             } else if !self.is_active(id, image) || !machine.is_full_member() {
                 return Some(format!("{} is not both an active broker and a voter", id.host()));
-            } else if machine.paused_until(self.agenda.now()).is_some() {
+            } else if machine.paused_until(self.queue.now()).is_some() {
                 return Some(format!("{} is paused", id.host()));
             }
         }
-        Known::all(image).find_map(|partition| {
+        PartitionView::all(image).find_map(|partition| {
             let has_rotten = self.oracle.has_rotten(partition.id.topic);
             match has_rotten || self.is_settled(&partition) {
                 true => self.stale_replica(&partition, has_rotten),
@@ -36,7 +36,7 @@ impl Simulation {
 
     /// Describes a replica that its broker has yet to remove or repair. A topic whose only good copy was damaged may be
     /// beyond repair.
-    fn stale_replica(&self, partition: &Known<'_>, has_rotten: bool) -> Option<String> {
+    fn stale_replica(&self, partition: &PartitionView<'_>, has_rotten: bool) -> Option<String> {
         partition.state.leader?;
         let present = self.machines.iter().filter(|one| !self.away.contains(&one.config().id));
         present.filter_map(Machine::node).find_map(|node| {
@@ -50,7 +50,7 @@ impl Simulation {
         })
     }
 
-    fn is_settled(&self, partition: &Known<'_>) -> bool {
+    fn is_settled(&self, partition: &PartitionView<'_>) -> bool {
         let state = partition.state;
         let is_away = |broker: &BrokerId| self.away.iter().any(|id| id.broker() == *broker);
         let is_complete = !state.replicas.iter().any(is_away);
@@ -89,7 +89,7 @@ impl Simulation {
     }
 
     /// All partitions, except those of topics that may have lost their only good copy.
-    fn undamaged<'a>(&'a self, image: &'a Image) -> impl Iterator<Item = Known<'a>> {
-        Known::all(image).filter(|partition| !self.oracle.has_rotten(partition.id.topic))
+    fn undamaged<'a>(&'a self, image: &'a Image) -> impl Iterator<Item = PartitionView<'a>> {
+        PartitionView::all(image).filter(|partition| !self.oracle.has_rotten(partition.id.topic))
     }
 }

@@ -1,10 +1,10 @@
 //! Checks the files after the clean stop at the end of a run, as `headwater log verify --deep` does.
 
 use super::Simulation;
-use crate::invariants::{Known, Sight};
+use crate::invariants::{Observation, PartitionView};
 use crate::network::MachineId;
 use headwater_log::Fate;
-use headwater_log::check::check_whole_folder;
+use headwater_log::check::check_whole_log_dir;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -24,13 +24,13 @@ impl Simulation {
         for (id, machine) in self.machine_ids().zip(&self.machines) {
             let Some(node) = machine.node().filter(|_| !machine.decays()) else { continue };
             let view = node.view();
-            let sound = Known::all(&view.image).filter_map(|partition| {
+            let sound = PartitionView::all(&view.image).filter_map(|partition| {
                 let replica = view.partitions.get(&partition.id)?;
                 let name = format!("{}-{}", partition.topic, partition.id.partition);
                 // Match the partition in any log directory, because a move copies the damage.
                 let mut damaged = self.verification.flipped.iter().filter_map(|file| file.parent());
                 (replica.status().ends.is_some() && !damaged.any(|one| one.ends_with(&name)))
-                    .then(|| replica.folder().path().join(name))
+                    .then(|| replica.log_dir().path().join(name))
             });
             let sound = sound.collect();
             self.verification.due.insert(id, sound);
@@ -43,13 +43,13 @@ impl Simulation {
         let Some((logs, machine)) = due.zip(self.machines.get(id.0)) else { return };
         let disk = machine.disk().crash(|_| Fate::Lost);
         for path in &machine.config().server.log_dirs {
-            let findings = check_whole_folder(&disk, path).unwrap_or_else(|error| {
+            let findings = check_whole_log_dir(&disk, path).unwrap_or_else(|error| {
                 self.oracle.violated("every replica can be read", error.to_string());
                 Vec::new()
             });
             for finding in &findings {
                 if logs.iter().any(|log| finding.file.starts_with(log)) {
-                    self.oracle.see(&Sight::Found { broker: id.broker(), finding });
+                    self.oracle.observe(&Observation::Found { broker: id.broker(), finding });
                 }
             }
         }

@@ -6,7 +6,6 @@
 
 #![allow(clippy::print_stdout, reason = "it reports to a person")]
 
-mod blows;
 mod book;
 mod certificates;
 mod chapters;
@@ -14,6 +13,7 @@ mod clients;
 mod cluster;
 mod disk;
 mod dump;
+mod faults;
 mod group;
 mod ledger;
 mod network;
@@ -28,10 +28,10 @@ mod tally;
 mod victim;
 
 use anyhow::{Context, Result, anyhow, bail};
-use blows::Blows;
 use chapters::{Chapter, Choice};
 use clients::{Client, Programs, SHARES, TRANSACTIONAL};
 use cluster::Cluster;
+use faults::Faults;
 use headwater_harness::arguments::Arguments;
 use headwater_harness::{brokers, commands, ports, verify};
 use run::{Length, Run};
@@ -95,8 +95,8 @@ fn run(arguments: &mut Arguments) -> Result<()> {
         partitions: arguments.value("--partitions")?.map(|text| text.parse()).transpose()?,
         load_percent: arguments.value("--load")?.map(|text| text.parse()).transpose()?,
     };
-    let mut blows =
-        arguments.value("--blows")?.map_or(Ok(Blows::all()), |list| Blows::named(&list))?;
+    let mut faults =
+        arguments.value("--blows")?.map_or(Ok(Faults::all()), |list| Faults::named(&list))?;
     let with_dump = arguments.flag("--dump");
     let with_transactions = arguments.flag("--transactions");
     let with_shares = arguments.flag("--shares");
@@ -143,7 +143,7 @@ fn run(arguments: &mut Arguments) -> Result<()> {
                     .context("--secure needs namespaces, because a proxy cannot look into TLS"));
             }
             println!("SKIPPED: full disks need namespaces, and a proxy cuts the links: {reason:#}");
-            blows = blows.without_sandbox()?;
+            faults = faults.without_sandbox()?;
         }
     }
     play(
@@ -155,7 +155,7 @@ fn run(arguments: &mut Arguments) -> Result<()> {
             port,
             seed,
             chapters,
-            blows,
+            faults,
             sandbox,
             with_dump,
             with_transactions,
@@ -180,12 +180,12 @@ struct Plan {
     port: u16,
     seed: u64,
     chapters: Vec<Chapter>,
-    blows: Blows,
+    faults: Faults,
     sandbox: Option<Sandbox>,
     with_dump: bool,
     with_transactions: bool,
     with_shares: bool,
-    /// Whether every blow waits until all replicas are in sync.
+    /// Whether every fault waits until all replicas are in sync.
     awaits_sync: bool,
     is_secure: bool,
 }

@@ -1,4 +1,4 @@
-//! How long a blow stops writes: the longest time in which one partition acknowledged nothing.
+//! How long a fault stops writes: the longest time in which one partition acknowledged nothing.
 //!
 //! The time to the first acknowledgement would say too little, because a broker that stops cleanly goes on to serve
 //! for a while.
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 #[derive(Debug, Default)]
 pub struct Outage {
-    /// When each partition last acknowledged a write; at first the time of the blow.
+    /// When each partition last acknowledged a write; at first the time of the fault.
     acknowledged: BTreeMap<i32, Instant>,
     longest: Duration,
     /// Each partition in `waiting` has yet to take a write that was sent after this time.

@@ -1,17 +1,17 @@
 //! A run: chapters of rounds, in each of which the broker is killed under load, and a reading back
 //! after each chapter and at the end. The rounds of a cluster are in [`struck`].
 
+mod inject;
 mod members;
 mod moves;
 mod shares;
-mod struck;
 mod transactions;
 
-use super::blows::{Blow, Target};
 use super::book::Book;
 use super::chapters::{Chapter, Kept, RECORD_KEYS};
 use super::clients::{Client, Event, Loader, PRODUCERS_EACH, Programs, Standing as Led, ended};
 use super::cluster::{Cluster, REPLICAS};
+use super::faults::{Fault, Target};
 use super::group::{Group, Report};
 use super::outage::Outage;
 use super::random::Random;
@@ -246,10 +246,10 @@ impl Run {
     fn recreate(&mut self, chapter: &Chapter, topic: &str) -> Result<()> {
         self.delete_last_topic()?;
         if !self.random.one_in(3) {
-            self.strike()?;
+            self.inject()?;
         }
         self.create(chapter, topic)?;
-        self.strike()
+        self.inject()
     }
 
     /// Loads a topic and kills the broker so many times meanwhile.
@@ -386,7 +386,7 @@ impl Run {
     }
 
     /// Kills and starts it, or one of a cluster, with nobody writing.
-    fn strike(&mut self) -> Result<()> {
+    fn inject(&mut self) -> Result<()> {
         if self.cluster.is_alone() || self.random.one_in(3) {
             self.cluster.kill()?;
             return self.start();

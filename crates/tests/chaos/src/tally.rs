@@ -1,8 +1,8 @@
 //! What a run has counted, and how it is told.
 
-use super::blows::{Blow, Target};
 use super::book::Verdict;
 use super::clients::Client;
+use super::faults::{Fault, Target};
 use headwater_history::Kind;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -39,8 +39,8 @@ pub struct Tally {
     pub expired: u64,
     pub listening: Vec<Duration>,
     pub first_acknowledged: Vec<Duration>,
-    /// For each blow to a cluster, the longest time in which a partition acknowledged nothing.
-    pub outages: BTreeMap<(Blow, Target), Vec<Duration>>,
+    /// For each fault to a cluster, the longest time in which a partition acknowledged nothing.
+    pub outages: BTreeMap<(Fault, Target), Vec<Duration>>,
 }
 
 /// Anomalies, grouped.
@@ -140,10 +140,10 @@ impl fmt::Display for Tally {
                 "{} groups read {} records, committed {} offsets and assigned {} partitions",
                 self.groups, self.consumed, self.committed, self.assigned
             )?;
-            write!(f, "the longest time in which a partition took no write (number of blows):")?;
-            for ((blow, target), durations) in &self.outages {
+            write!(f, "the longest time in which a partition took no write (number of faults):")?;
+            for ((fault, target), durations) in &self.outages {
                 let count = durations.len();
-                write!(f, "\n  {blow:?} {target:?}: {} ({count})", Spread::of(durations))?;
+                write!(f, "\n  {fault:?} {target:?}: {} ({count})", Spread::of(durations))?;
             }
             return Ok(());
         }

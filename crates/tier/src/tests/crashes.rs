@@ -1,10 +1,10 @@
 //! A seeded history of three replicas, which injects each kind of fault at each store call in turn.
 
 use super::log::Log;
-use super::memory::{Hooked, Memory, Outcome};
-use super::{Leader, assert_no_orphans, new_store, place, read_all};
+use super::memory::{HookedStore, MemoryStore, Outcome};
+use super::{Leader, assert_no_orphans, new_store, read_all, test_location};
 use crate::error::if_found;
-use crate::internal::{Aborted, ErrorKind, Index, load};
+use crate::internal::{AbortedTxn, ErrorKind, Index, load};
 use headwater_types::{Offset, ProducerId, SplitMix64};
 
 const ROUNDS: usize = 12;
@@ -16,7 +16,7 @@ const RETAINED: i64 = 30;
 const TRANSACTION: i64 = 6;
 
 #[derive(Clone, Copy, Debug)]
-enum Trouble {
+enum Fault {
     Error(Outcome),
     /// The leader dies after the call.
     Crash,
@@ -34,11 +34,11 @@ struct Cluster {
     /// The largest start that DeleteRecords or retention has allowed.
     allowed_start: i64,
     calls: usize,
-    trouble: (usize, Trouble),
+    fault: (usize, Fault),
 }
 
 impl Cluster {
-    fn new(seed: u64, trouble: (usize, Trouble)) -> Self {
+    fn new(seed: u64, fault: (usize, Fault)) -> Self {
         let mut log = Log::new();
         log.unstable = TRANSACTION - 2;
         log.local.retention.ms = Some(RETAINED as u64 * 10);
@@ -51,7 +51,7 @@ impl Cluster {
             deposed: Vec::new(),
             allowed_start: 0,
             calls: 0,
-            trouble,
+            fault,
         };
         cluster.elect();
         cluster
@@ -76,7 +76,7 @@ impl Cluster {
             let (first, last) = (Offset((end - TRANSACTION).max(0)), Offset(end - 1));
             for log in &mut self.logs {
                 log.append(b"value");
-                log.aborted.extend(aborts.then_some(Aborted {
+                log.aborted.extend(aborts.then_some(AbortedTxn {
                     producer: ProducerId(end),
                     first,
                     last,
@@ -93,27 +93,27 @@ impl Cluster {
         let start = (self.end() - (self.random.draw() % 24) as i64).max(0);
         self.allowed_start = self.allowed_start.max(start);
         for log in &mut self.logs {
-            log.local.wanted_start = log.local.wanted_start.max(Offset(start));
+            log.local.requested_start = log.local.requested_start.max(Offset(start));
         }
     }
 
     /// Returns whether there is more to do.
-    fn step(&mut self, store: &Memory) -> bool {
+    fn step(&mut self, store: &MemoryStore) -> bool {
         let (mut leader, epoch) = (self.leader.take().unwrap(), self.epoch);
         let replica = epoch as usize % 3;
         (leader.log, leader.now_ms) = (self.logs[replica].clone(), self.end() * 10);
         let mut is_dead = false;
-        let hooked = Hooked::new(store, || {
+        let hooked = HookedStore::new(store, || {
             self.calls += 1;
-            match self.trouble.1 {
+            match self.fault.1 {
                 _ if is_dead => Outcome::FailsWithoutEffect,
-                _ if self.calls != self.trouble.0 => Outcome::Succeeds,
-                Trouble::Error(outcome) => outcome,
-                Trouble::Crash => {
+                _ if self.calls != self.fault.0 => Outcome::Succeeds,
+                Fault::Error(outcome) => outcome,
+                Fault::Crash => {
                     is_dead = true;
                     Outcome::FailsAfterEffect
                 }
-                Trouble::Freeze => {
+                Fault::Freeze => {
                     self.elect();
                     self.produce();
                     for _ in 0..4 {
@@ -152,7 +152,7 @@ impl Cluster {
         }
     }
 
-    fn step_deposed(&mut self, store: &Memory) {
+    fn step_deposed(&mut self, store: &MemoryStore) {
         // A leader that has made no step has no log.
         self.deposed.retain_mut(|leader| {
             let result = (leader.log.local.end.0 > 0).then(|| leader.step(store));
@@ -162,20 +162,20 @@ impl Cluster {
     }
 
     /// Each replica can serve each offset from the start on.
-    fn check(&self, store: &Memory) {
-        let (log, trouble) = (&self.logs[0], self.trouble);
-        let manifest = if_found(load(store, &place())).unwrap();
+    fn check(&self, store: &MemoryStore) {
+        let (log, fault) = (&self.logs[0], self.fault);
+        let manifest = if_found(load(store, &test_location())).unwrap();
         let end = manifest.as_ref().map_or(0, |manifest| manifest.end().0);
-        assert!(self.logs.iter().all(|log| log.local.start.0 <= end), "{trouble:?}");
+        assert!(self.logs.iter().all(|log| log.local.start.0 <= end), "{fault:?}");
         let Some(manifest) = manifest else { return };
-        assert!(manifest.start.0 <= self.allowed_start && manifest.cut.is_empty(), "{trouble:?}");
+        assert!(manifest.start.0 <= self.allowed_start && manifest.cut.is_empty(), "{fault:?}");
         let read = read_all(store, &manifest).unwrap();
-        assert_eq!(read, log.bytes(manifest.start.0, end), "{trouble:?}");
+        assert_eq!(read, log.bytes(manifest.start.0, end), "{fault:?}");
         for segment in &manifest.segments {
-            let index = Index::load(store, &place(), segment).unwrap();
+            let index = Index::load(store, &test_location(), segment).unwrap();
             for offset in segment.base.0.max(manifest.start.0)..segment.end.0 {
                 let aborted = index.aborted(Offset(offset)..Offset(offset + 1));
-                assert_eq!(aborted, log.aborted_in(offset, offset + 1), "{trouble:?}");
+                assert_eq!(aborted, log.aborted_in(offset, offset + 1), "{fault:?}");
                 let epoch = log.local.epochs.iter().rfind(|one| one.start.0 <= offset);
                 assert_eq!(manifest.epoch_of(Offset(offset)), epoch.map(|one| one.epoch));
             }
@@ -184,8 +184,8 @@ impl Cluster {
 }
 
 /// Runs one history. Returns the number of calls at which a fault can be injected.
-fn run(seed: u64, trouble: (usize, Trouble)) -> usize {
-    let (store, mut cluster) = (new_store(), Cluster::new(seed, trouble));
+fn run(seed: u64, fault: (usize, Fault)) -> usize {
+    let (store, mut cluster) = (new_store(), Cluster::new(seed, fault));
     for _ in 0..ROUNDS {
         cluster.produce();
         match cluster.random.draw() % 6 {
@@ -198,47 +198,47 @@ fn run(seed: u64, trouble: (usize, Trouble)) -> usize {
             cluster.step(&store);
         }
         store.apply_late_writes();
-        if cluster.calls >= trouble.0 {
+        if cluster.calls >= fault.0 {
             cluster.check(&store);
         }
     }
     let (calls, end) = (cluster.calls, cluster.end());
     // A last term without faults uploads everything, and leaves no orphan.
-    (cluster.trouble.0, cluster.leader) = (0, None);
+    (cluster.fault.0, cluster.leader) = (0, None);
     cluster.logs.iter_mut().for_each(Log::roll);
     cluster.produce();
     cluster.elect();
-    assert!((0..200).any(|_| !cluster.step(&store)), "{trouble:?}");
+    assert!((0..200).any(|_| !cluster.step(&store)), "{fault:?}");
     cluster.check(&store);
-    let manifest = load(&store, &place()).unwrap();
-    assert!(manifest.end().0 >= end, "{trouble:?}");
+    let manifest = load(&store, &test_location()).unwrap();
+    assert!(manifest.end().0 >= end, "{fault:?}");
     assert_no_orphans(&store, &manifest);
     calls
 }
 
-fn at_each_call(trouble: Trouble) {
+fn at_each_call(fault: Fault) {
     for seed in [1, 2] {
-        let calls = run(seed, (0, trouble));
+        let calls = run(seed, (0, fault));
         assert!(calls > 40, "{calls}");
         for call in 1..=calls {
-            run(seed, (call, trouble));
+            run(seed, (call, fault));
         }
     }
 }
 
 #[test]
 fn a_crash_at_any_call_loses_nothing() {
-    at_each_call(Trouble::Crash);
+    at_each_call(Fault::Crash);
 }
 
 #[test]
 fn a_leader_that_was_frozen_in_any_call_does_no_harm() {
-    at_each_call(Trouble::Freeze);
+    at_each_call(Fault::Freeze);
 }
 
 #[test]
 fn any_call_may_fail_with_any_outcome() {
     for outcome in [Outcome::FailsWithoutEffect, Outcome::FailsAfterEffect, Outcome::ActsLate] {
-        at_each_call(Trouble::Error(outcome));
+        at_each_call(Fault::Error(outcome));
     }
 }

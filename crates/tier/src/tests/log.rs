@@ -1,7 +1,7 @@
 //! A log in memory. Each batch has two records, and each record's timestamp is ten times its offset.
 
 use crate::internal::{
-    Aborted, EpochStart, Error, Local, LocalLog, LocalSegment, Manifest, Source,
+    AbortedTxn, EpochStart, Error, LocalLog, LocalSegment, LocalState, Manifest, UploadSource,
 };
 use bytes::Bytes;
 use headwater_protocol::records::{BatchBuilder, BatchOptions, Codec, NewRecord};
@@ -16,11 +16,11 @@ pub struct Log {
     pub batches: BTreeMap<i64, Bytes>,
     /// The first offset of each segment. The last is that of the active one.
     pub bases: Vec<i64>,
-    pub aborted: Vec<Aborted>,
+    pub aborted: Vec<AbortedTxn>,
     /// The number of unstable offsets at the end of the log.
     pub unstable: i64,
     /// The ends, all epochs and the settings.
-    pub local: Local,
+    pub local: LocalState,
 }
 
 pub fn batch(base: i64, epoch: i32, timestamps: &[i64], value: &[u8]) -> Bytes {
@@ -73,7 +73,7 @@ impl Log {
         let mut log = self.clone();
         log.batches.retain(|base, _| *base < end);
         log.bases.retain(|base| *base <= end);
-        (log.local.start, log.local.wanted_start) = (Offset(0), Offset(0));
+        (log.local.start, log.local.requested_start) = (Offset(0), Offset(0));
         log.local.end = EndOffset(end);
         log
     }
@@ -84,7 +84,7 @@ impl Log {
         batches.map(|(_, bytes)| bytes.to_vec()).collect::<Vec<_>>().concat()
     }
 
-    pub fn aborted_in(&self, from: i64, end: i64) -> Vec<Aborted> {
+    pub fn aborted_in(&self, from: i64, end: i64) -> Vec<AbortedTxn> {
         self.aborted.iter().filter(|one| from <= one.last.0 && one.first.0 < end).copied().collect()
     }
 
@@ -94,7 +94,7 @@ impl Log {
 }
 
 impl LocalLog for Log {
-    fn state(&self) -> Result<Local, Error> {
+    fn state(&self) -> Result<LocalState, Error> {
         let mut local = self.local.clone();
         let start = local.start;
         for pair in self.bases.windows(2).filter(|pair| pair[1] > start.0) {
@@ -114,9 +114,9 @@ impl LocalLog for Log {
         Ok(local)
     }
 
-    fn open(&self, from: Offset, end: EndOffset) -> Result<Source, Error> {
+    fn open(&self, from: Offset, end: EndOffset) -> Result<UploadSource, Error> {
         assert!(from >= self.local.start && self.bases.contains(&end.0));
-        Ok(Source {
+        Ok(UploadSource {
             batches: Box::new(Cursor::new(self.bytes(from.0, end.0))),
             aborted: self.aborted_in(from.0, end.0),
             snapshot: Some(Bytes::from(format!("producers at {end}"))),

@@ -6,17 +6,17 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-type Write = Box<dyn FnOnce(&Memory) + Send>;
+type Write = Box<dyn FnOnce(&MemoryStore) + Send>;
 
 #[derive(Default)]
-pub struct Memory {
+pub struct MemoryStore {
     pub objects: Mutex<BTreeMap<String, Bytes>>,
     pub ignores_absence: bool,
     pub ignores_versions: bool,
     pub late: Mutex<Vec<Write>>,
 }
 
-impl Memory {
+impl MemoryStore {
     pub fn set(&self, key: &str, bytes: impl Into<Bytes>) {
         self.objects.lock().insert(key.to_owned(), bytes.into());
     }
@@ -51,7 +51,7 @@ fn collect(parts: &mut Parts<'_>) -> Result<Vec<u8>, Error> {
     Ok(all)
 }
 
-impl Store for Memory {
+impl Store for MemoryStore {
     fn get(&self, key: &str, bytes_max: u64) -> Result<(Bytes, Version), Error> {
         let bytes = self.object(key)?;
         let version = version_of(&bytes);
@@ -89,9 +89,9 @@ impl Store for Memory {
         collect(parts).map(|bytes| self.set(key, bytes))
     }
 
-    fn list(&self, folder: &str) -> Result<Vec<String>, Error> {
+    fn list(&self, dir: &str) -> Result<Vec<String>, Error> {
         let objects = self.objects.lock();
-        let below = objects.keys().filter_map(|key| key.strip_prefix(folder));
+        let below = objects.keys().filter_map(|key| key.strip_prefix(dir));
         let names: BTreeSet<_> = below.filter_map(|key| key.split_inclusive('/').next()).collect();
         Ok(names.into_iter().map(str::to_owned).collect())
     }
@@ -108,20 +108,20 @@ pub enum Outcome {
     Succeeds,
     FailsWithoutEffect,
     FailsAfterEffect,
-    /// It fails, and has its effect at [`Memory::apply_late_writes`].
+    /// It fails, and has its effect at [`MemoryStore::apply_late_writes`].
     ActsLate,
 }
 
 type Hook<'a> = Box<dyn FnMut() -> Outcome + Send + 'a>;
 
 /// A store that runs a hook to decide each call's outcome.
-pub struct Hooked<'a> {
-    store: &'a Memory,
+pub struct HookedStore<'a> {
+    store: &'a MemoryStore,
     hook: Mutex<Hook<'a>>,
 }
 
-impl<'a> Hooked<'a> {
-    pub fn new(store: &'a Memory, hook: impl FnMut() -> Outcome + Send + 'a) -> Self {
+impl<'a> HookedStore<'a> {
+    pub fn new(store: &'a MemoryStore, hook: impl FnMut() -> Outcome + Send + 'a) -> Self {
         let hook: Hook<'a> = Box::new(hook);
         Self { store, hook: Mutex::new(hook) }
     }
@@ -129,7 +129,7 @@ impl<'a> Hooked<'a> {
     fn call<T: 'static>(
         &self,
         key: &str,
-        call: impl FnOnce(&Memory, &str) -> Result<T, Error> + Send + 'static,
+        call: impl FnOnce(&MemoryStore, &str) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
         let outcome = self.hook.lock().as_mut()();
         let key = key.to_owned();
@@ -138,7 +138,7 @@ impl<'a> Hooked<'a> {
             Outcome::FailsWithoutEffect => {}
             Outcome::FailsAfterEffect => drop(call(self.store, &key)),
             Outcome::ActsLate => {
-                let write: Write = Box::new(move |store: &Memory| drop(call(store, &key)));
+                let write: Write = Box::new(move |store: &MemoryStore| drop(call(store, &key)));
                 self.store.late.lock().push(write);
             }
         }
@@ -146,7 +146,7 @@ impl<'a> Hooked<'a> {
     }
 }
 
-impl Store for Hooked<'_> {
+impl Store for HookedStore<'_> {
     fn get(&self, key: &str, bytes_max: u64) -> Result<(Bytes, Version), Error> {
         self.call(key, move |store, key| store.get(key, bytes_max))
     }
@@ -170,8 +170,8 @@ impl Store for Hooked<'_> {
         self.call(key, move |store, key| store.upload(key, &mut || Ok(rest.take())))
     }
 
-    fn list(&self, folder: &str) -> Result<Vec<String>, Error> {
-        self.call(folder, |store, folder| store.list(folder))
+    fn list(&self, dir: &str) -> Result<Vec<String>, Error> {
+        self.call(dir, |store, dir| store.list(dir))
     }
 
     fn delete(&self, key: &str) -> Result<(), Error> {

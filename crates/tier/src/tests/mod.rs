@@ -8,21 +8,22 @@ mod stores;
 mod uploads;
 
 use crate::internal::{
-    Chunk, Error, Index, Manifest, Note, Place, Segment, Step, Store, Uploader, check_store,
+    Chunk, Error, Index, LogMessage, Manifest, RemoteLocation, Segment, Step, Store, Uploader,
+    check_store,
 };
 use headwater_types::{LeaderEpoch, PartitionIndex, Uuid};
 use log::Log;
-use memory::Memory;
+use memory::MemoryStore;
 use std::sync::Arc;
 
 const CLUSTER: &str = "ours";
 
-fn place() -> Place {
-    Place { topic: "clicks".into(), tier_id: Uuid([7; 16]), partition: PartitionIndex(0) }
+fn test_location() -> RemoteLocation {
+    RemoteLocation { topic: "clicks".into(), tier_id: Uuid([7; 16]), partition: PartitionIndex(0) }
 }
 
-fn new_store() -> Memory {
-    let store = Memory::default();
+fn new_store() -> MemoryStore {
+    let store = MemoryStore::default();
     check_store(&store, CLUSTER, 1).unwrap();
     store
 }
@@ -37,7 +38,7 @@ struct Leader {
 impl Leader {
     fn new(epoch: i32, mut log: Log) -> Self {
         log.begin(epoch);
-        let uploader = Uploader::new(place(), CLUSTER.to_owned(), LeaderEpoch(epoch));
+        let uploader = Uploader::new(test_location(), CLUSTER.to_owned(), LeaderEpoch(epoch));
         Self { uploader, log, now_ms: 0, losses: Vec::new() }
     }
 
@@ -51,8 +52,8 @@ impl Leader {
     fn step(&mut self, store: &dyn Store) -> Result<Step, Error> {
         let step = self.uploader.step(store, &self.log, self.now_ms, &mut |_| Ok(()))?;
         assert!(step.local_start <= step.manifest.end().next());
-        for note in &step.notes {
-            if let Note::Loss(text) = note {
+        for message in &step.messages {
+            if let LogMessage::Loss(text) = message {
                 self.losses.push(text.clone());
             }
         }
@@ -75,13 +76,13 @@ fn spans(segments: &[Segment]) -> Vec<(i64, i64)> {
 
 fn load_chunks(
     store: &dyn Store,
-    place: &Place,
+    location: &RemoteLocation,
     segment: &Segment,
     index: &Index,
     numbers: std::ops::Range<usize>,
 ) -> Vec<Result<Chunk, Error>> {
     let mut all = Vec::new();
-    Chunk::load(store, place, segment, index, numbers, &mut |chunk| all.push(chunk));
+    Chunk::load(store, location, segment, index, numbers, &mut |chunk| all.push(chunk));
     all
 }
 
@@ -89,10 +90,10 @@ fn load_chunks(
 fn read_all(store: &dyn Store, manifest: &Manifest) -> Result<Vec<u8>, Error> {
     let mut all = Vec::new();
     for segment in &manifest.segments {
-        let index = Index::load(store, &manifest.place, segment)?;
+        let index = Index::load(store, &manifest.location, segment)?;
         let mut from = segment.base.max(manifest.start);
         while let Some(number) = index.chunk_of(from) {
-            let chunk = load_chunks(store, &manifest.place, segment, &index, number..number + 1)
+            let chunk = load_chunks(store, &manifest.location, segment, &index, number..number + 1)
                 .remove(0)?;
             let (bytes, next) = chunk.read(from, manifest.end(), usize::MAX, true);
             assert!(next > from);
@@ -112,5 +113,5 @@ fn assert_no_orphans(store: &dyn Store, manifest: &Manifest) {
     }
     expected.sort();
     expected.dedup();
-    assert_eq!(store.list(&manifest.place.folder()).unwrap(), expected);
+    assert_eq!(store.list(&manifest.location.prefix()).unwrap(), expected);
 }

@@ -1,7 +1,7 @@
 //! The stored formats, and reads of them.
 
 use super::log::batch;
-use super::{Leader, load_chunks, new_store, place, read_all};
+use super::{Leader, load_chunks, new_store, read_all, test_location};
 use crate::format::{decode, encode, with_checksum};
 use crate::internal::{
     CHUNK_BYTES, Chunk, Error, ErrorKind, Index, Manifest, Store, load, verify_segment,
@@ -14,8 +14,8 @@ const ALL: EndOffset = EndOffset(i64::MAX);
 
 fn chunk(store: &dyn Store, manifest: &Manifest, segment: usize, number: usize) -> Chunk {
     let segment = &manifest.segments[segment];
-    let index = Index::load(store, &place(), segment).unwrap();
-    load_chunks(store, &place(), segment, &index, number..number + 1).remove(0).unwrap()
+    let index = Index::load(store, &test_location(), segment).unwrap();
+    load_chunks(store, &test_location(), segment, &index, number..number + 1).remove(0).unwrap()
 }
 
 #[test]
@@ -28,7 +28,7 @@ fn a_large_segment_is_read_in_chunks() {
     leader.log.fill(&[16]);
     let (manifest, log) = (leader.settle(&store), &leader.log);
     assert!(read_all(&store, &manifest).unwrap() == log.bytes(0, 16));
-    let index = Index::load(&store, &place(), &manifest.segments[0]).unwrap();
+    let index = Index::load(&store, &test_location(), &manifest.segments[0]).unwrap();
     assert_eq!((index.chunk_count(), manifest.segments[0].max_timestamp), (3, 150));
     assert_eq!(index.chunk_bytes(1), log.bytes(8, 12).len());
     let numbers = [7, 8, 15, 16].map(|offset| index.chunk_of(Offset(offset)));
@@ -39,15 +39,15 @@ fn a_large_segment_is_read_in_chunks() {
 
     // Each chunk of a request has its own result.
     let (segment, first_bytes) = (&manifest.segments[0], index.chunk_bytes(0));
-    let key = place().key(segment, "log");
+    let key = test_location().key(segment, "log");
     let results = |numbers, object: &[u8]| -> Vec<Result<i64, ErrorKind>> {
         let mut parts = Some(Bytes::copy_from_slice(object));
         store.upload(&key, &mut || Ok(parts.take())).unwrap();
         assert_eq!(
-            verify_segment(&store, &place(), segment, &mut |_| Ok(())).is_ok(),
+            verify_segment(&store, &test_location(), segment, &mut |_| Ok(())).is_ok(),
             object == log.bytes(0, 16)
         );
-        let chunks = load_chunks(&store, &place(), segment, &index, numbers).into_iter();
+        let chunks = load_chunks(&store, &test_location(), segment, &index, numbers).into_iter();
         let end = |chunk: Chunk| chunk.read(Offset(0), ALL, usize::MAX, true).1.0;
         chunks.map(|chunk| chunk.map(end).map_err(|error| error.kind)).collect()
     };
@@ -119,8 +119,8 @@ fn each_changed_byte_and_each_missing_object_is_an_error_with_the_key() {
     let (store, mut leader) = (new_store(), Leader::first(&[4]));
     leader.settle(&store);
     let verify = || -> Result<u64, Error> {
-        let manifest = load(&store, &place())?;
-        verify_segment(&store, &place(), &manifest.segments[0], &mut |_| Ok(()))
+        let manifest = load(&store, &test_location())?;
+        verify_segment(&store, &test_location(), &manifest.segments[0], &mut |_| Ok(()))
     };
     let mut objects = store.snapshot();
     objects.remove("cluster.json");
@@ -159,7 +159,7 @@ const STORED: &str = r#""version":1,"topic":"clicks","tier_id":"BwcHBwcHBwcHBwcH
 
 #[test]
 fn a_manifest_is_checked_beyond_its_checksum() {
-    let manifest = decode(&with_checksum(STORED), &place()).unwrap();
+    let manifest = decode(&with_checksum(STORED), &test_location()).unwrap();
     assert_eq!((manifest.bytes(), manifest.epoch_of(Offset(12))), (810, Some(LeaderEpoch(3))));
     assert_eq!(encode(&manifest), with_checksum(STORED));
     for (old, new, kind) in [
@@ -173,10 +173,11 @@ fn a_manifest_is_checked_beyond_its_checksum() {
         ("[3,12]", "[3,20]", ErrorKind::Damaged),
         ("[56,7]", "[9999999999,7]", ErrorKind::Damaged),
     ] {
-        let error = decode(&with_checksum(&STORED.replace(old, new)), &place()).unwrap_err();
+        let error =
+            decode(&with_checksum(&STORED.replace(old, new)), &test_location()).unwrap_err();
         assert_eq!(error.kind, kind, "{new}");
     }
-    let mut other = place();
+    let mut other = test_location();
     other.partition = PartitionIndex(1);
     assert_eq!(decode(&with_checksum(STORED), &other).unwrap_err().kind, ErrorKind::Damaged);
 }

@@ -1,6 +1,6 @@
 //! The contract of a store, and the check of one.
 
-use super::memory::Memory;
+use super::memory::MemoryStore;
 use super::{CLUSTER, Leader, new_store, read_all};
 use crate::internal::{
     Error, ErrorKind, Store, StoreSettings, check_owner, check_store, open_file_store, owner,
@@ -49,7 +49,7 @@ fn keeps_the_contract(store: &dyn Store) {
 
 #[test]
 fn the_stores_keep_the_contract() {
-    keeps_the_contract(&Memory::default());
+    keeps_the_contract(&MemoryStore::default());
     let root = tempfile::tempdir().unwrap();
     keeps_the_contract(&*file_store(root.path()));
 }
@@ -109,8 +109,8 @@ fn a_file_store_stays_below_its_root_and_removes_old_temporary_files() {
 #[test]
 fn a_store_that_ignores_write_conditions_is_rejected() {
     for store in [
-        Memory { ignores_absence: true, ..Memory::default() },
-        Memory { ignores_versions: true, ..Memory::default() },
+        MemoryStore { ignores_absence: true, ..MemoryStore::default() },
+        MemoryStore { ignores_versions: true, ..MemoryStore::default() },
     ] {
         let error = check_store(&store, CLUSTER, 1).unwrap_err();
         assert_eq!(error.kind, ErrorKind::Misconfigured);

@@ -1,11 +1,11 @@
 //! Claims, uploads, retention and elections.
 
 use super::log::{Log, batch};
-use super::memory::{Hooked, Outcome};
-use super::{CLUSTER, Leader, assert_no_orphans, new_store, place, read_all, spans};
+use super::memory::{HookedStore, Outcome};
+use super::{CLUSTER, Leader, assert_no_orphans, new_store, read_all, spans, test_location};
 use crate::internal::{
-    Error, ErrorKind, Local, LocalLog, Manifest, Source, Store, Uploader, delete_topic, load,
-    replica_start, stored_manifests, stored_topics, take_over_store, take_over_topic,
+    Error, ErrorKind, LocalLog, LocalState, Manifest, Store, UploadSource, Uploader, delete_topic,
+    load, replica_start, stored_manifests, stored_topics, take_over_store, take_over_topic,
 };
 use bytes::Bytes;
 use headwater_types::{EndOffset, LeaderEpoch, Offset};
@@ -23,8 +23,8 @@ fn only_stable_segments_are_uploaded_and_an_idle_step_calls_nothing() {
     let manifest = leader.settle(&store);
     assert_eq!(spans(&manifest.segments), [(3, 10), (10, 20)]);
     assert_eq!(manifest.configs, leader.log.local.configs);
-    assert_eq!(load(&store, &place()).unwrap(), *manifest);
-    let idle = leader.step(&Hooked::new(&store, || panic!("a call"))).unwrap();
+    assert_eq!(load(&store, &test_location()).unwrap(), *manifest);
+    let idle = leader.step(&HookedStore::new(&store, || panic!("a call"))).unwrap();
     assert!(Arc::ptr_eq(&idle.manifest, &manifest) && !idle.has_more);
 }
 
@@ -32,11 +32,12 @@ fn only_stable_segments_are_uploaded_and_an_idle_step_calls_nothing() {
 fn a_new_replica_starts_at_the_first_intact_snapshot() {
     let (store, mut leader) = (new_store(), Leader::first(&[10, 20, 30]));
     let manifest = leader.settle(&store);
-    let key = |number: usize| place().key(&manifest.segments[number], "snapshot");
+    let key = |number: usize| test_location().key(&manifest.segments[number], "snapshot");
     let start = |from: i64| {
         let mut skipped = Vec::new();
-        let mut note = |error: Error| skipped.push(error.kind);
-        let (offset, snapshot) = replica_start(&store, &place(), Offset(from), &mut note).unwrap();
+        let mut message = |error: Error| skipped.push(error.kind);
+        let (offset, snapshot) =
+            replica_start(&store, &test_location(), Offset(from), &mut message).unwrap();
         (offset.0, snapshot, skipped)
     };
     let at = |offset: i64| Some(Bytes::from(format!("producers at {offset}")));
@@ -48,8 +49,9 @@ fn a_new_replica_starts_at_the_first_intact_snapshot() {
     assert_eq!(start(11), (11, None, vec![ErrorKind::NotFound, ErrorKind::Damaged]));
 
     let mut outcomes = [Outcome::Succeeds, Outcome::FailsWithoutEffect].into_iter();
-    let failing = Hooked::new(&store, move || outcomes.next().unwrap());
-    let failed = replica_start(&failing, &place(), Offset(0), &mut |error| panic!("{error}"));
+    let failing = HookedStore::new(&store, move || outcomes.next().unwrap());
+    let failed =
+        replica_start(&failing, &test_location(), Offset(0), &mut |error| panic!("{error}"));
     assert_eq!(failed.unwrap_err().kind, ErrorKind::Unavailable);
 }
 
@@ -100,7 +102,7 @@ fn two_unclean_elections_truncate_the_manifest_and_keep_the_objects() {
     assert_eq!(manifest.segments[1].snapshot, None);
     assert_eq!(read_all(&store, &manifest).unwrap(), second.log.bytes(0, 24));
     assert!(second.losses[0].contains("14..30"), "{:?}", second.losses);
-    first.log.local.wanted_start = Offset(30);
+    first.log.local.requested_start = Offset(30);
     assert_eq!(first.step(&store).unwrap_err().kind, ErrorKind::Conflict);
     assert_eq!(first.step(&store).unwrap_err().kind, ErrorKind::Fenced);
 
@@ -113,7 +115,7 @@ fn two_unclean_elections_truncate_the_manifest_and_keep_the_objects() {
     let epochs = [17, 18].map(|offset| manifest.epoch_of(Offset(offset)).unwrap().0);
     assert_eq!(epochs, [1, 3]);
     for (start, cut) in [(14, 3), (26, 1)] {
-        third.log.local.wanted_start = Offset(start);
+        third.log.local.requested_start = Offset(start);
         let manifest = third.settle(&store);
         assert_eq!(manifest.cut.len(), cut);
         assert_no_orphans(&store, &manifest);
@@ -133,7 +135,7 @@ fn a_leader_that_has_deleted_the_diverged_offsets_leaves_a_gap() {
     let mut third = Leader::new(3, first.log.clone());
     third.log.local.start = Offset(20);
     assert_eq!(spans(&third.settle(&store).segments), [(0, 10), (10, 14), (20, 30)]);
-    assert!(third.losses.iter().any(|note| note.contains("14..20 are in neither tier")));
+    assert!(third.losses.iter().any(|message| message.contains("14..20 are in neither tier")));
     (third.now_ms, third.log.local.retention.ms) = (300, Some(50));
     assert_eq!(third.settle(&store).start, Offset(20));
 }
@@ -142,17 +144,17 @@ fn a_leader_that_has_deleted_the_diverged_offsets_leaves_a_gap() {
 fn another_cluster_takes_a_topic_over_with_a_blank_log() {
     let (store, mut old) = (new_store(), Leader::first(&[10, 20]));
     old.settle(&store);
-    let tier_id = place().tier_id;
+    let tier_id = test_location().tier_id;
     assert_eq!(stored_topics(&store).unwrap(), [("clicks".to_owned(), tier_id)]);
     let mut new = Leader::new(3, Log::new());
-    new.uploader = Uploader::new(place(), "new".to_owned(), LeaderEpoch(3));
+    new.uploader = Uploader::new(test_location(), "new".to_owned(), LeaderEpoch(3));
     (new.log.local.has_uploads, new.log.local.retention.bytes) = (true, Some(0));
     assert_eq!(new.step(&store).unwrap_err().kind, ErrorKind::Misconfigured);
     let take_over = || take_over_topic(&store, "new", "clicks", tier_id);
     assert_eq!(take_over().unwrap_err().kind, ErrorKind::Misconfigured);
     take_over_store(&store, "new").unwrap();
     assert_eq!(take_over().unwrap()[0].leader_epoch, LeaderEpoch(2));
-    old.log.local.wanted_start = Offset(20);
+    old.log.local.requested_start = Offset(20);
     assert_eq!(old.step(&store).unwrap_err().kind, ErrorKind::Conflict);
     assert_eq!(old.step(&store).unwrap_err().kind, ErrorKind::Misconfigured);
     let refused = delete_topic(&store, CLUSTER, "clicks", tier_id, 9);
@@ -167,14 +169,14 @@ fn another_cluster_takes_a_topic_over_with_a_blank_log() {
 
     // A replica that has lost its disk.
     let mut blank = Leader::new(4, Log::new());
-    blank.uploader = Uploader::new(place(), "new".to_owned(), LeaderEpoch(4));
+    blank.uploader = Uploader::new(test_location(), "new".to_owned(), LeaderEpoch(4));
     blank.log.local.has_uploads = true;
     let manifest = blank.settle(&store);
     assert_eq!(manifest.end(), EndOffset(24));
     assert!(manifest.segments.iter().all(|one| one.snapshot.is_none()));
 
     assert_eq!(delete_topic(&store, "new", "clicks", tier_id, 8), Ok(false));
-    assert_eq!(store.list(&place().folder()).unwrap().len(), 1);
+    assert_eq!(store.list(&test_location().prefix()).unwrap().len(), 1);
     assert_eq!(delete_topic(&store, "new", "clicks", tier_id, 1), Ok(true));
     assert_eq!(store.list("").unwrap(), ["cluster.json"]);
 }
@@ -183,15 +185,15 @@ fn another_cluster_takes_a_topic_over_with_a_blank_log() {
 fn a_missing_manifest_is_never_recreated() {
     let (store, mut first) = (new_store(), Leader::first(&[10]));
     first.settle(&store);
-    store.delete(&place().manifest_key()).unwrap();
-    let error = stored_manifests(&store, "clicks", place().tier_id).unwrap_err();
-    assert!(error.message.contains(&place().manifest_key()), "{error}");
+    store.delete(&test_location().manifest_key()).unwrap();
+    let error = stored_manifests(&store, "clicks", test_location().tier_id).unwrap_err();
+    assert!(error.message.contains(&test_location().manifest_key()), "{error}");
     for (store, has_uploads) in [(store, false), (new_store(), true)] {
         let (before, mut next) = (store.snapshot(), Leader::new(2, first.log.clone()));
         next.log.local.has_uploads = has_uploads;
         let error = next.step(&store).unwrap_err();
         assert_eq!(error.kind, ErrorKind::NotFound);
-        assert!(error.message.contains(&place().manifest_key()), "{error}");
+        assert!(error.message.contains(&test_location().manifest_key()), "{error}");
         assert_eq!(store.snapshot(), before);
     }
 }
@@ -201,11 +203,11 @@ fn a_manifest_that_was_rolled_back_destroys_nothing() {
     for ends in [vec![], vec![10]] {
         let (store, mut first) = (new_store(), Leader::first(&ends));
         first.settle(&store);
-        let old = store.object(&place().manifest_key()).unwrap();
+        let old = store.object(&test_location().manifest_key()).unwrap();
         first.log.fill(&[20, 30]);
         first.log.local.local_retention.bytes = Some(0);
         let good = first.settle(&store);
-        store.set(&place().manifest_key(), old);
+        store.set(&test_location().manifest_key(), old);
         first.log.fill(&[40]);
         assert_eq!(first.step(&store).unwrap_err().kind, ErrorKind::Conflict);
         assert_eq!(first.step(&store).unwrap_err().kind, ErrorKind::Damaged);
@@ -219,7 +221,7 @@ fn a_manifest_that_was_rolled_back_destroys_nothing() {
 fn the_start_follows_a_log_that_jumps_without_segments() {
     let (store, mut leader) = (new_store(), Leader::first(&[10]));
     leader.settle(&store);
-    leader.log.local.wanted_start = Offset(50);
+    leader.log.local.requested_start = Offset(50);
     assert_eq!(leader.settle(&store).start, Offset(10));
     (leader.log.local.start, leader.log.local.end) = (Offset(60), EndOffset(60));
     assert_eq!(leader.settle(&store).start, Offset(60));
@@ -238,7 +240,7 @@ fn a_damaged_local_segment_fails_each_step_but_holds_up_no_deletion() {
         for _ in 0..2 {
             assert_eq!(leader.step(&store).unwrap_err().kind, ErrorKind::Local);
         }
-        leader.log.local.wanted_start = Offset(10);
+        leader.log.local.requested_start = Offset(10);
         leader.step(&store).unwrap();
         assert_no_orphans(&store, &leader.step(&store).unwrap().manifest);
         assert_eq!(leader.step(&store).unwrap_err().kind, ErrorKind::Local);
@@ -249,7 +251,7 @@ fn a_damaged_local_segment_fails_each_step_but_holds_up_no_deletion() {
 fn a_copy_that_does_not_read_back_or_is_stopped_is_not_recorded() {
     let (store, mut leader) = (new_store(), Leader::first(&[10]));
     let claimed = leader.step(&store).unwrap().manifest;
-    let damaging = Hooked::new(&store, || {
+    let damaging = HookedStore::new(&store, || {
         for (key, bytes) in store.objects.lock().iter_mut() {
             if key.ends_with(".log") {
                 *bytes = Bytes::from(vec![0u8; bytes.len()]);
@@ -261,23 +263,23 @@ fn a_copy_that_does_not_read_back_or_is_stopped_is_not_recorded() {
     let stop = Error::new(ErrorKind::Fenced, "stopped");
     let stopped = leader.uploader.step(&store, &leader.log, 0, &mut |_| Err(stop.clone()));
     assert_eq!(stopped.unwrap_err(), stop);
-    assert!(load(&store, &place()).unwrap().segments.is_empty());
+    assert!(load(&store, &test_location()).unwrap().segments.is_empty());
     assert_no_orphans(&store, &claimed);
 }
 
 /// A log whose wanted start may change during a step.
-struct Busy<'a> {
+struct ChangingLog<'a> {
     log: &'a Log,
-    wanted_start: Cell<i64>,
+    requested_start: Cell<i64>,
     moves: RefCell<Vec<(i64, i64)>>,
 }
 
-impl LocalLog for Busy<'_> {
-    fn state(&self) -> Result<Local, Error> {
-        Ok(Local { wanted_start: Offset(self.wanted_start.get()), ..self.log.state()? })
+impl LocalLog for ChangingLog<'_> {
+    fn state(&self) -> Result<LocalState, Error> {
+        Ok(LocalState { requested_start: Offset(self.requested_start.get()), ..self.log.state()? })
     }
 
-    fn open(&self, from: Offset, end: EndOffset) -> Result<Source, Error> {
+    fn open(&self, from: Offset, end: EndOffset) -> Result<UploadSource, Error> {
         self.log.open(from, end)
     }
 
@@ -296,20 +298,23 @@ fn the_start_moves_during_an_upload() {
             let (store, mut leader) = (new_store(), Leader::first(&[10]));
             leader.settle(&store);
             leader.log.fill(&[20]);
-            let log =
-                Busy { log: &leader.log, wanted_start: Cell::new(0), moves: RefCell::default() };
+            let log = ChangingLog {
+                log: &leader.log,
+                requested_start: Cell::new(0),
+                moves: RefCell::default(),
+            };
             let mut pieces = 0;
-            let mut pace = |_: usize| -> Result<(), Error> {
+            let mut throttle = |_: usize| -> Result<(), Error> {
                 pieces += 1;
                 if pieces == piece {
-                    log.wanted_start.set(start);
+                    log.requested_start.set(start);
                 }
                 Ok(())
             };
-            let manifest = leader.uploader.step(&store, &log, 0, &mut pace).unwrap().manifest;
+            let manifest = leader.uploader.step(&store, &log, 0, &mut throttle).unwrap().manifest;
             assert_eq!(log.moves.take(), [(start, end_meanwhile)]);
             assert_eq!((manifest.start.0, spans(&manifest.segments)), (start, left.clone()));
-            assert_eq!(load(&store, &place()).unwrap(), *manifest);
+            assert_eq!(load(&store, &test_location()).unwrap(), *manifest);
             assert_eq!(read_all(&store, &manifest).unwrap(), leader.log.bytes(start, 20));
             assert_no_orphans(&store, &leader.settle(&store));
         }

@@ -1,9 +1,9 @@
 //! The fetcher's access to the node's partitions. It publishes their progress on the node's mirror status board.
 
-use super::fetcher::{Logs, Wanted};
+use super::fetcher::{AssignedTopic, Logs};
 use crate::mirror::metrics::lag;
 use crate::shared::Shared;
-use headwater_node::internal::{MirrorError, MirrorFetched, MirrorPosition, MirrorProgress};
+use headwater_node::internal::{MirrorError, MirrorFetchData, MirrorPosition, MirrorProgress};
 use headwater_node::{Outbox, View};
 use headwater_types::{EndOffset, TopicPartition};
 use std::collections::BTreeMap;
@@ -28,13 +28,13 @@ impl NodeLogs {
     }
 
     /// Loads the node's newest view, and returns whether it has changed.
-    pub fn take_view(&mut self) -> bool {
+    pub fn refresh_view(&mut self) -> bool {
         let before = std::mem::replace(&mut self.view, self.shared.node.view());
         !Arc::ptr_eq(&before, &self.view)
     }
 
     /// The topics with partitions that this broker must fetch.
-    pub fn wanted(&self, mirror: &str) -> Vec<Wanted> {
+    pub fn assigned_topics(&self, mirror: &str) -> Vec<AssignedTopic> {
         let (image, me) = (&self.view.image, self.shared.node.me());
         let topics = image.topics_of_mirror(mirror).filter_map(|entry| {
             let topic = image.topic(entry.id)?;
@@ -43,7 +43,7 @@ impl NodeLogs {
                 .filter(|(index, one)| one.leader == Some(me) && entry.is_fetched(*index))
                 .map(|(index, one)| (index, one.leader_epoch))
                 .collect();
-            (!led.is_empty()).then(|| Wanted {
+            (!led.is_empty()).then(|| AssignedTopic {
                 id: entry.id,
                 name: entry.name.clone(),
                 source_id: entry.source_id,
@@ -65,7 +65,7 @@ impl NodeLogs {
     /// Reports all read-only partitions that this broker leads, also the paused and failed ones.
     pub fn report(&mut self, mirror: &str, elapsed_ms: u64) {
         let (shared, view) = (Arc::clone(&self.shared), Arc::clone(&self.view));
-        let (board, me) = (shared.node.mirror_board(), shared.node.me());
+        let (board, me) = (shared.node.mirror_state(), shared.node.me());
         let before = std::mem::take(&mut self.trends);
         for entry in view.image.topics_of_mirror(mirror).filter(|entry| entry.is_read_only()) {
             let Some(topic) = view.image.topic(entry.id) else { continue };
@@ -88,7 +88,7 @@ impl NodeLogs {
 
     /// The partition's published progress, updated to `position`.
     fn progress(&self, key: TopicPartition, position: MirrorPosition) -> MirrorProgress {
-        match self.shared.node.mirror_board().progress(key) {
+        match self.shared.node.mirror_state().progress(key) {
             Some(known) => MirrorProgress { position, ..known },
             None => MirrorProgress {
                 position,
@@ -109,7 +109,7 @@ impl Logs for NodeLogs {
         &mut self,
         key: TopicPartition,
         at: &MirrorPosition,
-        fetched: MirrorFetched,
+        fetched: MirrorFetchData,
     ) -> Result<MirrorPosition, MirrorError> {
         let partition = self.view.partitions.get(&key).ok_or(MirrorError::Stale)?;
         let (now, source_end) = (self.shared.clock.now(), fetched.source_end);
@@ -121,7 +121,7 @@ impl Logs for NodeLogs {
             if source_end.0 >= 0 {
                 progress.source_end = Some(source_end);
             }
-            self.shared.node.mirror_board().set_progress(key, progress);
+            self.shared.node.mirror_state().set_progress(key, progress);
         }
         appended
     }

@@ -9,7 +9,7 @@ mod logs;
 use super::config::{self, Config};
 use crate::shared::Shared;
 use crate::throttle::Throttle;
-use fetcher::{Answer, Asked, Call, Fetcher, Next};
+use fetcher::{Call, CallResponse, Fetcher, InFlightCall, Next};
 use headwater_client::core::metadata_request;
 use headwater_client::internal::ExponentialBackoff;
 use headwater_client::{CallError, Client, Connection, MetadataRequestFor, Route};
@@ -29,13 +29,13 @@ use tokio::task::JoinSet;
 /// The interval of the periodic refresh of the source's metadata.
 const REFRESH_EVERY_MS: u64 = 5_000;
 /// The longest backoff between two refreshes while a partition has no leader.
-const REFRESH_PAUSE_MS_MAX: u64 = 1_000;
+const REFRESH_BACKOFF_MS_MAX: u64 = 1_000;
 /// While a problem lasts, a client of this age is replaced, so that secrets are read again.
 const CLIENT_AGE_MS_MAX: u64 = 5_000;
 /// How often the progress of all partitions is reported.
 const REPORT_EVERY_MS: u64 = 1_000;
 /// The backoff after a failed controller command.
-const CHANGE_PAUSE_MS: u64 = 1_000;
+const CHANGE_BACKOFF_MS: u64 = 1_000;
 /// The pause after a response with few records. Each fetch costs a sync, and a busy source responds to each one at
 /// once.
 const LINGER_MS: u64 = 20;
@@ -50,7 +50,7 @@ pub(super) async fn run(shared: Arc<Shared>, mirror: Mirror, mut images: watch::
         Ok(config) => config.throttle,
         Err(error) => {
             tracing::error!(mirror = %mirror.name, %error, "a mirror's settings are invalid");
-            shared.node.mirror_board().set_source_problem(&mirror.name, Some(error));
+            shared.node.mirror_state().set_source_problem(&mirror.name, Some(error));
             return std::future::pending().await;
         }
     };
@@ -62,11 +62,11 @@ pub(super) async fn run(shared: Arc<Shared>, mirror: Mirror, mut images: watch::
             Ok(()) = images.changed() => None,
             () = tokio::time::sleep(Duration::from_millis(wait_ms)) => None,
         };
-        shared.interference.until_resumed().await;
+        shared.faults.until_resumed().await;
         let now_ms = shared.clock.monotonic_ms();
         // Update the view first, so that nothing is appended to a partition that was just paused.
-        if shell.logs.take_view() {
-            shell.follow_view(now_ms);
+        if shell.logs.refresh_view() {
+            shell.apply_view(now_ms);
         }
         match ended {
             Some(Ok(event)) => shell.handle(event, now_ms),
@@ -82,12 +82,12 @@ enum Event {
     Refreshed(Vec<TopicId>, Result<Client, String>),
     /// A new connection, with the cluster id that the peer reported.
     Connected(BrokerId, Result<(Connection, String), String>),
-    Answered(BrokerId, Asked, Result<Answer, String>),
+    Response(BrokerId, InFlightCall, Result<CallResponse, String>),
     Changed(MirrorChange, Result<(), CommandError>),
 }
 
 /// The retry state of a call that has at most one attempt in flight, and backs off after an error.
-struct Attempts {
+struct RetryState {
     is_running: bool,
     not_before_ms: u64,
     backoff: ExponentialBackoff,
@@ -95,20 +95,20 @@ struct Attempts {
     problem: Option<String>,
 }
 
-impl Default for Attempts {
+impl Default for RetryState {
     fn default() -> Self {
         let backoff = ExponentialBackoff::new(BACKOFF_FIRST, BACKOFF_MAX);
         Self { is_running: false, not_before_ms: 0, backoff, problem: None }
     }
 }
 
-impl Attempts {
-    fn next_pause_ms(&mut self) -> u64 {
+impl RetryState {
+    fn next_backoff_ms(&mut self) -> u64 {
         u64::try_from(self.backoff.next_pause().as_millis()).unwrap_or(0)
     }
 
-    fn failed(&mut self, problem: String, now_ms: u64) {
-        self.not_before_ms = now_ms + self.next_pause_ms();
+    fn record_failure(&mut self, problem: String, now_ms: u64) {
+        self.not_before_ms = now_ms + self.next_backoff_ms();
         self.problem = Some(problem);
     }
 }
@@ -117,7 +117,7 @@ impl Attempts {
 #[derive(Default)]
 struct Link {
     connection: Option<Connection>,
-    attempts: Attempts,
+    attempts: RetryState,
 }
 
 struct Shell {
@@ -130,7 +130,7 @@ struct Shell {
     /// The last client that has read the source's metadata.
     client: Option<Client>,
     client_made_ms: u64,
-    refreshes: Attempts,
+    refreshes: RetryState,
     refresh_due_ms: u64,
     links: BTreeMap<BrokerId, Link>,
     /// The earliest time for the next command. `None` while one is in flight.
@@ -152,19 +152,19 @@ impl Shell {
             calls: JoinSet::new(),
             client: None,
             client_made_ms: now_ms,
-            refreshes: Attempts::default(),
+            refreshes: RetryState::default(),
             refresh_due_ms: now_ms,
             links: BTreeMap::new(),
             change_from_ms: Some(now_ms),
             reported_ms: now_ms,
             problem: None,
         };
-        shell.follow_view(now_ms);
+        shell.apply_view(now_ms);
         shell
     }
 
-    fn follow_view(&mut self, now_ms: u64) {
-        if self.fetcher.set_wanted(self.logs.wanted(&self.mirror.name), now_ms) {
+    fn apply_view(&mut self, now_ms: u64) {
+        if self.fetcher.assign(self.logs.assigned_topics(&self.mirror.name), now_ms) {
             self.refreshes.backoff.reset();
             self.refreshes.not_before_ms = now_ms;
         }
@@ -176,18 +176,19 @@ impl Shell {
         self.links.retain(|id, link| link.attempts.is_running || leaders.contains(id));
         let mut wait_ms = self.refresh(now_ms).unwrap_or(u64::MAX);
         for &leader in &leaders {
-            wait_ms = wait_ms.min(self.ask(leader, now_ms).unwrap_or(u64::MAX));
+            wait_ms = wait_ms.min(self.send_next(leader, now_ms).unwrap_or(u64::MAX));
         }
         self.submit_change(now_ms);
         let of_links = leaders.iter().filter_map(|id| self.links.get(id)).map(|one| &one.attempts);
         let of_calls = of_links.chain([&self.refreshes]).find_map(|one| one.problem.clone());
         let problem = of_calls.or_else(|| self.fetcher.problem());
-        self.show(problem);
+        self.report_problem(problem);
         if now_ms >= self.reported_ms + REPORT_EVERY_MS {
             self.logs.report(&self.mirror.name, now_ms - self.reported_ms);
             self.reported_ms = now_ms;
-            let mut figures = self.shared.mirrors.figures.lock();
-            figures.entry(self.mirror.name.clone()).or_default().heard_ms = self.fetcher.heard_ms();
+            let mut stats = self.shared.mirrors.stats.lock();
+            stats.entry(self.mirror.name.clone()).or_default().oldest_fetch_ms =
+                self.fetcher.oldest_fetch_ms();
         }
         self.logs.end_round();
         wait_ms.min(self.reported_ms + REPORT_EVERY_MS - now_ms)
@@ -228,7 +229,7 @@ impl Shell {
     }
 
     /// Starts the next call to a leader. If none is due, returns the ms until the next check, if known.
-    fn ask(&mut self, leader: BrokerId, now_ms: u64) -> Option<u64> {
+    fn send_next(&mut self, leader: BrokerId, now_ms: u64) -> Option<u64> {
         let client = self.client.as_ref()?;
         let link = self.links.entry(leader).or_default();
         if link.attempts.is_running {
@@ -251,19 +252,19 @@ impl Shell {
             Ok(version) => version,
             Err(error) => {
                 link.connection = None;
-                link.attempts.failed(describe(error), now_ms);
+                link.attempts.record_failure(describe(error), now_ms);
                 return None;
             }
         };
         let bytes_max = self.throttle.bytes_max();
         match self.fetcher.next_call(leader, version, bytes_max, &mut self.logs, now_ms) {
             Next::Wait(wait_ms) => Some(wait_ms),
-            Next::Send(call, asked) => {
+            Next::Send(call, requested) => {
                 let timeout = client.config().request_timeout + fetcher::WAIT_MAX;
                 link.attempts.is_running = true;
                 self.calls.spawn_local(async move {
-                    let answer = send(&connection, call, timeout).await;
-                    Event::Answered(leader, asked, answer.map_err(describe))
+                    let response = send(&connection, call, timeout).await;
+                    Event::Response(leader, requested, response.map_err(describe))
                 });
                 None
             }
@@ -285,28 +286,31 @@ impl Shell {
 
     fn handle(&mut self, event: Event, now_ms: u64) {
         match event {
-            Event::Refreshed(topics, client) => self.refreshed(&topics, client, now_ms),
+            Event::Refreshed(topics, client) => self.handle_metadata(&topics, client, now_ms),
             Event::Connected(leader, outcome) => {
                 let checked = outcome.and_then(|(connection, cluster_id)| {
                     self.check_cluster(&cluster_id).map(|()| connection)
                 });
-                if let Some((link, connection)) = self.link_after(leader, checked, now_ms) {
+                if let Some((link, connection)) = self.complete_call(leader, checked, now_ms) {
                     link.connection = Some(connection);
                 }
             }
-            Event::Answered(leader, asked, outcome) => {
-                let Some((link, answer)) = self.link_after(leader, outcome, now_ms) else { return };
+            Event::Response(leader, requested, outcome) => {
+                let Some((link, response)) = self.complete_call(leader, outcome, now_ms) else {
+                    return;
+                };
                 link.attempts.backoff.reset();
                 link.attempts.problem = None;
-                let bytes = self.fetcher.answered(&asked, answer, &mut self.logs, now_ms);
+                let bytes =
+                    self.fetcher.handle_response(&requested, response, &mut self.logs, now_ms);
                 self.throttle.charge(bytes, now_ms);
                 if (1..=LINGER_BYTES_MAX).contains(&bytes)
                     && let Some(link) = self.links.get_mut(&leader)
                 {
                     link.attempts.not_before_ms = now_ms + LINGER_MS;
                 }
-                let mut figures = self.shared.mirrors.figures.lock();
-                figures.entry(self.mirror.name.clone()).or_default().bytes += bytes;
+                let mut stats = self.shared.mirrors.stats.lock();
+                stats.entry(self.mirror.name.clone()).or_default().bytes += bytes;
             }
             Event::Changed(change, Ok(())) => {
                 self.change_from_ms = Some(now_ms);
@@ -321,12 +325,12 @@ impl Shell {
                 }
             }
             Event::Changed(_, Err(error)) => {
-                self.change_from_ms = Some(now_ms + CHANGE_PAUSE_MS);
+                self.change_from_ms = Some(now_ms + CHANGE_BACKOFF_MS);
                 let mirror = &self.mirror.name;
                 if self
                     .shared
-                    .repeats
-                    .is_news(&format!("failed changes of mirror {mirror}"), now_ms)
+                    .warning_limiter
+                    .should_log(&format!("failed changes of mirror {mirror}"), now_ms)
                 {
                     tracing::warn!(%mirror, %error, "the controller did not change a mirror");
                 }
@@ -334,7 +338,7 @@ impl Shell {
         }
     }
 
-    fn refreshed(&mut self, topics: &[TopicId], client: Result<Client, String>, now_ms: u64) {
+    fn handle_metadata(&mut self, topics: &[TopicId], client: Result<Client, String>, now_ms: u64) {
         self.refreshes.is_running = false;
         let checked = client.and_then(|client| {
             let cluster = client.cluster();
@@ -347,13 +351,13 @@ impl Shell {
         });
         match checked {
             Ok((client, cluster)) => {
-                self.fetcher.learn(topics, &cluster, now_ms);
+                self.fetcher.update_metadata(topics, &cluster, now_ms);
                 (self.client, self.refreshes.problem) = (Some(client), None);
                 self.refresh_due_ms = now_ms + REFRESH_EVERY_MS;
-                let pause_ms = self.refreshes.next_pause_ms().min(REFRESH_PAUSE_MS_MAX);
+                let pause_ms = self.refreshes.next_backoff_ms().min(REFRESH_BACKOFF_MS_MAX);
                 self.refreshes.not_before_ms = now_ms + pause_ms;
             }
-            Err(problem) => self.refreshes.failed(problem, now_ms),
+            Err(problem) => self.refreshes.record_failure(problem, now_ms),
         }
     }
 
@@ -372,7 +376,7 @@ impl Shell {
     }
 
     /// Completes a call to a leader. After an error the link backs off, and the metadata is refreshed.
-    fn link_after<T>(
+    fn complete_call<T>(
         &mut self,
         leader: BrokerId,
         outcome: Result<T, String>,
@@ -384,15 +388,15 @@ impl Shell {
             Ok(value) => Some((link, value)),
             Err(problem) => {
                 link.connection = None;
-                link.attempts.failed(problem, now_ms);
-                self.fetcher.doubt();
+                link.attempts.record_failure(problem, now_ms);
+                self.fetcher.request_metadata_update();
                 None
             }
         }
     }
 
     /// Publishes the problem in the mirror's status, and logs when it begins and ends.
-    fn show(&mut self, problem: Option<String>) {
+    fn report_problem(&mut self, problem: Option<String>) {
         if problem == self.problem {
             return;
         }
@@ -406,7 +410,7 @@ impl Shell {
             }
             _ => {}
         }
-        self.shared.node.mirror_board().set_source_problem(mirror, problem.clone());
+        self.shared.node.mirror_state().set_source_problem(mirror, problem.clone());
         self.problem = problem;
     }
 }
@@ -434,13 +438,19 @@ async fn connect(client: &Client, leader: BrokerId) -> Result<(Connection, Strin
 }
 
 /// The connection itself waits out the source's `throttle_time_ms`.
-async fn send(connection: &Connection, call: Call, timeout: Duration) -> Result<Answer, CallError> {
+async fn send(
+    connection: &Connection,
+    call: Call,
+    timeout: Duration,
+) -> Result<CallResponse, CallError> {
     Ok(match call {
         Call::Fetch(request, version) => {
-            Answer::Fetch(connection.call(&*request, version, timeout).await?)
+            CallResponse::Fetch(connection.call(&*request, version, timeout).await?)
         }
-        Call::Epochs(request) => Answer::Epochs(call_newest(connection, &request, timeout).await?),
-        Call::Range { earliest, latest } => Answer::Range {
+        Call::Epochs(request) => {
+            CallResponse::Epochs(call_newest(connection, &request, timeout).await?)
+        }
+        Call::Range { earliest, latest } => CallResponse::Range {
             earliest: call_newest(connection, &earliest, timeout).await?,
             latest: call_newest(connection, &latest, timeout).await?,
         },

@@ -1,7 +1,7 @@
 //! Copies the configs that are in force for the source's topics, also those that they inherit from its brokers.
 
-use super::notes::{Notes, Side};
-use super::{Pass, answers};
+use super::findings::{Findings, Side};
+use super::{Pass, split_outcomes};
 use crate::mirror::submit;
 use headwater_client::admin::{self, ConfigEntry, ConfigSource, DescribeConfigs};
 use headwater_metadata::command::{
@@ -21,7 +21,7 @@ const TOPICS_PER_COMMAND_MAX: usize = 200;
 const ALWAYS_SET: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
 
 /// Whether a config depends on the cluster that holds the topic.
-fn is_left_out(name: &str) -> bool {
+fn is_cluster_specific(name: &str) -> bool {
     ["min.insync.replicas", "unclean.leader.election.enable", "message.format.version"]
         .contains(&name)
         || name.ends_with(".throttled.replicas")
@@ -32,7 +32,7 @@ fn is_left_out(name: &str) -> bool {
 
 /// The overrides that make our topic behave as the source's.
 #[derive(Default)]
-pub(super) struct Wanted {
+pub(super) struct DesiredConfigs {
     set: Configs,
     /// Configs that must have no override.
     inherited: BTreeSet<String>,
@@ -40,15 +40,15 @@ pub(super) struct Wanted {
     refused: Vec<String>,
 }
 
-impl Wanted {
+impl DesiredConfigs {
     /// `defaults` has the config values of a local topic without overrides.
     fn of(
         entries: &[ConfigEntry],
         defaults: &BTreeMap<String, String>,
         rules: &TableRules,
     ) -> Self {
-        let (mut wanted, resource) = (Self::default(), ConfigResource::topic(""));
-        for entry in entries.iter().filter(|entry| !is_left_out(&entry.name)) {
+        let (mut desired, resource) = (Self::default(), ConfigResource::topic(""));
+        for entry in entries.iter().filter(|entry| !is_cluster_specific(&entry.name)) {
             let (name, Some(text)) = (entry.name.as_str(), entry.value.as_deref()) else {
                 continue;
             };
@@ -57,20 +57,20 @@ impl Wanted {
                 let is_set =
                     entry.source == ConfigSource::DynamicTopic || ALWAYS_SET.contains(&name);
                 if !is_set && defaults.get(name) == Some(&value) {
-                    wanted.inherited.insert(name.to_owned());
+                    desired.inherited.insert(name.to_owned());
                     continue;
                 }
-                wanted.set.insert(name.into(), value.into());
-                if rules.validate(&resource, &wanted.set, &Configs::new()).is_ok() {
+                desired.set.insert(name.into(), value.into());
+                if rules.validate(&resource, &desired.set, &Configs::new()).is_ok() {
                     continue;
                 }
-                wanted.set.remove(name);
+                desired.set.remove(name);
             }
             if entry.source != ConfigSource::Default {
-                wanted.refused.push(format!("{name}={text}"));
+                desired.refused.push(format!("{name}={text}"));
             }
         }
-        wanted
+        desired
     }
 
     pub fn for_new_topic(&self) -> Vec<(String, Option<String>)> {
@@ -105,13 +105,13 @@ pub(super) async fn read(
     pass: &Pass<'_>,
     names: Vec<String>,
     is_needed: bool,
-    notes: &mut Notes,
-) -> BTreeMap<String, Wanted> {
+    findings: &mut Findings,
+) -> BTreeMap<String, DesiredConfigs> {
     let resources = names.into_iter().map(|name| (admin::ConfigResource::topic(name), None));
     let call = DescribeConfigs { resources: resources.collect(), ..Default::default() };
-    let (described, error) = answers(pass.source.describe_configs(call).await);
+    let (described, error) = split_outcomes(pass.source.describe_configs(call).await);
     if let Some(error) = error {
-        notes.failed(Side::Source, "read the configs of topics", &error, is_needed);
+        findings.record_failure(Side::Source, "read the configs of topics", &error, is_needed);
     }
     let (image, server, none) = (pass.image(), pass.shared.node.server(), Configs::new());
     let cluster_default = image.configs(&ConfigResource::all_brokers()).map_or(&none, |set| &**set);
@@ -120,20 +120,20 @@ pub(super) async fn read(
     let rules = TableRules::of((**server).clone());
     let mut all = BTreeMap::new();
     for (resource, entries) in described {
-        let (name, wanted) = (resource.name, Wanted::of(&entries, &defaults, &rules));
-        if !wanted.refused.is_empty() {
-            let refused = wanted.refused.join(", ");
+        let (name, desired) = (resource.name, DesiredConfigs::of(&entries, &defaults, &rules));
+        if !desired.refused.is_empty() {
+            let refused = desired.refused.join(", ");
             let text = format!("These configs of topic '{name}' are not copied: {refused}");
-            notes.warn(finding::UNSUPPORTED, &name, text);
+            findings.warn(finding::UNSUPPORTED, &name, text);
         }
-        all.insert(name, wanted);
+        all.insert(name, desired);
     }
     all
 }
 
-pub(super) async fn copy(pass: &Pass<'_>, topics: &[MirrorTopic], notes: &mut Notes) {
+pub(super) async fn copy(pass: &Pass<'_>, topics: &[MirrorTopic], findings: &mut Findings) {
     let names = topics.iter().map(|topic| topic.name.clone()).collect();
-    let all = read(pass, names, false, notes).await;
+    let all = read(pass, names, false, findings).await;
     for topics in topics.chunks(TOPICS_PER_COMMAND_MAX) {
         let image = pass.image();
         let changed = topics.iter().filter_map(|topic| {
@@ -153,12 +153,14 @@ pub(super) async fn copy(pass: &Pass<'_>, topics: &[MirrorTopic], notes: &mut No
                     if let Err(error) = result {
                         let name = &*resource.name;
                         let text = format!("Cannot change the configs of topic '{name}': {error}");
-                        notes.warn(finding::ERROR, name, text);
+                        findings.warn(finding::ERROR, name, text);
                     }
                 }
             }
             Ok(_) => {}
-            Err(error) => notes.warn(finding::ERROR, "", format!("Cannot change configs: {error}")),
+            Err(error) => {
+                findings.warn(finding::ERROR, "", format!("Cannot change configs: {error}"))
+            }
         }
     }
 }
@@ -169,7 +171,7 @@ mod tests {
     use headwater_client::admin::ConfigType;
     use headwater_metadata::config::ServerConfig;
 
-    fn wanted(entries: &[(&str, &str, ConfigSource)]) -> Wanted {
+    fn wanted(entries: &[(&str, &str, ConfigSource)]) -> DesiredConfigs {
         let entries = entries.iter().map(|&(name, value, source)| ConfigEntry {
             name: name.to_owned(),
             value: Some(value.to_owned()),
@@ -181,7 +183,7 @@ mod tests {
             documentation: None,
         });
         let defaults = defaults(Layers::at_start(&ServerConfig::default()));
-        Wanted::of(&entries.collect::<Vec<_>>(), &defaults, &TableRules::default())
+        DesiredConfigs::of(&entries.collect::<Vec<_>>(), &defaults, &TableRules::default())
     }
 
     fn configs(pairs: &[(&str, &str)]) -> Configs {

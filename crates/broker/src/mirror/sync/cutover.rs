@@ -1,8 +1,8 @@
 //! Makes the stopping topics writable, all together, once everything has been copied from the source.
 
-use super::ends::{self, Ends, Positions, QUIET_MS};
-use super::notes::{Notes, Side};
-use super::offsets::{self, Copied};
+use super::ends::{self, EndOffsets, Positions, QUIET_MS};
+use super::findings::{Findings, Side};
+use super::offsets::{self, OffsetSyncResult};
 use super::topics::{self, Listing};
 use super::{Pass, fence};
 use crate::mirror::change;
@@ -17,18 +17,18 @@ fn stopping(image: &Image, mirror: &str) -> Vec<MirrorTopic> {
 }
 
 /// Whether a topic is stopping, or only the mirror itself is left to stop.
-pub(super) fn is_under_way(image: &Image, mirror: &Mirror) -> bool {
+pub(super) fn is_in_progress(image: &Image, mirror: &Mirror) -> bool {
     let topics = || image.topics_of_mirror(&mirror.name);
     topics().any(|topic| topic.state == MirrorState::Stopping)
         || (mirror.state == MirrorState::Stopping && !topics().any(MirrorTopic::is_read_only))
 }
 
 /// The state that a pass has gathered before the cut-over.
-pub(super) struct Survey<'a> {
+pub(super) struct CutoverInputs<'a> {
     pub image: &'a Image,
     pub listing: &'a Listing,
     pub positions: &'a Positions,
-    pub groups: Copied,
+    pub groups: OffsetSyncResult,
 }
 
 #[derive(Default)]
@@ -36,23 +36,23 @@ pub(super) struct Cutover {
     /// The stopping topics whose writes an ACL denies at the source.
     fenced: BTreeSet<String>,
     /// The source's end offsets, and when they were first seen.
-    seen: Option<(Ends, u64)>,
+    seen: Option<(EndOffsets, u64)>,
 }
 
 impl Cutover {
     /// Restarts the quiet period in which the end offsets must not change.
-    pub fn wait_anew(&mut self) {
+    pub fn restart_quiet_period(&mut self) {
         self.seen = None;
     }
 
     /// Denies writes to the stopping topics at the source, if the user requested that. Returns whether all requested
     /// fences are in place.
-    pub async fn fence(&mut self, pass: &Pass<'_>, image: &Image, notes: &mut Notes) -> bool {
+    pub async fn fence(&mut self, pass: &Pass<'_>, image: &Image, findings: &mut Findings) -> bool {
         let resumed = fence::resumed(image, &pass.mirror.name);
         if !resumed.is_empty() {
             // Check the source's ACLs again before the next cut-over.
             self.fenced.clear();
-            fence::remove(pass, &resumed, notes).await;
+            fence::remove(pass, &resumed, findings).await;
         }
         let mut wanted = BTreeSet::<String>::new();
         if image.mirror(&pass.mirror.name).is_some_and(|mirror| mirror.fences_source) {
@@ -60,12 +60,12 @@ impl Cutover {
         }
         let missing: Vec<&str> = wanted.difference(&self.fenced).map(String::as_str).collect();
         let is_new = !missing.is_empty();
-        if is_new && !fence::create(pass, &missing, notes).await {
+        if is_new && !fence::create(pass, &missing, findings).await {
             return false;
         }
         if is_new {
             // A new ACL takes a moment to reach all of the source's brokers.
-            self.wait_anew();
+            self.restart_quiet_period();
         }
         self.fenced = wanted;
         true
@@ -73,27 +73,32 @@ impl Cutover {
 
     /// Stops the topics unless something blocks the cut-over. Lag and failures add no finding here, because the leaders
     /// report them.
-    pub async fn advance(&mut self, pass: &Pass<'_>, survey: &Survey<'_>, notes: &mut Notes) {
-        let topics = stopping(survey.image, &pass.mirror.name);
-        let (mut ends, mut is_ready) = (Ends::new(), true);
+    pub async fn advance(
+        &mut self,
+        pass: &Pass<'_>,
+        inputs: &CutoverInputs<'_>,
+        findings: &mut Findings,
+    ) {
+        let topics = stopping(inputs.image, &pass.mirror.name);
+        let (mut ends, mut is_ready) = (EndOffsets::new(), true);
         for topic in &topics {
             let name = &topic.name;
-            if topic.failures.is_empty() && topics::original(topic, survey.listing).is_none() {
+            if topic.failures.is_empty() && topics::original(topic, inputs.listing).is_none() {
                 let text = format!("The source does not list the original of topic '{name}'.");
-                notes.block(finding::ERROR, name, text);
+                findings.block(finding::ERROR, name, text);
             }
-            ends.extend(survey.positions.source.get(name).map(|own| (name.clone(), own.clone())));
+            ends.extend(inputs.positions.source.get(name).map(|own| (name.clone(), own.clone())));
             is_ready &= topic.failures.is_empty()
-                && survey.positions.reached(name).is_some()
-                && !survey.groups.active.contains(name);
+                && inputs.positions.reached(name).is_some()
+                && !inputs.groups.active.contains(name);
         }
         let is_quiet = self.is_quiet(&ends, pass.now_ms());
-        if is_ready && is_quiet && confirm(pass, &topics, &ends, notes).await {
-            stop(pass, &topics, &ends, notes).await;
+        if is_ready && is_quiet && confirm(pass, &topics, &ends, findings).await {
+            stop(pass, &topics, &ends, findings).await;
         }
     }
 
-    fn is_quiet(&mut self, ends: &Ends, now_ms: u64) -> bool {
+    fn is_quiet(&mut self, ends: &EndOffsets, now_ms: u64) -> bool {
         if let Some((seen, since_ms)) = &self.seen
             && seen == ends
         {
@@ -105,36 +110,41 @@ impl Cutover {
 }
 
 /// Copies everything one last time, and returns whether the source still has these end offsets.
-async fn confirm(pass: &Pass<'_>, topics: &[MirrorTopic], ends: &Ends, notes: &mut Notes) -> bool {
-    pass.copy_settings(topics, notes).await;
-    let groups = offsets::copy(pass, topics, ends, true, notes).await;
+async fn confirm(
+    pass: &Pass<'_>,
+    topics: &[MirrorTopic],
+    ends: &EndOffsets,
+    findings: &mut Findings,
+) -> bool {
+    pass.copy_settings(topics, findings).await;
+    let groups = offsets::copy(pass, topics, ends, true, findings).await;
     if groups.has_failed || !groups.active.is_empty() {
         return false;
     }
     let listing = match topics::list(pass.source).await {
         Ok(listing) => listing,
         Err(error) => {
-            notes.failed(Side::Source, "list topics", &error, true);
+            findings.record_failure(Side::Source, "list topics", &error, true);
             return false;
         }
     };
-    if pass.mirror.state == MirrorState::Stopping && !topics::add(pass, &listing, notes).await {
+    if pass.mirror.state == MirrorState::Stopping && !topics::add(pass, &listing, findings).await {
         return false;
     }
     let (last, error) =
         ends::read(pass.source, &ends::source_counts(topics, &listing), false).await;
     if let Some(error) = error {
-        notes.failed(Side::Source, "read end offsets", &error, true);
+        findings.record_failure(Side::Source, "read end offsets", &error, true);
     }
     for (name, offsets) in &last {
         if ends.get(name) != Some(offsets) {
-            ends::note_producer(name, notes);
+            ends::report_producer(name, findings);
         }
     }
     last == *ends
 }
 
-async fn stop(pass: &Pass<'_>, topics: &[MirrorTopic], ends: &Ends, notes: &mut Notes) {
+async fn stop(pass: &Pass<'_>, topics: &[MirrorTopic], ends: &EndOffsets, findings: &mut Findings) {
     let mirror = pass.mirror.name.as_str();
     let sums =
         topics.iter().filter_map(|topic| Some((topic.id, ends::sum(ends.get(&topic.name)?))));
@@ -142,7 +152,9 @@ async fn stop(pass: &Pass<'_>, topics: &[MirrorTopic], ends: &Ends, notes: &mut 
     let command = MirrorChange::Stop { topics: sums.collect(), is_forced: false, is_whole };
     match change(pass.shared, mirror, command).await {
         Ok(_) => tracing::info!(mirror, topics = topics.len(), "the cut-over is complete"),
-        Err(error) => notes.block(finding::ERROR, "", format!("Cannot stop the topics: {error}")),
+        Err(error) => {
+            findings.block(finding::ERROR, "", format!("Cannot stop the topics: {error}"))
+        }
     }
 }
 
@@ -152,13 +164,13 @@ mod tests {
 
     #[test]
     fn end_offsets_must_be_unchanged_for_the_whole_quiet_period() {
-        let ends = |end: i64| Ends::from([("orders".to_owned(), vec![end])]);
+        let ends = |end: i64| EndOffsets::from([("orders".to_owned(), vec![end])]);
         let mut cutover = Cutover::default();
         assert!(!cutover.is_quiet(&ends(1), 0));
         assert!(!cutover.is_quiet(&ends(2), QUIET_MS));
         assert!(!cutover.is_quiet(&ends(2), 2 * QUIET_MS - 1));
         assert!(cutover.is_quiet(&ends(2), 2 * QUIET_MS));
-        cutover.wait_anew();
+        cutover.restart_quiet_period();
         assert!(!cutover.is_quiet(&ends(2), 9 * QUIET_MS));
     }
 }

@@ -1,8 +1,8 @@
 //! Reads the end offsets on both sides, and finds producers that still write to the source.
 
-use super::notes::{Notes, Side};
+use super::findings::{Findings, Side};
 use super::topics::{Listing, original};
-use super::{Pass, answers};
+use super::{Pass, split_outcomes};
 use headwater_client::admin::{ListOffsets, OffsetSpec, PartitionKey};
 use headwater_client::{AdminClient, AdminError};
 use headwater_metadata::extension::MirrorTopic;
@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) const QUIET_MS: u64 = 500;
 
 /// The end offsets of topics, by name and partition. A topic is included only if all its partitions returned an offset.
-pub(super) type Ends = BTreeMap<String, Vec<i64>>;
+pub(super) type EndOffsets = BTreeMap<String, Vec<i64>>;
 
 pub(super) fn sum(ends: &[i64]) -> i64 {
     ends.iter().copied().fold(0, i64::saturating_add)
@@ -34,11 +34,11 @@ pub(super) async fn read(
     admin: &AdminClient,
     counts: &[(String, usize)],
     read_committed: bool,
-) -> (Ends, Option<AdminError>) {
+) -> (EndOffsets, Option<AdminError>) {
     let all = counts.iter().flat_map(|(name, count)| partitions(name, *count));
     let all = all.map(|key| (key, OffsetSpec::Latest)).collect();
     let call = ListOffsets { partitions: all, read_committed, timeout_ms: 0 };
-    let (listed, error) = answers(admin.list_offsets(call).await);
+    let (listed, error) = split_outcomes(admin.list_offsets(call).await);
     let ends = counts.iter().filter_map(|(name, count)| {
         let ends = partitions(name, *count).map(|key| listed.get(&key)?.offset);
         Some((name.clone(), ends.collect::<Option<Vec<i64>>>()?))
@@ -49,11 +49,11 @@ pub(super) async fn read(
 /// The end offsets of the topics that are being copied.
 #[derive(Default)]
 pub(super) struct Positions {
-    pub source: Ends,
+    pub source: EndOffsets,
     /// Our high watermarks.
-    pub local: Ends,
+    pub local: EndOffsets,
     /// Our last stable offsets.
-    pub stable: Ends,
+    pub stable: EndOffsets,
 }
 
 impl Positions {
@@ -61,11 +61,11 @@ impl Positions {
         pass: &Pass<'_>,
         topics: &[MirrorTopic],
         listing: &Listing,
-        notes: &mut Notes,
+        findings: &mut Findings,
     ) -> Self {
         let (source, error) = read(pass.source, &source_counts(topics, listing), false).await;
         if let Some(error) = error {
-            notes.failed(Side::Source, "read end offsets", &error, true);
+            findings.record_failure(Side::Source, "read end offsets", &error, true);
         }
         let image = pass.image();
         let counts = topics.iter().filter_map(|topic| {
@@ -77,13 +77,13 @@ impl Positions {
         counts.retain(|(name, _)| local.contains_key(name));
         let (stable, later_error) = read(pass.local, &counts, true).await;
         if let Some(error) = error.or(later_error) {
-            notes.failed(Side::Local, "read end offsets", &error, true);
+            findings.record_failure(Side::Local, "read end offsets", &error, true);
         }
         for (name, stable) in &stable {
             let ends = local.get(name).into_iter().flatten();
             if let Some(index) = stable.iter().zip(ends).position(|(stable, end)| stable < end) {
                 let text = format!("Partition {name}-{index} has an open transaction.");
-                notes.block(finding::OPEN_TRANSACTION, name, text);
+                findings.block(finding::OPEN_TRANSACTION, name, text);
             }
         }
         Self { source, local, stable }
@@ -99,10 +99,10 @@ impl Positions {
 
 /// For each topic, the sum of the source's end offsets and when it last changed.
 #[derive(Default)]
-pub(super) struct Growth(BTreeMap<String, (i64, Option<u64>)>);
+pub(super) struct SourceActivity(BTreeMap<String, (i64, Option<u64>)>);
 
-impl Growth {
-    pub fn check(&mut self, source: &Ends, now_ms: u64, notes: &mut Notes) {
+impl SourceActivity {
+    pub fn check(&mut self, source: &EndOffsets, now_ms: u64, findings: &mut Findings) {
         let before = std::mem::take(&mut self.0);
         for (name, ends) in source {
             let total = sum(ends);
@@ -110,16 +110,16 @@ impl Growth {
                 .get(name)
                 .and_then(|&(old, moved_ms)| if old == total { moved_ms } else { Some(now_ms) });
             if moved_ms.is_some_and(|at_ms| now_ms.saturating_sub(at_ms) < QUIET_MS) {
-                note_producer(name, notes);
+                report_producer(name, findings);
             }
             self.0.insert(name.clone(), (total, moved_ms));
         }
     }
 }
 
-pub(super) fn note_producer(topic: &str, notes: &mut Notes) {
+pub(super) fn report_producer(topic: &str, findings: &mut Findings) {
     let text = format!("A producer still writes to topic '{topic}' at the source.");
-    notes.block(finding::ACTIVE_PRODUCER, topic, text);
+    findings.block(finding::ACTIVE_PRODUCER, topic, text);
 }
 
 /// Whether a topic has been cut over at known end offsets.
@@ -129,11 +129,11 @@ pub(super) fn is_watched(topic: &MirrorTopic) -> bool {
 
 /// The topics for which a warning was already logged that a producer still writes to the source after the cut-over.
 #[derive(Default)]
-pub(super) struct Forgotten(BTreeSet<String>);
+pub(super) struct StrayProducers(BTreeSet<String>);
 
-impl Forgotten {
+impl StrayProducers {
     /// Errors are not reported, because the source may be taken down after a cut-over.
-    pub async fn check(&mut self, pass: &Pass<'_>, listing: &Listing, notes: &mut Notes) {
+    pub async fn check(&mut self, pass: &Pass<'_>, listing: &Listing, findings: &mut Findings) {
         let (image, mirror) = (pass.image(), pass.mirror.name.as_str());
         let stopped = image.topics_of_mirror(mirror).filter(|topic| is_watched(topic));
         let stopped: Vec<MirrorTopic> = stopped.cloned().collect();
@@ -163,7 +163,7 @@ impl Forgotten {
             if self.0.insert(name.clone()) {
                 tracing::warn!(mirror, "{text}");
             }
-            notes.warn(finding::FORGOTTEN_PRODUCER, &name, text);
+            findings.warn(finding::FORGOTTEN_PRODUCER, &name, text);
         }
     }
 }
@@ -172,7 +172,7 @@ impl Forgotten {
 mod tests {
     use super::*;
 
-    fn ends(offsets: &[i64]) -> Ends {
+    fn ends(offsets: &[i64]) -> EndOffsets {
         [("orders".to_owned(), offsets.to_vec())].into()
     }
 
@@ -191,11 +191,11 @@ mod tests {
 
     #[test]
     fn a_producer_is_reported_until_the_end_offsets_stop_changing() {
-        let mut growth = Growth::default();
+        let mut growth = SourceActivity::default();
         let counts = [(1, 0), (2, 100), (2, 200), (2, 100 + QUIET_MS)].map(|(end, now_ms)| {
-            let mut notes = Notes::default();
-            growth.check(&ends(&[end]), now_ms, &mut notes);
-            notes.finish().len()
+            let mut findings = Findings::default();
+            growth.check(&ends(&[end]), now_ms, &mut findings);
+            findings.finish().len()
         });
         assert_eq!(counts, [0, 1, 1, 0]);
     }

@@ -4,7 +4,7 @@
 //! operator created.
 
 use super::Pass;
-use super::notes::{Notes, Side};
+use super::findings::{Findings, Side};
 use super::security::{ITEMS_PER_COMMAND_MAX, keyed_acl};
 use crate::mirror::change;
 use headwater_metadata::extension::{Mirror, MirrorChange, MirrorState};
@@ -29,7 +29,7 @@ fn is_fence(other: &Acl) -> bool {
 
 /// Filters the fences of this cluster's mirrors out of the source's ACL list. Any other ACL of that form is the
 /// source's own, and is reported as a finding.
-pub(super) fn leave_out(pass: &Pass<'_>, acls: &mut Vec<Acl>, notes: &mut Notes) {
+pub(super) fn exclude_own(pass: &Pass<'_>, acls: &mut Vec<Acl>, findings: &mut Findings) {
     let image = pass.image();
     let mirrors =
         image.mirrors().filter(|it| it.source_cluster_id == pass.mirror.source_cluster_id);
@@ -50,17 +50,17 @@ pub(super) fn leave_out(pass: &Pass<'_>, acls: &mut Vec<Acl>, notes: &mut Notes)
         if is_copied {
             let text =
                 format!("{denial} It is copied, so it also applies here after the cut-over.");
-            notes.warn(finding::PERMISSION, name, text);
+            findings.warn(finding::PERMISSION, name, text);
         } else {
             let text = format!("{denial} It is not copied, because the topic has been cut over.");
-            notes.warn(finding::UNSUPPORTED, name, text);
+            findings.warn(finding::UNSUPPORTED, name, text);
         }
         is_copied
     });
 }
 
 /// Reports each fence in this cluster that is on one of the mirror's topics, or that the mirror has copied.
-pub(super) fn note_local(image: &Image, mirror: &Mirror, notes: &mut Notes) {
+pub(super) fn report_local(image: &Image, mirror: &Mirror, findings: &mut Findings) {
     let of_everyone = image.acls().iter().filter(|one| one.fields().principal == EVERYONE);
     let fences: Vec<&Acl> = of_everyone.filter(|one| is_fence(one)).collect();
     if fences.is_empty() {
@@ -82,7 +82,7 @@ pub(super) fn note_local(image: &Image, mirror: &Mirror, notes: &mut Notes) {
         if is_copied && mirror.state != MirrorState::Stopped {
             text.push_str(" Do that after the cut-over, or the mirror copies the ACL again.");
         }
-        notes.warn(finding::DENIED_WRITES, name, text);
+        findings.warn(finding::DENIED_WRITES, name, text);
     }
 }
 
@@ -98,12 +98,12 @@ fn has_acl(acls: &Acls, topic: &str) -> bool {
 ///
 /// A fence is never a topic's first ACL. With `allow.everyone.if.no.acl.found` it would deny reads too. Without that
 /// setting only super users can write to such a topic, and no ACL stops them.
-pub(super) async fn create(pass: &Pass<'_>, topics: &[&str], notes: &mut Notes) -> bool {
+pub(super) async fn create(pass: &Pass<'_>, topics: &[&str], findings: &mut Findings) -> bool {
     const ACTION: &str = "deny writes by an ACL";
     let listed = match pass.source.describe_acls(AclFilter::default()).await {
         Ok(listed) => listed,
         Err(error) => {
-            notes.failed(Side::Source, ACTION, &error, true);
+            findings.record_failure(Side::Source, ACTION, &error, true);
             return false;
         }
     };
@@ -117,7 +117,7 @@ pub(super) async fn create(pass: &Pass<'_>, topics: &[&str], notes: &mut Notes) 
             "Topic '{name}' has no ACL at the source, so a fence could lock out its consumers. If it is open to all, \
              first allow ALL on it to {EVERYONE} there. Otherwise stop it without --fence-source."
         );
-        notes.block(finding::PERMISSION, name, text);
+        findings.block(finding::PERMISSION, name, text);
     }
     if !bare.is_empty() {
         return false;
@@ -125,12 +125,12 @@ pub(super) async fn create(pass: &Pass<'_>, topics: &[&str], notes: &mut Notes) 
     let fences = topics.iter().filter_map(|name| acl(name).ok());
     let missing: Vec<Acl> = fences.filter(|fence| !existing.contains(fence)).collect();
     let names: Vec<&str> = missing.iter().map(|fence| fence.resource().name).collect();
-    if !mark(pass, &names, true, notes).await {
+    if !mark(pass, &names, true, findings).await {
         return false;
     }
     let error = pass.source.create_acls(missing).await.into_iter().find_map(Result::err);
     if let Some(error) = &error {
-        notes.failed(Side::Source, ACTION, error, true);
+        findings.record_failure(Side::Source, ACTION, error, true);
     }
     error.is_none()
 }
@@ -144,24 +144,24 @@ pub(super) fn resumed<'a>(image: &'a Image, mirror: &str) -> Vec<&'a str> {
     marked.filter(|name| is_resumed(name)).collect()
 }
 
-pub(super) async fn remove(pass: &Pass<'_>, topics: &[&str], notes: &mut Notes) {
+pub(super) async fn remove(pass: &Pass<'_>, topics: &[&str], findings: &mut Findings) {
     let fences = topics.iter().filter_map(|name| acl(name).ok());
     let filters: Vec<AclFilter> = fences.map(|fence| AclFilter::from(&fence)).collect();
     let error = pass.source.delete_acls(filters).await.into_iter().find_map(Result::err);
     if let Some(error) = error {
-        notes.failed(Side::Source, "remove the ACL that denies writes", &error, false);
+        findings.record_failure(Side::Source, "remove the ACL that denies writes", &error, false);
     } else {
-        mark(pass, topics, false, notes).await;
+        mark(pass, topics, false, findings).await;
     }
 }
 
 /// Sets or clears the fence marks of these topics. Returns whether that succeeded.
-async fn mark(pass: &Pass<'_>, topics: &[&str], is_set: bool, notes: &mut Notes) -> bool {
+async fn mark(pass: &Pass<'_>, topics: &[&str], is_set: bool, findings: &mut Findings) -> bool {
     for names in topics.chunks(ITEMS_PER_COMMAND_MAX) {
         let keys = names.iter().map(|name| format!("{MARK_PREFIX}{name}")).collect();
         let command = MirrorChange::Mark { keys, is_set };
         if let Err(error) = change(pass.shared, &pass.mirror.name, command).await {
-            notes.add(finding::ERROR, "", format!("Cannot record the fences: {error}"), is_set);
+            findings.add(finding::ERROR, "", format!("Cannot record the fences: {error}"), is_set);
             return false;
         }
     }

@@ -7,7 +7,7 @@ mod configs;
 mod cutover;
 mod ends;
 mod fence;
-mod notes;
+mod findings;
 mod offsets;
 mod probe;
 mod security;
@@ -19,14 +19,14 @@ pub(super) use probe::probe;
 use super::config::{Config, connect, connect_locally};
 use crate::shared::Shared;
 use cutover::Cutover;
-use ends::{Forgotten, Growth, Positions};
+use ends::{Positions, SourceActivity, StrayProducers};
+use findings::Findings;
 use headwater_client::admin::DescribeCluster;
 use headwater_client::{AdminClient, AdminError, Outcomes};
 use headwater_metadata::extension::{Mirror, MirrorSettings, MirrorState, MirrorTopic};
 use headwater_metadata::image::Image;
 use headwater_protocol::extension::mirror::finding;
 use headwater_types::TopicId;
-use notes::Notes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,14 +50,14 @@ pub(super) async fn run(shared: Arc<Shared>, mirror: String, mut images: watch::
         let mut wait = FALLBACK_INTERVAL;
         if let Some(current) = image.mirror(&mirror) {
             let began_ms = shared.clock.monotonic_ms();
-            let mut notes = task.pass(&shared, current).await;
-            fence::note_local(&shared.node.view().image, current, &mut notes);
-            notes.log_news(&mirror, &mut task.logged);
-            shared.node.mirror_board().set_notes(&mirror, notes.finish(), began_ms);
+            let mut findings = task.pass(&shared, current).await;
+            fence::report_local(&shared.node.view().image, current, &mut findings);
+            findings.log_new(&mirror, &mut task.logged);
+            shared.node.mirror_state().set_diagnostics(&mirror, findings.finish(), began_ms);
             if let Some((_, config)) = &task.config {
                 wait = config.interval;
             }
-            if cutover::is_under_way(&image, current) {
+            if cutover::is_in_progress(&image, current) {
                 wait = wait.min(CUTOVER_INTERVAL);
             }
         }
@@ -104,11 +104,11 @@ impl Pass<'_> {
     }
 
     /// Copies the configs of these topics, the ACLs and the quotas, and looks for missing users.
-    async fn copy_settings(&self, topics: &[MirrorTopic], notes: &mut Notes) {
-        configs::copy(self, topics, notes).await;
+    async fn copy_settings(&self, topics: &[MirrorTopic], findings: &mut Findings) {
+        configs::copy(self, topics, findings).await;
         if self.mirror.state.is_copying() {
-            security::copy(self, notes).await;
-            security::check_users(self, notes).await;
+            security::copy(self, findings).await;
+            security::check_users(self, findings).await;
         }
     }
 }
@@ -119,48 +119,52 @@ struct Task {
     config: Option<(MirrorSettings, Config)>,
     /// The admin clients for the source and for our own cluster.
     clients: Option<(AdminClient, AdminClient)>,
-    growth: Growth,
-    forgotten: Forgotten,
+    source_activity: SourceActivity,
+    stray_producers: StrayProducers,
     cutover: Cutover,
     /// The topic name conflicts from the last read of the source, so that a failover can report them.
     conflicts: Vec<String>,
     /// The findings of the steps that a pass may skip, and when those steps last ran.
-    settings_notes: Notes,
+    settings_findings: Findings,
     settings_ms: Option<u64>,
     logged: BTreeSet<(&'static str, String)>,
 }
 
 impl Task {
-    async fn pass(&mut self, shared: &Arc<Shared>, mirror: &Mirror) -> Notes {
-        let mut notes = Notes::default();
+    async fn pass(&mut self, shared: &Arc<Shared>, mirror: &Mirror) -> Findings {
+        let mut findings = Findings::default();
         let has_stopped = mirror.state == MirrorState::Stopped;
         if has_stopped {
             let view = shared.node.view();
             if !view.image.topics_of_mirror(&mirror.name).any(ends::is_watched) {
-                return notes;
+                return findings;
             }
         }
-        if let Err(problem) = self.try_pass(shared, mirror, &mut notes).await {
+        if let Err(problem) = self.try_pass(shared, mirror, &mut findings).await {
             self.cutover = Cutover::default();
             // The source of a stopped mirror is expected to go away.
             if !has_stopped {
-                notes.block(finding::SOURCE, "", format!("The source cannot be read: {problem}"));
+                findings.block(
+                    finding::SOURCE,
+                    "",
+                    format!("The source cannot be read: {problem}"),
+                );
                 let view = shared.node.view();
                 for name in
                     self.conflicts.iter().filter(|name| view.image.topic_named(name).is_some())
                 {
-                    notes.block(finding::CONFLICT, name, topics::conflict(name));
+                    findings.block(finding::CONFLICT, name, topics::conflict(name));
                 }
             }
         }
-        notes
+        findings
     }
 
     async fn try_pass(
         &mut self,
         shared: &Arc<Shared>,
         mirror: &Mirror,
-        notes: &mut Notes,
+        findings: &mut Findings,
     ) -> Result<(), String> {
         let config = match self.config.take() {
             Some((settings, config)) if settings == mirror.settings => config,
@@ -190,36 +194,37 @@ impl Task {
         }
         let listing = topics::list(&source).await.map_err(|error| error.to_string())?;
         let pass = Pass { shared, mirror, config: &config, source: &source, local: &local };
-        self.copy(&pass, &listing, notes).await;
+        self.copy(&pass, &listing, findings).await;
         Ok(())
     }
 
-    async fn copy(&mut self, pass: &Pass<'_>, listing: &Listing, notes: &mut Notes) {
-        let has_all_topics = topics::add(pass, listing, notes).await;
+    async fn copy(&mut self, pass: &Pass<'_>, listing: &Listing, findings: &mut Findings) {
+        let has_all_topics = topics::add(pass, listing, findings).await;
         self.conflicts = topics::conflicts(pass, listing);
         let image = pass.image();
         let copying = topics::copying(&image, &pass.mirror.name, listing);
-        let is_stopping = cutover::is_under_way(&image, pass.mirror);
+        let is_stopping = cutover::is_in_progress(&image, pass.mirror);
 
         let age_ms = self.settings_ms.map(|at_ms| pass.now_ms().saturating_sub(at_ms));
         if !is_stopping || age_ms.is_none_or(|age_ms| age_ms >= SETTINGS_INTERVAL_MS) {
-            self.settings_notes = Notes::default();
-            pass.copy_settings(&copying, &mut self.settings_notes).await;
-            self.forgotten.check(pass, listing, &mut self.settings_notes).await;
+            self.settings_findings = Findings::default();
+            pass.copy_settings(&copying, &mut self.settings_findings).await;
+            self.stray_producers.check(pass, listing, &mut self.settings_findings).await;
             self.settings_ms = Some(pass.now_ms());
         }
-        notes.extend(&self.settings_notes);
+        findings.extend(&self.settings_findings);
 
-        let is_fenced = self.cutover.fence(pass, &image, notes).await;
-        let positions = Positions::read(pass, &copying, listing, notes).await;
-        self.growth.check(&positions.source, pass.now_ms(), notes);
-        let groups = offsets::copy(pass, &copying, &positions.local, false, notes).await;
+        let is_fenced = self.cutover.fence(pass, &image, findings).await;
+        let positions = Positions::read(pass, &copying, listing, findings).await;
+        self.source_activity.check(&positions.source, pass.now_ms(), findings);
+        let groups = offsets::copy(pass, &copying, &positions.local, false, findings).await;
         let has_topics = has_all_topics || pass.mirror.state != MirrorState::Stopping;
         if is_stopping && is_fenced && has_topics {
-            let survey = cutover::Survey { image: &image, listing, positions: &positions, groups };
-            self.cutover.advance(pass, &survey, notes).await;
+            let inputs =
+                cutover::CutoverInputs { image: &image, listing, positions: &positions, groups };
+            self.cutover.advance(pass, &inputs, findings).await;
         } else {
-            self.cutover.wait_anew();
+            self.cutover.restart_quiet_period();
         }
     }
 }
@@ -230,7 +235,7 @@ async fn cluster_id(source: &AdminClient) -> Result<String, AdminError> {
 }
 
 /// Splits a call's outcomes into the successful values and the first error.
-fn answers<K: Ord, V>(outcomes: Outcomes<K, V>) -> (BTreeMap<K, V>, Option<AdminError>) {
+fn split_outcomes<K: Ord, V>(outcomes: Outcomes<K, V>) -> (BTreeMap<K, V>, Option<AdminError>) {
     let (mut values, mut first) = (BTreeMap::new(), None);
     for (key, outcome) in outcomes {
         match outcome {

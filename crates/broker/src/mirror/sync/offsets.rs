@@ -1,13 +1,13 @@
 //! Copies the committed offsets of groups.
 
-use super::ends::Ends;
-use super::notes::{Notes, Side};
-use super::{Pass, answers, shares};
+use super::ends::EndOffsets;
+use super::findings::{Findings, Side};
+use super::{Pass, shares, split_outcomes};
 use headwater_client::admin::{
     AlterGroupOffsets, CommittedOffset, GroupListing, GroupOffsets, GroupState, GroupType,
     ListGroupOffsets, PartitionKey,
 };
-use headwater_client::calls::UnderWay;
+use headwater_client::calls::InFlightCalls;
 use headwater_client::{AdminClient, AdminError, Outcomes};
 use headwater_metadata::extension::MirrorTopic;
 use headwater_protocol::extension::mirror::finding;
@@ -20,38 +20,38 @@ pub(super) const GROUPS_AT_ONCE_MAX: usize = 64;
 
 /// The result of copying offsets.
 #[derive(Default)]
-pub(super) struct Copied {
+pub(super) struct OffsetSyncResult {
     /// Whether an offset may be missing.
     pub has_failed: bool,
     /// The topics in which a group with members at the source has offsets.
     pub active: BTreeSet<String>,
 }
 
-impl Copied {
+impl OffsetSyncResult {
     pub fn check(
         &mut self,
         side: Side,
         action: &str,
         error: Option<AdminError>,
-        notes: &mut Notes,
+        findings: &mut Findings,
     ) {
         if let Some(error) = error {
-            notes.failed(side, action, &error, true);
+            findings.record_failure(side, action, &error, true);
             self.has_failed = true;
         }
     }
 
     /// Blocks the cut-over of these partitions' topics, because the group has members at the source.
-    pub fn note_members<'a>(
+    pub fn report_active_group<'a>(
         &mut self,
         group: &str,
         keys: impl Iterator<Item = &'a PartitionKey>,
-        notes: &mut Notes,
+        findings: &mut Findings,
     ) {
         for topic in keys.map(|key| key.topic.as_str()).collect::<BTreeSet<_>>() {
             let text =
                 format!("Group '{group}' has members at the source, and offsets in '{topic}'.");
-            notes.block(finding::ACTIVE_GROUP, topic, text);
+            findings.block(finding::ACTIVE_GROUP, topic, text);
             self.active.insert(topic.to_owned());
         }
     }
@@ -69,11 +69,11 @@ pub(super) struct Group {
 pub(super) async fn read_source(
     pass: &Pass<'_>,
     require_stable: bool,
-    copied: &mut Copied,
-    notes: &mut Notes,
+    copied: &mut OffsetSyncResult,
+    findings: &mut Findings,
 ) -> (BTreeMap<String, Group>, Vec<GroupListing>) {
     let (listed, error) = list(pass.source).await;
-    copied.check(Side::Source, "list groups", error, notes);
+    copied.check(Side::Source, "list groups", error, findings);
     // Check for members before reading offsets, because a group without members has made its last commit.
     let (mut has_members, mut unknown, mut shares) = (BTreeMap::new(), Vec::new(), Vec::new());
     for one in listed.into_iter().filter(|one| pass.config.includes_group(&one.group)) {
@@ -89,12 +89,12 @@ pub(super) async fn read_source(
     }
     for names in unknown.chunks(GROUPS_AT_ONCE_MAX) {
         let (described, error) = existing(pass.source.describe_groups(names.to_vec()).await);
-        copied.check(Side::Source, "describe groups", error, notes);
+        copied.check(Side::Source, "describe groups", error, findings);
         has_members.extend(described.into_iter().map(|(name, it)| (name, !it.members.is_empty())));
     }
     let names: Vec<String> = has_members.keys().cloned().collect();
     let (offsets, error) = read(pass.source, &names, require_stable).await;
-    copied.check(Side::Source, "read the offsets of groups", error, notes);
+    copied.check(Side::Source, "read the offsets of groups", error, findings);
     let groups = offsets.into_iter().map(|(name, offsets)| {
         let has_members = has_members.get(&name) == Some(&true);
         (name, Group { has_members, offsets })
@@ -106,23 +106,23 @@ pub(super) async fn read_source(
 pub(super) async fn copy(
     pass: &Pass<'_>,
     topics: &[MirrorTopic],
-    ends: &Ends,
+    ends: &EndOffsets,
     require_stable: bool,
-    notes: &mut Notes,
-) -> Copied {
-    let mut copied = Copied::default();
+    findings: &mut Findings,
+) -> OffsetSyncResult {
+    let mut copied = OffsetSyncResult::default();
     if topics.is_empty() {
         return copied;
     }
     let names: BTreeSet<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
-    let (mut groups, shared) = read_source(pass, require_stable, &mut copied, notes).await;
-    shares::copy(pass, &shared, &names, ends, &mut copied, notes).await;
+    let (mut groups, shared) = read_source(pass, require_stable, &mut copied, findings).await;
+    shares::copy(pass, &shared, &names, ends, &mut copied, findings).await;
     groups.retain(|_, group| {
         group.offsets.retain(|key, _| names.contains(key.topic.as_str()));
         !group.offsets.is_empty()
     });
     for (name, group) in groups.iter().filter(|(_, group)| group.has_members) {
-        copied.note_members(name, group.offsets.keys(), notes);
+        copied.report_active_group(name, group.offsets.keys(), findings);
     }
     if groups.is_empty() {
         return copied;
@@ -130,7 +130,7 @@ pub(super) async fn copy(
 
     let (local, error) = list(pass.local).await;
     if error.is_some() {
-        copied.check(Side::Local, "list groups", error, notes);
+        copied.check(Side::Local, "list groups", error, findings);
         return copied;
     }
     for one in local.iter().filter(|one| is_local(one, pass.mirror.settings.is_reverse())) {
@@ -139,19 +139,19 @@ pub(super) async fn copy(
                 "Group '{}' has had members here, so its offsets are not copied.",
                 one.group
             );
-            notes.warn(finding::LOCAL_GROUP, &one.group, text);
+            findings.warn(finding::LOCAL_GROUP, &one.group, text);
         }
     }
     let names: Vec<String> = groups.keys().cloned().collect();
     let (existing, error) = read(pass.local, &names, false).await;
-    copied.check(Side::Local, "read the offsets of groups", error, notes);
+    copied.check(Side::Local, "read the offsets of groups", error, findings);
     let none = GroupOffsets::new();
     let commits = groups.into_iter().map(|(name, group)| {
         let offsets = changes(group.offsets, existing.get(&name).unwrap_or(&none), ends);
         AlterGroupOffsets { group: name, offsets }
     });
     let error = commit(pass, commits.collect()).await;
-    copied.check(Side::Local, "commit offsets", error, notes);
+    copied.check(Side::Local, "commit offsets", error, findings);
     copied
 }
 
@@ -161,7 +161,7 @@ fn is_local(group: &GroupListing, is_reverse: bool) -> bool {
 }
 
 /// The offsets to commit. None lies beyond our high watermark, where a consumer would reset its position.
-fn changes(source: GroupOffsets, existing: &GroupOffsets, ends: &Ends) -> GroupOffsets {
+fn changes(source: GroupOffsets, existing: &GroupOffsets, ends: &EndOffsets) -> GroupOffsets {
     let changed = source.into_iter().filter_map(|(key, mut committed)| {
         let end = end_of(ends, &key)?;
         if committed.offset > end {
@@ -172,28 +172,29 @@ fn changes(source: GroupOffsets, existing: &GroupOffsets, ends: &Ends) -> GroupO
     changed.collect()
 }
 
-pub(super) fn end_of(ends: &Ends, key: &PartitionKey) -> Option<i64> {
+pub(super) fn end_of(ends: &EndOffsets, key: &PartitionKey) -> Option<i64> {
     ends.get(&key.topic)?.get(usize::try_from(key.partition).ok()?).copied()
 }
 
 /// Returns the first error.
 async fn commit(pass: &Pass<'_>, commits: Vec<AlterGroupOffsets>) -> Option<AdminError> {
     let (mut commits, mut first) = (commits.into_iter(), None);
-    let mut under_way: UnderWay<Option<AdminError>> = UnderWay::default();
+    let mut in_flight: InFlightCalls<Option<AdminError>> = InFlightCalls::default();
     loop {
-        while under_way.len() < GROUPS_AT_ONCE_MAX
+        while in_flight.len() < GROUPS_AT_ONCE_MAX
             && let Some(mut call) = commits.next()
         {
             call.offsets.retain(|key, _| pass.is_copying(&key.topic));
             if !call.offsets.is_empty() {
                 let local = pass.local.clone();
-                under_way.push(async move { answers(local.alter_group_offsets(call).await).1 });
+                in_flight
+                    .push(async move { split_outcomes(local.alter_group_offsets(call).await).1 });
             }
         }
-        if under_way.is_empty() {
+        if in_flight.is_empty() {
             return first;
         }
-        let error = poll_fn(|context| under_way.poll_next(context)).await;
+        let error = poll_fn(|context| in_flight.poll_next(context)).await;
         first = first.or(error);
     }
 }
@@ -201,7 +202,7 @@ async fn commit(pass: &Pass<'_>, commits: Vec<AlterGroupOffsets>) -> Option<Admi
 pub(super) async fn list(admin: &AdminClient) -> (Vec<GroupListing>, Option<AdminError>) {
     match admin.list_groups(Vec::new(), Vec::new()).await {
         Ok(outcomes) => {
-            let (by_broker, error) = answers(outcomes);
+            let (by_broker, error) = split_outcomes(outcomes);
             (by_broker.into_values().flatten().collect(), error)
         }
         Err(error) => (Vec::new(), Some(error)),
@@ -221,13 +222,13 @@ async fn read(
     existing(outcomes)
 }
 
-/// As [`answers`], but a group that does not exist is no error.
+/// As [`split_outcomes`], but a group that does not exist is no error.
 pub(super) fn existing<V>(
     mut outcomes: Outcomes<String, V>,
 ) -> (BTreeMap<String, V>, Option<AdminError>) {
     let is_gone = |error: &AdminError| error.error_code() == Some(ErrorCode::GroupIdNotFound);
     outcomes.retain(|_, outcome| !outcome.as_ref().is_err_and(is_gone));
-    answers(outcomes)
+    split_outcomes(outcomes)
 }
 
 #[cfg(test)]
@@ -249,7 +250,7 @@ mod tests {
     #[test]
     fn an_offset_beyond_our_end_is_clamped_and_loses_its_epoch() {
         let source = offsets(&[(0, 10, Some(3)), (1, 11, Some(3)), (2, 4, Some(3)), (3, 1, None)]);
-        let ends: Ends = [("orders".to_owned(), vec![10, 10, 10])].into();
+        let ends: EndOffsets = [("orders".to_owned(), vec![10, 10, 10])].into();
         let changed = changes(source, &offsets(&[(2, 4, Some(3))]), &ends);
         assert_eq!(changed, offsets(&[(0, 10, Some(3)), (1, 10, None)]));
     }

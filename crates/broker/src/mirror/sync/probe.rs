@@ -1,9 +1,9 @@
 //! Checks a source before a mirror is created or altered. It changes nothing.
 
-use super::notes::{Notes, Side};
-use super::offsets::{self, Copied};
-use super::topics::{self, Need};
-use super::{Pass, answers, cluster_id, configs, security};
+use super::findings::{Findings, Side};
+use super::offsets::{self, OffsetSyncResult};
+use super::topics::{self, TopicAction};
+use super::{Pass, cluster_id, configs, security, split_outcomes};
 use crate::mirror::config::{Config, connect, connect_locally};
 use crate::shared::Shared;
 use headwater_client::admin::{DescribeCluster, DescribeLogDirs, PartitionKey};
@@ -12,7 +12,7 @@ use headwater_client::{Destination, MetadataRequestFor};
 use headwater_metadata::command::CommandError;
 use headwater_metadata::config::SecurityProtocol;
 use headwater_metadata::extension::{Mirror, MirrorState};
-use headwater_node::internal::{MirrorProbe, MirrorProbed};
+use headwater_node::internal::{MirrorProbe, MirrorProbeResult};
 use headwater_protocol::extension::mirror::finding;
 use headwater_security::acl::Operation;
 use headwater_types::{BrokerId, ErrorCode};
@@ -34,7 +34,7 @@ fn unusable(reason: String) -> CommandError {
 pub(in crate::mirror) async fn probe(
     shared: &Arc<Shared>,
     probe: &MirrorProbe,
-) -> Result<MirrorProbed, CommandError> {
+) -> Result<MirrorProbeResult, CommandError> {
     let config = Config::parse(&probe.settings).map_err(unusable)?;
     let source = connect(shared, &probe.settings).map_err(unusable)?;
     let unreadable = |reason: String| unusable(format!("The source cannot be read: {reason}"));
@@ -45,7 +45,7 @@ pub(in crate::mirror) async fn probe(
         Err(_) => return Err(unreadable(format!("no answer within {SOURCE_TIMEOUT:?}"))),
     };
     if !probe.is_thorough {
-        return Ok(MirrorProbed { source_cluster_id, ..MirrorProbed::default() });
+        return Ok(MirrorProbeResult { source_cluster_id, ..MirrorProbeResult::default() });
     }
     let mirror = Mirror {
         name: probe.name.clone(),
@@ -59,46 +59,52 @@ pub(in crate::mirror) async fn probe(
     let mut listing = topics::list(&source).await.map_err(|error| unreadable(error.to_string()))?;
     listing.retain(|name, _| config.includes_topic(name));
 
-    let (image, mut notes, mut new) = (pass.image(), Notes::default(), BTreeSet::new());
+    let (image, mut findings, mut new) = (pass.image(), Findings::default(), BTreeSet::new());
     if image.cluster_id().is_some_and(|own| **own == *source_cluster_id) {
-        notes.block(finding::SOURCE, "", "The source has the id of this cluster.".to_owned());
+        findings.block(finding::SOURCE, "", "The source has the id of this cluster.".to_owned());
     }
     let (factor, brokers) = (config.replication_factor, image.brokers().count());
     if usize::try_from(factor).is_ok_and(|factor| factor > brokers) {
         let text = format!(
             "mirror.replication.factor is {factor}, but the number of brokers here is {brokers}. Lower it, or add brokers."
         );
-        notes.block(finding::CONFLICT, "", text);
+        findings.block(finding::CONFLICT, "", text);
     }
     for (name, topic) in &listing {
-        match topics::need(&pass, &image, topic) {
-            Need::Conflict => notes.block(finding::CONFLICT, name, topics::conflict(name)),
-            Need::Copy if image.topic_named(name).is_none() => {
+        match topics::action_for(&pass, &image, topic) {
+            TopicAction::Conflict => {
+                findings.block(finding::CONFLICT, name, topics::conflict(name))
+            }
+            TopicAction::Copy if image.topic_named(name).is_none() => {
                 new.insert(name.as_str());
             }
-            Need::Copy | Need::Partitions(_) | Need::Nothing => {}
+            TopicAction::Copy | TopicAction::Partitions(_) | TopicAction::Nothing => {}
         }
     }
     let names: Vec<String> = listing.keys().cloned().collect();
-    check_reading(&pass, names.clone(), &mut notes).await;
-    configs::read(&pass, names, true, &mut notes).await;
-    offsets::read_source(&pass, false, &mut Copied::default(), &mut notes).await;
-    if security::read_acls(&pass, &mut notes).await.is_some_and(|acls| !acls.is_empty()) {
-        check_own_principal(&pass, &mut notes);
+    check_reading(&pass, names.clone(), &mut findings).await;
+    configs::read(&pass, names, true, &mut findings).await;
+    offsets::read_source(&pass, false, &mut OffsetSyncResult::default(), &mut findings).await;
+    if security::read_acls(&pass, &mut findings).await.is_some_and(|acls| !acls.is_empty()) {
+        check_own_principal(&pass, &mut findings);
     }
-    security::read_quotas(&pass, &mut notes).await;
-    security::check_users(&pass, &mut notes).await;
-    check_space(&pass, &new, &mut notes).await;
+    security::read_quotas(&pass, &mut findings).await;
+    security::check_users(&pass, &mut findings).await;
+    check_space(&pass, &new, &mut findings).await;
 
     let topics = listing
         .values()
         .map(|topic| (topic.name.clone(), i32::try_from(topic.partitions).unwrap_or(i32::MAX)));
-    Ok(MirrorProbed { source_cluster_id, topics: topics.collect(), notes: notes.finish() })
+    Ok(MirrorProbeResult {
+        source_cluster_id,
+        topics: topics.collect(),
+        diagnostics: findings.finish(),
+    })
 }
 
 /// Checks the READ permission on these topics. Kafka before 2.3 cannot report it, so there only the first fetch reveals
 /// a missing permission.
-async fn check_reading(pass: &Pass<'_>, names: Vec<String>, notes: &mut Notes) {
+async fn check_reading(pass: &Pass<'_>, names: Vec<String>, findings: &mut Findings) {
     let mut request = metadata_request(&MetadataRequestFor::Topics(names), OPERATIONS_VERSION);
     request.include_topic_authorized_operations = true;
     let Ok(response) = pass.source.client().call(&Destination::AnyBroker, &request).await else {
@@ -113,14 +119,14 @@ async fn check_reading(pass: &Pass<'_>, names: Vec<String>, notes: &mut Notes) {
         {
             let text =
                 format!("The mirror's principal lacks READ on topic '{name}' at the source.");
-            notes.block(finding::PERMISSION, name, text);
+            findings.block(finding::PERMISSION, name, text);
         }
     }
 }
 
 /// Warns if the brokers' principal is not a super user. The principal is known only for a PLAINTEXT listener. For any
 /// other listener, any super user may be the brokers'.
-fn check_own_principal(pass: &Pass<'_>, notes: &mut Notes) {
+fn check_own_principal(pass: &Pass<'_>, findings: &mut Findings) {
     let server = pass.shared.node.server();
     let is_anonymous = server.listeners.iter().any(|listener| {
         listener.name == server.inter_broker_listener
@@ -130,24 +136,24 @@ fn check_own_principal(pass: &Pass<'_>, notes: &mut Notes) {
     let may_be_own = |user: &str| !user.is_empty() && (!is_anonymous || user == "User:ANONYMOUS");
     if security::has_authorizer(pass) && !listed.split(';').map(str::trim).any(may_be_own) {
         let text = "The copied ACLs would bind this cluster's brokers too. Add their principal to super.users.";
-        notes.warn(finding::PERMISSION, "", text.to_owned());
+        findings.warn(finding::PERMISSION, "", text.to_owned());
     }
 }
 
-async fn check_space(pass: &Pass<'_>, topics: &BTreeSet<&str>, notes: &mut Notes) {
+async fn check_space(pass: &Pass<'_>, topics: &BTreeSet<&str>, findings: &mut Findings) {
     if topics.is_empty() {
         return;
     }
     let cluster = pass.source.describe_cluster(DescribeCluster::default()).await;
     let brokers = cluster.iter().flat_map(|cluster| &cluster.brokers).map(|one| one.id).collect();
     let call = DescribeLogDirs { brokers, replicas: None };
-    let (theirs, error) = answers(pass.source.describe_log_dirs(call).await);
+    let (theirs, error) = split_outcomes(pass.source.describe_log_dirs(call).await);
     if let Some(error) = cluster.err().or(error) {
-        notes.failed(Side::Source, "read the sizes of topics", &error, false);
+        findings.record_failure(Side::Source, "read the sizes of topics", &error, false);
         return;
     }
     let mut sizes: BTreeMap<&PartitionKey, i64> = BTreeMap::new();
-    for (key, replica) in theirs.values().flatten().flat_map(|folder| &folder.replicas) {
+    for (key, replica) in theirs.values().flatten().flat_map(|log_dir| &log_dir.replicas) {
         if topics.contains(key.topic.as_str()) {
             let size = sizes.entry(key).or_default();
             *size = replica.size_bytes.max(*size);
@@ -161,12 +167,12 @@ async fn check_space(pass: &Pass<'_>, topics: &BTreeSet<&str>, notes: &mut Notes
     let usual = i64::try_from(brokers.len().min(USUAL_REPLICAS)).unwrap_or(1);
     let factor = chosen.or(view.settings.default_replication_factor).map_or(usual, i64::from);
     let call = DescribeLogDirs { brokers, replicas: Some(Vec::new()) };
-    let (ours, error) = answers(pass.local.describe_log_dirs(call).await);
+    let (ours, error) = split_outcomes(pass.local.describe_log_dirs(call).await);
     if let Some(error) = error {
-        notes.failed(Side::Local, "read the free disk space", &error, false);
+        findings.record_failure(Side::Local, "read the free disk space", &error, false);
         return;
     }
-    let free = ours.values().flatten().filter_map(|folder| folder.usable_bytes);
+    let free = ours.values().flatten().filter_map(|log_dir| log_dir.usable_bytes);
     let Some(free) = free.reduce(i64::saturating_add) else { return };
     let needed = sizes.into_values().fold(0, i64::saturating_add).saturating_mul(factor);
     let text = format!(
@@ -174,5 +180,5 @@ async fn check_space(pass: &Pass<'_>, topics: &BTreeSet<&str>, notes: &mut Notes
         needed >> 20,
         free >> 20,
     );
-    notes.add(finding::DISK_SPACE, "", text, needed > free);
+    findings.add(finding::DISK_SPACE, "", text, needed > free);
 }

@@ -3,7 +3,7 @@
 //! The mirror marks an entry as its own in the metadata before it creates it. It only ever changes or deletes marked
 //! entries.
 
-use super::notes::{Notes, Side};
+use super::findings::{Findings, Side};
 use super::{Pass, fence};
 use crate::mirror::submit;
 use headwater_client::{AdminError, CallError, SendError, admin};
@@ -27,20 +27,21 @@ const ACL_PREFIX: &str = "acl:";
 const QUOTA_PREFIX: &str = "quota:";
 
 /// The length in front keeps a colon in the text from looking like a separator.
-fn counted(text: &str) -> String {
+fn length_prefixed(text: &str) -> String {
     format!("{}:{text}", text.len())
 }
 
 pub(super) fn keyed_acl(acl: Acl) -> (String, Acl) {
     let Fields { resource_type, name, pattern, principal, host, operation, permission } =
         acl.fields();
-    let texts = [name, principal, host].map(counted).join(":");
+    let texts = [name, principal, host].map(length_prefixed).join(":");
     (format!("{ACL_PREFIX}{resource_type}:{pattern}:{operation}:{permission}:{texts}"), acl)
 }
 
 fn keyed_quota(quota: Quota) -> (String, Quota) {
     let QuotaEntity { user, client_id, ip } = &quota.0;
-    let parts = [user, client_id, ip].map(|part| part.as_deref().map_or(String::new(), counted));
+    let parts =
+        [user, client_id, ip].map(|part| part.as_deref().map_or(String::new(), length_prefixed));
     (format!("{QUOTA_PREFIX}{}:{}", parts.join(":"), quota.1.name()), quota)
 }
 
@@ -79,14 +80,14 @@ fn plan<T: Clone + PartialEq>(
 }
 
 /// `None` if the call has failed, or the source lacks the feature.
-fn listed<T>(outcome: Result<T, AdminError>, action: &str, notes: &mut Notes) -> Option<T> {
+fn listed<T>(outcome: Result<T, AdminError>, action: &str, findings: &mut Findings) -> Option<T> {
     match outcome {
         Ok(value) => Some(value),
         Err(AdminError::Call(CallError::Send { cause: SendError::Unsupported(_), .. })) => None,
         Err(error) => {
             let code = error.error_code();
             if !matches!(code, Some(ErrorCode::SecurityDisabled | ErrorCode::UnsupportedVersion)) {
-                notes.failed(Side::Source, action, &error, false);
+                findings.record_failure(Side::Source, action, &error, false);
             }
             None
         }
@@ -99,35 +100,38 @@ pub(super) fn has_authorizer(pass: &Pass<'_>) -> bool {
     class.is_some_and(|class| !class.trim().is_empty())
 }
 
-pub(super) async fn read_acls(pass: &Pass<'_>, notes: &mut Notes) -> Option<Entries<Acl>> {
+pub(super) async fn read_acls(pass: &Pass<'_>, findings: &mut Findings) -> Option<Entries<Acl>> {
     if !pass.config.copies_acls {
         return None;
     }
     let mut all =
-        listed(pass.source.describe_acls(AclFilter::default()).await, "list ACLs", notes)?;
-    fence::leave_out(pass, &mut all, notes);
+        listed(pass.source.describe_acls(AclFilter::default()).await, "list ACLs", findings)?;
+    fence::exclude_own(pass, &mut all, findings);
     if !all.is_empty() && !has_authorizer(pass) {
         let text =
             "The source has ACLs, but this cluster enforces none. Set authorizer.class.name.";
-        notes.warn(finding::UNSUPPORTED, "", text.to_owned());
+        findings.warn(finding::UNSUPPORTED, "", text.to_owned());
     }
     Some(all.into_iter().map(keyed_acl).collect())
 }
 
-pub(super) async fn read_quotas(pass: &Pass<'_>, notes: &mut Notes) -> Option<Entries<Quota>> {
+pub(super) async fn read_quotas(
+    pass: &Pass<'_>,
+    findings: &mut Findings,
+) -> Option<Entries<Quota>> {
     if !pass.config.copies_quotas {
         return None;
     }
     let all = pass.source.describe_quotas(&admin::QuotaEntity::default()).await;
     let mut quotas = Entries::new();
-    for (entity, values) in listed(all, "list quotas", notes)? {
+    for (entity, values) in listed(all, "list quotas", findings)? {
         for (name, value) in values {
             if let Some((own, key)) = own_entity(&entity).zip(QuotaKey::from_name(&name)) {
                 let (mark, quota) = keyed_quota((own, key, value));
                 quotas.insert(mark, quota);
             } else {
                 let text = format!("The quota {name} of {entity} is not copied.");
-                notes.warn(finding::UNSUPPORTED, "", text);
+                findings.warn(finding::UNSUPPORTED, "", text);
             }
         }
     }
@@ -154,18 +158,18 @@ fn own_entity(entity: &admin::QuotaEntity) -> Option<QuotaEntity> {
     Some(own)
 }
 
-pub(super) async fn copy(pass: &Pass<'_>, notes: &mut Notes) {
-    if let Some(source) = read_acls(pass, notes).await {
+pub(super) async fn copy(pass: &Pass<'_>, findings: &mut Findings) {
+    if let Some(source) = read_acls(pass, findings).await {
         let local: Entries<Acl> = pass.image().acls().iter().cloned().map(keyed_acl).collect();
         let command = |acls: &[Acl], is_set: bool| match is_set {
             true => Extension::CreateAcls(acls.to_vec()),
             false => Extension::DeleteAcls(acls.iter().map(AclFilter::from).collect()),
         };
         if let Err(error) = apply(pass, ACL_PREFIX, &source, &local, command).await {
-            notes.warn(finding::ERROR, "", format!("Cannot copy ACLs: {error}"));
+            findings.warn(finding::ERROR, "", format!("Cannot copy ACLs: {error}"));
         }
     }
-    if let Some(source) = read_quotas(pass, notes).await {
+    if let Some(source) = read_quotas(pass, findings).await {
         let mut local = Entries::new();
         for (entity, values) in pass.image().quotas().iter() {
             local.extend(
@@ -173,7 +177,7 @@ pub(super) async fn copy(pass: &Pass<'_>, notes: &mut Notes) {
             );
         }
         if let Err(error) = apply(pass, QUOTA_PREFIX, &source, &local, alter_quotas).await {
-            notes.warn(finding::ERROR, "", format!("Cannot copy quotas: {error}"));
+            findings.warn(finding::ERROR, "", format!("Cannot copy quotas: {error}"));
         }
     }
 }
@@ -232,13 +236,13 @@ async fn execute(pass: &Pass<'_>, command: Extension) -> Result<(), CommandError
 
 /// Reports the source's SCRAM users that are missing here. Kafka does not reveal credentials, so an operator must
 /// create them.
-pub(super) async fn check_users(pass: &Pass<'_>, notes: &mut Notes) {
-    let users = listed(pass.source.describe_scram_users().await, "list SCRAM users", notes);
+pub(super) async fn check_users(pass: &Pass<'_>, findings: &mut Findings) {
+    let users = listed(pass.source.describe_scram_users().await, "list SCRAM users", findings);
     let image = pass.image();
     for (user, hashes) in users.unwrap_or_default() {
         if hashes.keys().all(|hash| image.scram(*hash, &user).is_none()) {
             let text = format!("SCRAM user '{user}' is missing here. Passwords cannot be copied.");
-            notes.warn(finding::MISSING_USER, &user, text);
+            findings.warn(finding::MISSING_USER, &user, text);
         }
     }
 }

@@ -1,10 +1,10 @@
 //! Copies the start offsets of share groups. Records above the start offset are delivered again, even if they were
 //! completed at the source.
 
-use super::ends::Ends;
-use super::notes::{Notes, Side};
-use super::offsets::{Copied, GROUPS_AT_ONCE_MAX, end_of, existing, list};
-use super::{Pass, answers};
+use super::ends::EndOffsets;
+use super::findings::{Findings, Side};
+use super::offsets::{GROUPS_AT_ONCE_MAX, OffsetSyncResult, end_of, existing, list};
+use super::{Pass, split_outcomes};
 use headwater_client::admin::{GroupListing, GroupType, PartitionKey, ShareOffset};
 use headwater_client::{AdminClient, AdminError, CallError, SendError};
 use headwater_metadata::version::SHARE_FEATURE;
@@ -19,16 +19,16 @@ pub(super) async fn copy(
     pass: &Pass<'_>,
     listed: &[GroupListing],
     topics: &BTreeSet<&str>,
-    ends: &Ends,
-    copied: &mut Copied,
-    notes: &mut Notes,
+    ends: &EndOffsets,
+    copied: &mut OffsetSyncResult,
+    findings: &mut Findings,
 ) {
     let names: Vec<String> = listed.iter().map(|one| one.group.clone()).collect();
-    let mut groups = read(pass.source, Side::Source, &names, topics, copied, notes).await;
+    let mut groups = read(pass.source, Side::Source, &names, topics, copied, findings).await;
     groups.retain(|_, offsets| !offsets.is_empty());
     for one in listed.iter().filter(|one| !one.state.is_inactive()) {
         if let Some(offsets) = groups.get(&one.group) {
-            copied.note_members(&one.group, offsets.keys(), notes);
+            copied.report_active_group(&one.group, offsets.keys(), findings);
         }
     }
     if groups.is_empty() {
@@ -38,14 +38,14 @@ pub(super) async fn copy(
         for name in groups.keys() {
             let text =
                 format!("Share group '{name}' is not copied, because share.version is 0 here.");
-            notes.warn(finding::UNSUPPORTED, name, text);
+            findings.warn(finding::UNSUPPORTED, name, text);
         }
         return;
     }
 
     let (local, error) = list(pass.local).await;
     if error.is_some() {
-        copied.check(Side::Local, "list groups", error, notes);
+        copied.check(Side::Local, "list groups", error, findings);
         return;
     }
     let mut known = Vec::new();
@@ -53,10 +53,10 @@ pub(super) async fn copy(
         if one.kind == GroupType::Share && one.state.is_inactive() {
             known.extend(groups.contains_key(&one.group).then_some(one.group));
         } else if groups.remove(&one.group).is_some() {
-            note_local(&one.group, notes);
+            report_local(&one.group, findings);
         }
     }
-    let ours = read(pass.local, Side::Local, &known, topics, copied, notes).await;
+    let ours = read(pass.local, Side::Local, &known, topics, copied, findings).await;
     // A group that could not be read may have had members here.
     for name in known.iter().filter(|name| !ours.contains_key(*name)) {
         groups.remove(name);
@@ -65,19 +65,19 @@ pub(super) async fn copy(
     for (name, theirs) in groups {
         let ours = ours.get(&name).unwrap_or(&none);
         if !pass.mirror.settings.is_reverse() && ours.values().any(was_fetched) {
-            note_local(&name, notes);
+            report_local(&name, findings);
             continue;
         }
         let mut starts = changes(theirs, ours, ends);
         starts.retain(|key, _| pass.is_copying(&key.topic));
-        let error = answers(pass.local.alter_share_group_offsets(&name, starts).await).1;
-        copied.check(Side::Local, "set the offsets of share groups", error, notes);
+        let error = split_outcomes(pass.local.alter_share_group_offsets(&name, starts).await).1;
+        copied.check(Side::Local, "set the offsets of share groups", error, findings);
     }
 }
 
-fn note_local(group: &str, notes: &mut Notes) {
+fn report_local(group: &str, findings: &mut Findings) {
     let text = format!("Group '{group}' is in use here, so its offsets are not copied.");
-    notes.warn(finding::LOCAL_GROUP, group, text);
+    findings.warn(finding::LOCAL_GROUP, group, text);
 }
 
 /// Whether a member has fetched since the start was last set.
@@ -87,7 +87,7 @@ fn was_fetched(offset: &ShareOffset) -> bool {
 
 /// The start offsets to set. After local fetches even an unchanged offset is set again, because the records that were
 /// completed here may be gone.
-fn changes(source: Offsets, ours: &Offsets, ends: &Ends) -> BTreeMap<PartitionKey, i64> {
+fn changes(source: Offsets, ours: &Offsets, ends: &EndOffsets) -> BTreeMap<PartitionKey, i64> {
     let changed = source.into_iter().filter_map(|(key, offset)| {
         let start = offset.start?.min(end_of(ends, &key)?);
         let is_same = ours.get(&key).is_some_and(|it| it.start == Some(start) && !was_fetched(it));
@@ -102,8 +102,8 @@ async fn read(
     side: Side,
     names: &[String],
     topics: &BTreeSet<&str>,
-    copied: &mut Copied,
-    notes: &mut Notes,
+    copied: &mut OffsetSyncResult,
+    findings: &mut Findings,
 ) -> BTreeMap<String, Offsets> {
     const ACTION: &str = "read the offsets of share groups";
     let mut groups = BTreeMap::new();
@@ -115,17 +115,17 @@ async fn read(
                 let text = format!(
                     "The offsets of share group '{name}' cannot be read, so they are not copied."
                 );
-                notes.warn(finding::UNSUPPORTED, name, text);
+                findings.warn(finding::UNSUPPORTED, name, text);
             }
             !is_off
         });
         let (found, error) = existing(outcomes);
-        copied.check(side, ACTION, error, notes);
+        copied.check(side, ACTION, error, findings);
         for (name, mut partitions) in found {
             partitions.retain(|key, _| topics.contains(key.topic.as_str()));
-            match answers(partitions) {
+            match split_outcomes(partitions) {
                 (offsets, None) => drop(groups.insert(name, offsets)),
-                (_, error) => copied.check(side, ACTION, error, notes),
+                (_, error) => copied.check(side, ACTION, error, findings),
             }
         }
     }
@@ -164,7 +164,7 @@ mod tests {
         let source = [Some(11), Some(4), Some(4), None, Some(1)];
         let source: Vec<_> = (0..).zip(source).map(|(at, start)| (at, start, Some(2))).collect();
         let ours = offsets(&[(1, Some(4), None), (2, Some(4), Some(0)), (3, Some(2), None)]);
-        let ends: Ends = [("jobs".to_owned(), vec![10; 4])].into();
+        let ends: EndOffsets = [("jobs".to_owned(), vec![10; 4])].into();
         let expected = BTreeMap::from([(key(0), 10), (key(2), 4)]);
         assert_eq!(changes(offsets(&source), &ours, &ends), expected);
     }

@@ -1,7 +1,7 @@
 //! Creates the copies of the source's topics, and adds their new partitions.
 
-use super::notes::{Notes, Side};
-use super::{Pass, answers, configs};
+use super::findings::{Findings, Side};
+use super::{Pass, configs, split_outcomes};
 use crate::mirror::{EPOCH_HEADROOM, change};
 use headwater_client::admin::TopicListing;
 use headwater_client::{AdminClient, AdminError};
@@ -47,7 +47,7 @@ pub(super) fn copying(image: &Image, mirror: &str, listing: &Listing) -> Vec<Mir
 
 /// The change that a topic of the source needs here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Need {
+pub(super) enum TopicAction {
     Nothing,
     /// A new copy, which may replace a failed one or take over a local topic.
     Copy,
@@ -57,7 +57,7 @@ pub(super) enum Need {
     Conflict,
 }
 
-pub(super) fn need(pass: &Pass<'_>, image: &Image, topic: &TopicListing) -> Need {
+pub(super) fn action_for(pass: &Pass<'_>, image: &Image, topic: &TopicListing) -> TopicAction {
     let local = image.topic_named(&topic.name).map(|local| (local.id, local.partition_count()));
     let is_included = pass.config.includes_topic(&topic.name);
     decide(pass.mirror, topic, is_included, image.mirror_entry(&topic.name), local)
@@ -70,20 +70,20 @@ fn decide(
     is_included: bool,
     entry: Option<&MirrorTopic>,
     local: Option<(TopicId, usize)>,
-) -> Need {
+) -> TopicAction {
     // A paused mirror reports its conflicts too, so that the plan of a cut-over has them.
-    let copy = if mirror.state.is_copying() { Need::Copy } else { Need::Nothing };
+    let copy = if mirror.state.is_copying() { TopicAction::Copy } else { TopicAction::Nothing };
     match (entry.filter(|entry| entry.mirror == mirror.name), local) {
         // The source is still creating it.
-        _ if topic.partitions == 0 => Need::Nothing,
-        (Some(own), _) if own.state == MirrorState::Recovering => Need::Copy,
+        _ if topic.partitions == 0 => TopicAction::Nothing,
+        (Some(own), _) if own.state == MirrorState::Recovering => TopicAction::Copy,
         (Some(own), Some((_, count)))
             if is_copying(own) && is_original(own, topic) && count < topic.partitions =>
         {
-            Need::Partitions(own.source_id)
+            TopicAction::Partitions(own.source_id)
         }
-        (Some(_), _) => Need::Nothing,
-        (None, _) if !is_included || mirror.state == MirrorState::Stopped => Need::Nothing,
+        (Some(_), _) => TopicAction::Nothing,
+        (None, _) if !is_included || mirror.state == MirrorState::Stopped => TopicAction::Nothing,
         (None, Some((id, count)))
             if mirror.settings.is_reverse()
                 && id == topic.id
@@ -92,7 +92,7 @@ fn decide(
         {
             copy
         }
-        (None, Some(_)) => Need::Conflict,
+        (None, Some(_)) => TopicAction::Conflict,
         (None, None) => copy,
     }
 }
@@ -106,23 +106,24 @@ pub(super) fn conflict(name: &str) -> String {
 /// The included topics whose names are taken here.
 pub(super) fn conflicts(pass: &Pass<'_>, listing: &Listing) -> Vec<String> {
     let image = pass.image();
-    let taken = listing.values().filter(|topic| need(pass, &image, topic) == Need::Conflict);
+    let taken =
+        listing.values().filter(|topic| action_for(pass, &image, topic) == TopicAction::Conflict);
     taken.map(|topic| topic.name.clone()).collect()
 }
 
 /// Returns whether no topic and no partition was missing. A topic whose name is taken is missing too.
-pub(super) async fn add(pass: &Pass<'_>, listing: &Listing, notes: &mut Notes) -> bool {
+pub(super) async fn add(pass: &Pass<'_>, listing: &Listing, findings: &mut Findings) -> bool {
     let image = pass.image();
-    let (mut needs, mut has_conflict) = (BTreeMap::new(), false);
+    let (mut actions, mut has_conflict) = (BTreeMap::new(), false);
     for (name, topic) in listing {
-        match need(pass, &image, topic) {
-            Need::Nothing => {}
-            Need::Conflict => {
-                notes.block(finding::CONFLICT, name, conflict(name));
+        match action_for(pass, &image, topic) {
+            TopicAction::Nothing => {}
+            TopicAction::Conflict => {
+                findings.block(finding::CONFLICT, name, conflict(name));
                 has_conflict = true;
             }
             other => {
-                needs.insert(name.clone(), other);
+                actions.insert(name.clone(), other);
             }
         }
     }
@@ -133,13 +134,13 @@ pub(super) async fn add(pass: &Pass<'_>, listing: &Listing, notes: &mut Notes) -
                  `headwater mirror stop {1} --topic {0} --force --execute`.",
                 entry.name, entry.mirror
             );
-            notes.block(finding::ERROR, &entry.name, text);
+            findings.block(finding::ERROR, &entry.name, text);
         }
     }
-    if needs.is_empty() {
+    if actions.is_empty() {
         return !has_conflict;
     }
-    for batch in batches(describe(pass, &needs, notes).await) {
+    for batch in batches(describe(pass, &actions, findings).await) {
         let names: Vec<String> = batch.iter().map(|one| one.topic.name.clone()).collect();
         match change(pass.shared, &pass.mirror.name, MirrorChange::AddTopics(batch)).await {
             Ok(results) => {
@@ -152,11 +153,11 @@ pub(super) async fn add(pass: &Pass<'_>, listing: &Listing, notes: &mut Notes) -
                                 pass.mirror.name
                             );
                         }
-                        notes.block(finding::CONFLICT, name, text);
+                        findings.block(finding::CONFLICT, name, text);
                     }
                 }
             }
-            Err(error) => notes.block(finding::ERROR, "", format!("Cannot add topics: {error}")),
+            Err(error) => findings.block(finding::ERROR, "", format!("Cannot add topics: {error}")),
         }
     }
     false
@@ -164,20 +165,26 @@ pub(super) async fn add(pass: &Pass<'_>, listing: &Listing, notes: &mut Notes) -
 
 async fn describe(
     pass: &Pass<'_>,
-    needs: &BTreeMap<String, Need>,
-    notes: &mut Notes,
+    actions: &BTreeMap<String, TopicAction>,
+    findings: &mut Findings,
 ) -> Vec<SourceTopic> {
-    let (described, error) = answers(pass.source.describe_topics(needs.keys().cloned()).await);
+    let (described, error) =
+        split_outcomes(pass.source.describe_topics(actions.keys().cloned()).await);
     if let Some(error) = error {
-        notes.failed(Side::Source, "describe topics", &error, true);
+        findings.record_failure(Side::Source, "describe topics", &error, true);
     }
-    let new = needs.iter().filter(|(_, need)| **need == Need::Copy).map(|(name, _)| name.clone());
-    let configs = configs::read(pass, new.collect(), true, notes).await;
+    let new = actions
+        .iter()
+        .filter(|(_, action)| **action == TopicAction::Copy)
+        .map(|(name, _)| name.clone());
+    let configs = configs::read(pass, new.collect(), true, findings).await;
     let mut topics = Vec::new();
     for (name, topic) in described {
-        let (source_id, configs) = match (needs.get(&name), configs.get(&name)) {
-            (Some(Need::Partitions(id)), _) if id.is_zero() || *id == topic.id => (*id, Vec::new()),
-            (Some(Need::Copy), Some(wanted)) => (topic.id, wanted.for_new_topic()),
+        let (source_id, configs) = match (actions.get(&name), configs.get(&name)) {
+            (Some(TopicAction::Partitions(id)), _) if id.is_zero() || *id == topic.id => {
+                (*id, Vec::new())
+            }
+            (Some(TopicAction::Copy), Some(wanted)) => (topic.id, wanted.for_new_topic()),
             // Never create a copy without the source's configs, because our default retention could delete the copied
             // records.
             _ => continue,
@@ -255,16 +262,22 @@ mod tests {
     #[test]
     fn a_new_topic_is_copied_if_it_is_included_and_its_name_is_free() {
         let (mut running, topic) = (mirror(MirrorState::Mirroring), listed(ID));
-        assert_eq!(decide(&running, &topic, true, None, None), Need::Copy);
-        assert_eq!(decide(&running, &topic, false, None, None), Need::Nothing);
-        assert_eq!(decide(&mirror(MirrorState::Paused), &topic, true, None, None), Need::Nothing);
-        assert_eq!(decide(&running, &topic, true, None, Some((ID, 3))), Need::Conflict);
+        assert_eq!(decide(&running, &topic, true, None, None), TopicAction::Copy);
+        assert_eq!(decide(&running, &topic, false, None, None), TopicAction::Nothing);
+        assert_eq!(
+            decide(&mirror(MirrorState::Paused), &topic, true, None, None),
+            TopicAction::Nothing
+        );
+        assert_eq!(decide(&running, &topic, true, None, Some((ID, 3))), TopicAction::Conflict);
         let paused = mirror(MirrorState::Paused);
-        assert_eq!(decide(&paused, &topic, true, None, Some((ID, 3))), Need::Conflict);
+        assert_eq!(decide(&paused, &topic, true, None, Some((ID, 3))), TopicAction::Conflict);
         running.settings.0.insert(MirrorSettings::REVERSE.to_owned(), "true".to_owned());
-        assert_eq!(decide(&running, &topic, true, None, Some((ID, 3))), Need::Copy);
-        assert_eq!(decide(&running, &topic, true, None, Some((ID, 4))), Need::Conflict);
-        assert_eq!(decide(&running, &topic, true, None, Some((OTHER_ID, 3))), Need::Conflict);
+        assert_eq!(decide(&running, &topic, true, None, Some((ID, 3))), TopicAction::Copy);
+        assert_eq!(decide(&running, &topic, true, None, Some((ID, 4))), TopicAction::Conflict);
+        assert_eq!(
+            decide(&running, &topic, true, None, Some((OTHER_ID, 3))),
+            TopicAction::Conflict
+        );
     }
 
     #[test]
@@ -272,11 +285,11 @@ mod tests {
         let paused = mirror(MirrorState::Paused);
         let need =
             |state, id| decide(&paused, &listed(id), false, Some(&entry(state)), Some((ID, 2)));
-        assert_eq!(need(MirrorState::Mirroring, ID), Need::Partitions(ID));
-        assert_eq!(need(MirrorState::Mirroring, OTHER_ID), Need::Nothing);
-        assert_eq!(need(MirrorState::Recovering, OTHER_ID), Need::Copy);
-        assert_eq!(need(MirrorState::Paused, ID), Need::Nothing);
-        assert_eq!(need(MirrorState::Stopped, ID), Need::Nothing);
+        assert_eq!(need(MirrorState::Mirroring, ID), TopicAction::Partitions(ID));
+        assert_eq!(need(MirrorState::Mirroring, OTHER_ID), TopicAction::Nothing);
+        assert_eq!(need(MirrorState::Recovering, OTHER_ID), TopicAction::Copy);
+        assert_eq!(need(MirrorState::Paused, ID), TopicAction::Nothing);
+        assert_eq!(need(MirrorState::Stopped, ID), TopicAction::Nothing);
     }
 
     #[test]

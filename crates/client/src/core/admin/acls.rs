@@ -1,7 +1,7 @@
 //! DescribeAcls, CreateAcls and DeleteAcls. The keys of the last two are indexes into their lists.
 
 use super::text;
-use crate::core::operation::{Answers, Operation, answer, controller_advice, single_key};
+use crate::core::operation::{Answers, Operation, controller_advice, key_result, single_key};
 use crate::core::{Advice, Destination, Refusal, Subject};
 use headwater_protocol::messages::create_acls::{
     AclCreation, CreateAclsRequest, CreateAclsResponse,
@@ -80,7 +80,7 @@ impl Operation for DescribeAcls {
                 permission: acl.permission_type,
             })
         });
-        vec![listed(self, (), response.error_code, response.error_message.as_deref(), acls)]
+        vec![acls_result(self, (), response.error_code, response.error_message.as_deref(), acls)]
     }
 }
 
@@ -124,7 +124,9 @@ impl Operation for CreateAcls {
     ) -> Answers<Self> {
         let results = keys.iter().zip(response.results);
         results
-            .map(|(key, one)| answer(self, *key, one.error_code, one.error_message.as_deref(), ()))
+            .map(|(key, one)| {
+                key_result(self, *key, one.error_code, one.error_message.as_deref(), ())
+            })
             .collect()
     }
 
@@ -187,7 +189,7 @@ impl Operation for DeleteAcls {
                 operation: acl.operation,
                 permission: acl.permission_type,
             });
-            listed(self, *key, code, message.as_deref(), acls)
+            acls_result(self, *key, code, message.as_deref(), acls)
         });
         answers.collect()
     }
@@ -198,7 +200,7 @@ impl Operation for DeleteAcls {
 }
 
 /// An ACL of an unknown kind fails the whole list, because a list without it would look complete.
-fn listed<'a, O: Operation<Value = Vec<Acl>>>(
+fn acls_result<'a, O: Operation<Value = Vec<Acl>>>(
     call: &O,
     key: O::Key,
     code: i16,
@@ -208,11 +210,11 @@ fn listed<'a, O: Operation<Value = Vec<Acl>>>(
     match acls.map(Acl::from_fields).collect::<Result<Vec<_>, _>>() {
         Ok(mut acls) => {
             acls.sort();
-            answer(call, key, code, message, acls)
+            key_result(call, key, code, message, acls)
         }
         Err(error) => {
             let text = format!("The answer has an ACL that this client cannot read: {error}");
-            answer(call, key, ErrorCode::UnknownServerError.code(), Some(&text), Vec::new())
+            key_result(call, key, ErrorCode::UnknownServerError.code(), Some(&text), Vec::new())
         }
     }
 }

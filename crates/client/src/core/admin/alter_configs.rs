@@ -1,7 +1,7 @@
 //! IncrementalAlterConfigs.
 
 use super::{ConfigResource, ConfigResourceKind, text};
-use crate::core::operation::{Answers, Operation, answer, controller_advice};
+use crate::core::operation::{Answers, Operation, controller_advice, key_result};
 use crate::core::{Advice, Destination, Refusal, Subject};
 use headwater_protocol::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
@@ -115,7 +115,7 @@ impl Operation for AlterConfigs {
             .filter_map(|result| {
                 let kind = ConfigResourceKind::from_code(result.resource_type)?;
                 let key = ConfigResource { kind, name: result.resource_name.to_string() };
-                Some(answer(self, key, result.error_code, result.error_message.as_deref(), ()))
+                Some(key_result(self, key, result.error_code, result.error_message.as_deref(), ()))
             })
             .collect()
     }

@@ -1,7 +1,7 @@
 //! AlterReplicaLogDirs: moves replicas between the log directories of their broker (KIP-113).
 
 use super::{PartitionKey, by_topic, text};
-use crate::core::operation::{Answers, Operation, answer, controller_advice};
+use crate::core::operation::{Answers, Operation, controller_advice, key_result};
 use crate::core::{Advice, Destination, Refusal, Subject};
 use headwater_protocol::messages::alter_replica_log_dirs::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
@@ -69,7 +69,7 @@ impl Operation for AlterReplicaLogDirs {
             topic.partitions.iter().map(move |partition| {
                 let key =
                     PartitionKey::new(topic.topic_name.to_string(), partition.partition_index);
-                answer(self, (broker, key), partition.error_code, None, ())
+                key_result(self, (broker, key), partition.error_code, None, ())
             })
         });
         answers.collect()

@@ -1,7 +1,7 @@
 //! CreatePartitions.
 
 use super::{ids, text};
-use crate::core::operation::{Answers, Operation, answer, controller_advice};
+use crate::core::operation::{Answers, Operation, controller_advice, key_result};
 use crate::core::{Advice, Destination, Refusal, Subject};
 use headwater_protocol::messages::create_partitions::{
     CreatePartitionsAssignment, CreatePartitionsRequest, CreatePartitionsResponse,
@@ -88,7 +88,7 @@ impl Operation for CreatePartitions {
             .into_iter()
             .map(|topic| {
                 let name = topic.name.to_string();
-                answer(self, name, topic.error_code, topic.error_message.as_deref(), ())
+                key_result(self, name, topic.error_code, topic.error_message.as_deref(), ())
             })
             .collect()
     }

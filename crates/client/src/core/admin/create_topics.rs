@@ -1,7 +1,7 @@
 //! CreateTopics.
 
 use super::{ids, text};
-use crate::core::operation::{Answers, Operation, answer, controller_advice};
+use crate::core::operation::{Answers, Operation, controller_advice, key_result};
 use crate::core::{Advice, Destination, Refusal, Subject};
 use headwater_protocol::messages::create_topics::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
@@ -98,7 +98,7 @@ impl Operation for CreateTopics {
                     replication_factor: known(i32::from(topic.replication_factor))
                         .and(Some(topic.replication_factor)),
                 };
-                answer(self, name, topic.error_code, topic.error_message.as_deref(), created)
+                key_result(self, name, topic.error_code, topic.error_message.as_deref(), created)
             })
             .collect()
     }

@@ -1,7 +1,7 @@
 //! DeleteRecords.
 
 use super::{PartitionKey, by_topic, text};
-use crate::core::operation::{Answers, Operation, answer};
+use crate::core::operation::{Answers, Operation, key_result};
 use crate::core::{Destination, Subject};
 use headwater_protocol::messages::delete_records::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsResponse, DeleteRecordsTopic,
@@ -74,7 +74,7 @@ impl Operation for DeleteRecords {
             for partition in &topic.partitions {
                 let key = PartitionKey::new(topic.name.to_string(), partition.partition_index);
                 let start = Offset(partition.low_watermark);
-                results.push(answer(self, key, partition.error_code, None, start));
+                results.push(key_result(self, key, partition.error_code, None, start));
             }
         }
         results

@@ -1,7 +1,7 @@
 //! DeleteTopics.
 
 use super::text;
-use crate::core::operation::{Answers, Operation, answer, controller_advice};
+use crate::core::operation::{Answers, Operation, controller_advice, key_result};
 use crate::core::{Advice, Destination, Refusal, Subject};
 use headwater_protocol::messages::delete_topics::{
     DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse,
@@ -95,7 +95,7 @@ impl Operation for DeleteTopics {
                     Some(name) if !keys.contains(&by_id) => TopicKey::Name(name.to_string()),
                     _ => by_id,
                 };
-                answer(self, key, topic.error_code, topic.error_message.as_deref(), ())
+                key_result(self, key, topic.error_code, topic.error_message.as_deref(), ())
             })
             .collect()
     }

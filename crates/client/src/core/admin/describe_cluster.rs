@@ -1,6 +1,6 @@
 //! DescribeCluster, with a fallback to Metadata for older brokers.
 
-use crate::core::operation::{Answers, Operation, answer, single_key};
+use crate::core::operation::{Answers, Operation, key_result, single_key};
 use crate::core::{MetadataRequestFor, Subject, metadata_request};
 use headwater_protocol::messages::describe_cluster::{
     DescribeClusterRequest, DescribeClusterResponse,
@@ -81,7 +81,13 @@ impl Operation for DescribeCluster {
             controller: controller(response.controller_id),
             brokers,
         };
-        vec![answer(self, (), response.error_code, response.error_message.as_deref(), description)]
+        vec![key_result(
+            self,
+            (),
+            response.error_code,
+            response.error_message.as_deref(),
+            description,
+        )]
     }
 }
 

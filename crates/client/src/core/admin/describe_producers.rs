@@ -1,7 +1,7 @@
 //! DescribeProducers: which producers a partition remembers (KIP-664).
 
 use super::{PartitionKey, by_topic, text};
-use crate::core::operation::{Answers, Operation, answer};
+use crate::core::operation::{Answers, Operation, key_result};
 use crate::core::{Destination, Subject};
 use headwater_protocol::messages::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse, TopicRequest,
@@ -83,7 +83,7 @@ impl Operation for DescribeProducers {
                     transaction_start: (producer.current_txn_start_offset >= 0)
                         .then_some(producer.current_txn_start_offset),
                 });
-                answers.push(answer(self, key, code, message, producers.collect()));
+                answers.push(key_result(self, key, code, message, producers.collect()));
             }
         }
         answers

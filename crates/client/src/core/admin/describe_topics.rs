@@ -75,7 +75,7 @@ pub struct TopicPage {
 /// Collects the pages for some topics.
 #[derive(Debug)]
 pub struct TopicPages {
-    asked: Vec<String>,
+    requested: Vec<String>,
     next: Option<DescribeTopicPage>,
     found: BTreeMap<String, Result<TopicDescription, AdminError>>,
 }
@@ -84,10 +84,11 @@ impl TopicPages {
     /// Starts at the first page of these topics.
     pub fn new(topics: impl IntoIterator<Item = String>) -> Self {
         // The broker works through the names in order, and a cursor means "from here on".
-        let asked: Vec<String> = topics.into_iter().collect::<BTreeSet<_>>().into_iter().collect();
-        let next =
-            (!asked.is_empty()).then(|| DescribeTopicPage { topics: asked.clone(), cursor: None });
-        Self { asked, next, found: BTreeMap::new() }
+        let requested: Vec<String> =
+            topics.into_iter().collect::<BTreeSet<_>>().into_iter().collect();
+        let next = (!requested.is_empty())
+            .then(|| DescribeTopicPage { topics: requested.clone(), cursor: None });
+        Self { requested, next, found: BTreeMap::new() }
     }
 
     /// The next page to request, or `None` after the last page.
@@ -96,7 +97,8 @@ impl TopicPages {
     }
 
     /// Adds the response to the request from [`TopicPages::next`].
-    pub fn answered(&mut self, page: TopicPage) {
+    #[doc(alias = "answered")]
+    pub fn handle_response(&mut self, page: TopicPage) {
         for (name, outcome) in page.topics {
             match (self.found.get_mut(&name), outcome) {
                 (Some(Ok(known)), Ok(more)) => known.partitions.extend(more.partitions),
@@ -109,14 +111,14 @@ impl TopicPages {
         // A cursor that does not advance would make the client loop forever.
         let further = page.next.filter(|cursor| before.as_ref() < Some(cursor));
         self.next = further.map(|cursor| DescribeTopicPage {
-            topics: self.asked.iter().filter(|name| **name >= cursor.topic).cloned().collect(),
+            topics: self.requested.iter().filter(|name| **name >= cursor.topic).cloned().collect(),
             cursor: Some(cursor),
         });
     }
 
     /// The result for each topic.
     pub fn finish(mut self) -> BTreeMap<String, Result<TopicDescription, AdminError>> {
-        for name in self.asked {
+        for name in self.requested {
             self.found.entry(name.clone()).or_insert_with(|| {
                 let api = DescribeTopicPartitionsRequest::KEY;
                 Err(AdminError::NotAnswered { api, subject: Subject::Topic(name) })

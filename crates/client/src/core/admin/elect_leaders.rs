@@ -1,7 +1,9 @@
 //! ElectLeaders (KIP-183, KIP-460).
 
 use super::{PartitionKey, by_topic, text};
-use crate::core::operation::{Answers, Operation, answer, controller_advice, refused_whole};
+use crate::core::operation::{
+    Answers, Operation, controller_advice, key_result, top_level_refusal,
+};
 use crate::core::{Advice, Destination, Refusal, Subject};
 use headwater_protocol::messages::elect_leaders::{
     ElectLeadersRequest, ElectLeadersResponse, TopicPartitions,
@@ -76,7 +78,7 @@ impl Operation for ElectLeaders {
         response: ElectLeadersResponse,
         _version: i16,
     ) -> Answers<Self> {
-        if let Some(refused) = refused_whole(self, keys, response.error_code, None) {
+        if let Some(refused) = top_level_refusal(self, keys, response.error_code, None) {
             return refused;
         }
         let answers = response.replica_election_results.iter().flat_map(|topic| {
@@ -85,7 +87,7 @@ impl Operation for ElectLeaders {
                 if one.error_code == ErrorCode::ElectionNotNeeded.code() {
                     return (key, Ok(()));
                 }
-                answer(self, key, one.error_code, one.error_message.as_deref(), ())
+                key_result(self, key, one.error_code, one.error_message.as_deref(), ())
             })
         });
         answers.collect()

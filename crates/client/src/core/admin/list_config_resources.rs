@@ -2,7 +2,7 @@
 
 use super::{ConfigResource, ConfigResourceKind};
 use crate::core::Subject;
-use crate::core::operation::{Answers, Operation, answer, single_key};
+use crate::core::operation::{Answers, Operation, key_result, single_key};
 use headwater_protocol::messages::list_config_resources::{
     ListConfigResourcesRequest, ListConfigResourcesResponse,
 };
@@ -48,6 +48,6 @@ impl Operation for ListConfigResources {
             };
             Some(ConfigResource { kind, name: resource.resource_name.to_string() })
         });
-        vec![answer(self, (), response.error_code, None, resources.collect())]
+        vec![key_result(self, (), response.error_code, None, resources.collect())]
     }
 }

@@ -1,7 +1,7 @@
 //! ListOffsets.
 
 use super::{PartitionKey, by_topic, text};
-use crate::core::operation::{Answers, Operation, answer};
+use crate::core::operation::{Answers, Operation, key_result};
 use crate::core::{Destination, Subject};
 use headwater_protocol::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
@@ -140,7 +140,7 @@ impl Operation for ListOffsets {
                     timestamp: known(partition.timestamp),
                     leader_epoch: (epoch != LeaderEpoch::NONE).then_some(epoch),
                 };
-                results.push(answer(self, key, partition.error_code, None, listed));
+                results.push(key_result(self, key, partition.error_code, None, listed));
             }
         }
         results

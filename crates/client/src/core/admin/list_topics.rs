@@ -1,6 +1,6 @@
 //! Lists all topics with a Metadata request.
 
-use crate::core::operation::{Answers, Operation, answer, single_key};
+use crate::core::operation::{Answers, Operation, key_result, single_key};
 use crate::core::{MetadataRequestFor, Subject, metadata_request};
 use headwater_protocol::messages::metadata::{MetadataRequest, MetadataResponse};
 use headwater_types::TopicId;
@@ -50,6 +50,6 @@ impl Operation for ListTopics {
             })
             .collect();
         topics.sort_by(|one, other| one.name.cmp(&other.name));
-        vec![answer(self, (), response.error_code, None, topics)]
+        vec![key_result(self, (), response.error_code, None, topics)]
     }
 }

@@ -42,7 +42,7 @@ impl Operation for UnregisterBroker {
         response: UnregisterBrokerResponse,
         _version: i16,
     ) -> Answers<Self> {
-        answer(self, response.error_code, response.error_message.as_deref())
+        single_result(self, response.error_code, response.error_message.as_deref())
     }
 }
 
@@ -97,7 +97,7 @@ impl Operation for AddRaftVoter {
         response: AddRaftVoterResponse,
         _version: i16,
     ) -> Answers<Self> {
-        answer(self, response.error_code, response.error_message.as_deref())
+        single_result(self, response.error_code, response.error_message.as_deref())
     }
 }
 
@@ -131,7 +131,7 @@ impl Operation for RemoveRaftVoter {
         response: RemoveRaftVoterResponse,
         _version: i16,
     ) -> Answers<Self> {
-        answer(self, response.error_code, response.error_message.as_deref())
+        single_result(self, response.error_code, response.error_message.as_deref())
     }
 }
 
@@ -190,13 +190,13 @@ impl Operation for UpdateFeatures {
     ) -> Answers<Self> {
         // Before version 2 each feature has an outcome of its own.
         if let Some(failed) = response.results.iter().find(|result| result.error_code != 0) {
-            return answer(self, failed.error_code, failed.error_message.as_deref());
+            return single_result(self, failed.error_code, failed.error_message.as_deref());
         }
-        answer(self, response.error_code, response.error_message.as_deref())
+        single_result(self, response.error_code, response.error_message.as_deref())
     }
 }
 
-fn answer<O: Operation<Key = (), Value = ()>>(
+fn single_result<O: Operation<Key = (), Value = ()>>(
     call: &O,
     code: i16,
     message: Option<&str>,

@@ -2,7 +2,7 @@
 
 use super::{PartitionKey, brokers, by_topic, ids, text};
 use crate::core::operation::{
-    Answers, Operation, answer, controller_advice, refused_whole, single_key,
+    Answers, Operation, controller_advice, key_result, single_key, top_level_refusal,
 };
 use crate::core::{Advice, Destination, Refusal, Subject};
 use headwater_protocol::messages::alter_partition_reassignments::{
@@ -72,14 +72,14 @@ impl Operation for AlterPartitionReassignments {
         _version: i16,
     ) -> Answers<Self> {
         let message = response.error_message.as_deref();
-        if let Some(refused) = refused_whole(self, keys, response.error_code, message) {
+        if let Some(refused) = top_level_refusal(self, keys, response.error_code, message) {
             return refused;
         }
         let topics = response.responses.iter();
         let answers = topics.flat_map(|topic| {
             topic.partitions.iter().map(|partition| {
                 let key = PartitionKey::new(topic.name.to_string(), partition.partition_index);
-                answer(self, key, partition.error_code, partition.error_message.as_deref(), ())
+                key_result(self, key, partition.error_code, partition.error_message.as_deref(), ())
             })
         });
         answers.collect()
@@ -150,7 +150,7 @@ impl Operation for ListPartitionReassignments {
                 (key, reassignment)
             })
         });
-        vec![answer(self, (), response.error_code, message, under_way.collect())]
+        vec![key_result(self, (), response.error_code, message, under_way.collect())]
     }
 
     fn advice(&self, refusal: &Refusal) -> Advice {

@@ -16,7 +16,7 @@ use headwater_protocol::{ApiKey, Request};
 use headwater_types::{BrokerId, EndOffset, Uuid};
 
 /// The versions that can express a call. Asserts that its request encodes in each of them.
-pub(super) fn sayable<O: Operation>(operation: &O) -> Vec<i16> {
+pub(super) fn encodable_versions<O: Operation>(operation: &O) -> Vec<i16> {
     let keys = operation.keys();
     let versions = <O::Request as Request>::VERSIONS;
     let sayable = versions.filter(|&version| {
@@ -50,16 +50,16 @@ fn every_call_can_be_sent_in_every_version_that_can_express_it() {
         validate_only: true,
         timeout_ms: 1,
     };
-    assert_eq!(sayable(&creation(topic)), all::<CreateTopics>());
+    assert_eq!(encodable_versions(&creation(topic)), all::<CreateTopics>());
     let placed = NewTopic { assignment: [(0, vec![BrokerId(1)])].into(), ..Default::default() };
-    assert_eq!(sayable(&creation(placed)), all::<CreateTopics>());
+    assert_eq!(encodable_versions(&creation(placed)), all::<CreateTopics>());
     // A request can use the cluster's defaults only since version 4.
-    assert_eq!(sayable(&creation(NewTopic::default())), [4, 5, 6, 7]);
+    assert_eq!(encodable_versions(&creation(NewTopic::default())), [4, 5, 6, 7]);
 
     let deletion = |key| DeleteTopics { topics: vec![key], timeout_ms: 1 };
     let by_name = deletion(TopicKey::Name("t".to_owned()));
-    assert_eq!(sayable(&by_name), all::<DeleteTopics>());
-    assert_eq!(sayable(&deletion(TopicKey::Id(Uuid([1; 16])))), [6]);
+    assert_eq!(encodable_versions(&by_name), all::<DeleteTopics>());
+    assert_eq!(encodable_versions(&deletion(TopicKey::Id(Uuid([1; 16])))), [6]);
 
     let more = MorePartitions { total: 3, assignment: Some(vec![vec![BrokerId(1)]]) };
     let more = CreatePartitions {
@@ -67,12 +67,12 @@ fn every_call_can_be_sent_in_every_version_that_can_express_it() {
         validate_only: true,
         timeout_ms: 1,
     };
-    assert_eq!(sayable(&more), all::<CreatePartitions>());
-    assert_eq!(sayable(&ListTopics), all::<ListTopics>());
+    assert_eq!(encodable_versions(&more), all::<CreatePartitions>());
+    assert_eq!(encodable_versions(&ListTopics), all::<ListTopics>());
     let pages = TopicPages::new(names(&["t"]));
-    assert_eq!(sayable(pages.next().unwrap()), [0]);
+    assert_eq!(encodable_versions(pages.next().unwrap()), [0]);
     let described = DescribeTopicsByMetadata { topics: names(&["t"]) };
-    assert_eq!(sayable(&described), all::<DescribeTopicsByMetadata>());
+    assert_eq!(encodable_versions(&described), all::<DescribeTopicsByMetadata>());
 
     let resource = ConfigResource::topic("t");
     let configs = DescribeConfigs {
@@ -80,9 +80,13 @@ fn every_call_can_be_sent_in_every_version_that_can_express_it() {
         synonyms: true,
         documentation: false,
     };
-    assert_eq!(sayable(&configs), all::<DescribeConfigs>());
+    assert_eq!(encodable_versions(&configs), all::<DescribeConfigs>());
     let documented = DescribeConfigs { documentation: true, ..configs };
-    assert_eq!(sayable(&documented), all::<DescribeConfigs>(), "what it lacks is left out");
+    assert_eq!(
+        encodable_versions(&documented),
+        all::<DescribeConfigs>(),
+        "what it lacks is left out"
+    );
     let change = |operation| ConfigChange { name: "a".to_owned(), operation };
     let changes = vec![
         change(ConfigOperation::Set("1".to_owned())),
@@ -91,24 +95,28 @@ fn every_call_can_be_sent_in_every_version_that_can_express_it() {
         change(ConfigOperation::Subtract("1".to_owned())),
     ];
     let alteration = AlterConfigs { resources: [(resource, changes)].into(), validate_only: true };
-    assert_eq!(sayable(&alteration), all::<AlterConfigs>());
+    assert_eq!(encodable_versions(&alteration), all::<AlterConfigs>());
 
     let cluster = DescribeCluster { include_fenced: true };
-    assert_eq!(sayable(&cluster), all::<DescribeCluster>());
-    assert_eq!(sayable(&DescribeClusterByMetadata), all::<DescribeClusterByMetadata>());
+    assert_eq!(encodable_versions(&cluster), all::<DescribeCluster>());
+    assert_eq!(encodable_versions(&DescribeClusterByMetadata), all::<DescribeClusterByMetadata>());
     let log_dirs = DescribeLogDirs { brokers: vec![BrokerId(1)], ..Default::default() };
-    assert_eq!(sayable(&log_dirs), all::<DescribeLogDirs>());
-    assert_eq!(sayable(&DescribeQuorum), all::<DescribeQuorum>());
+    assert_eq!(encodable_versions(&log_dirs), all::<DescribeLogDirs>());
+    assert_eq!(encodable_versions(&DescribeQuorum), all::<DescribeQuorum>());
     let producers = DescribeProducers { partitions: vec![PartitionKey::new("t", 0)] };
-    assert_eq!(sayable(&producers), all::<DescribeProducers>());
-    assert_eq!(sayable(&ListConfigResources::default()), [1], "the first one knows only metrics");
+    assert_eq!(encodable_versions(&producers), all::<DescribeProducers>());
+    assert_eq!(
+        encodable_versions(&ListConfigResources::default()),
+        [1],
+        "the first one knows only metrics"
+    );
     let replicas = [((BrokerId(1), PartitionKey::new("t", 0)), "/a".to_owned())].into();
-    assert_eq!(sayable(&AlterReplicaLogDirs { replicas }), all::<AlterReplicaLogDirs>());
+    assert_eq!(encodable_versions(&AlterReplicaLogDirs { replicas }), all::<AlterReplicaLogDirs>());
     let partitions = [(PartitionKey::new("t", 0), Some(vec![BrokerId(1)]))].into();
     let moves = AlterPartitionReassignments { partitions, timeout_ms: 1 };
-    assert_eq!(sayable(&moves), all::<AlterPartitionReassignments>());
+    assert_eq!(encodable_versions(&moves), all::<AlterPartitionReassignments>());
     let moving = ListPartitionReassignments::default();
-    assert_eq!(sayable(&moving), all::<ListPartitionReassignments>());
+    assert_eq!(encodable_versions(&moving), all::<ListPartitionReassignments>());
     let deletion = DeleteRecords {
         before: [
             (PartitionKey::new("t", 0), Some(EndOffset(7))),
@@ -117,7 +125,7 @@ fn every_call_can_be_sent_in_every_version_that_can_express_it() {
         .into(),
         timeout_ms: 1,
     };
-    assert_eq!(sayable(&deletion), all::<DeleteRecords>());
+    assert_eq!(encodable_versions(&deletion), all::<DeleteRecords>());
 }
 
 #[test]
@@ -128,7 +136,7 @@ fn each_offset_spec_needs_the_version_that_introduced_it() {
             read_committed,
             timeout_ms: 1,
         };
-        sayable(&offsets).first().copied()
+        encodable_versions(&offsets).first().copied()
     };
     assert_eq!(since(OffsetSpec::Latest, false), Some(1));
     assert_eq!(since(OffsetSpec::Earliest, false), Some(1));
@@ -239,10 +247,10 @@ fn page(topics: &[(&str, &[i32])], next: Option<(&str, i32)>) -> TopicPage {
     answers.into_iter().next().unwrap().1.unwrap()
 }
 
-type Place = Option<(String, i32)>;
+type PageStart = Option<(String, i32)>;
 
 /// The topics and the cursor in the request for the next page.
-fn asked(pages: &TopicPages) -> Option<(Vec<String>, Place)> {
+fn next_request(pages: &TopicPages) -> Option<(Vec<String>, PageStart)> {
     let request = pages.next()?.request(&[()], 0).unwrap();
     let topics = request.topics.iter().map(|topic| topic.name.to_string()).collect();
     let cursor = request.cursor.map(|at| (at.topic_name.to_string(), at.partition_index));
@@ -252,11 +260,11 @@ fn asked(pages: &TopicPages) -> Option<(Vec<String>, Place)> {
 #[test]
 fn pages_are_put_together() {
     let mut pages = TopicPages::new(names(&["c", "a", "b", "a"]));
-    assert_eq!(asked(&pages), Some((names(&["a", "b", "c"]), None)));
-    pages.answered(page(&[("a", &[0, 1, 2]), ("b", &[0])], Some(("b", 1))));
-    assert_eq!(asked(&pages), Some((names(&["b", "c"]), Some(("b".to_owned(), 1)))));
-    pages.answered(page(&[("b", &[2, 1]), ("c", &[])], None));
-    assert_eq!(asked(&pages), None);
+    assert_eq!(next_request(&pages), Some((names(&["a", "b", "c"]), None)));
+    pages.handle_response(page(&[("a", &[0, 1, 2]), ("b", &[0])], Some(("b", 1))));
+    assert_eq!(next_request(&pages), Some((names(&["b", "c"]), Some(("b".to_owned(), 1)))));
+    pages.handle_response(page(&[("b", &[2, 1]), ("c", &[])], None));
+    assert_eq!(next_request(&pages), None);
     let found = pages.finish();
     let partitions = |name: &str| {
         let topic = found[name].as_ref().unwrap();
@@ -274,9 +282,9 @@ fn pages_are_put_together() {
 #[test]
 fn a_cursor_that_does_not_advance_ends_the_paging() {
     let mut pages = TopicPages::new(names(&["a", "b"]));
-    pages.answered(page(&[("a", &[0])], Some(("a", 1))));
-    pages.answered(page(&[("a", &[1])], Some(("a", 1))));
-    assert_eq!(asked(&pages), None);
+    pages.handle_response(page(&[("a", &[0])], Some(("a", 1))));
+    pages.handle_response(page(&[("a", &[1])], Some(("a", 1))));
+    assert_eq!(next_request(&pages), None);
     let found = pages.finish();
     assert!(found["a"].is_ok());
     assert!(matches!(found["b"], Err(crate::core::AdminError::NotAnswered { .. })));

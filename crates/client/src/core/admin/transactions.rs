@@ -1,7 +1,7 @@
 //! The calls that inspect and repair transactions (KIP-664).
 
 use super::{PartitionKey, text};
-use crate::core::operation::{Answers, Operation, answer};
+use crate::core::operation::{Answers, Operation, key_result};
 use crate::core::{Advice, Destination, Refusal, Subject, advice_for};
 use headwater_protocol::messages::describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsResponse,
@@ -94,7 +94,7 @@ impl Operation for ListTransactions {
             producer: ProducerId(one.producer_id),
             state: one.transaction_state.to_string(),
         });
-        vec![answer(self, broker, response.error_code, None, listed.collect())]
+        vec![key_result(self, broker, response.error_code, None, listed.collect())]
     }
 }
 
@@ -147,7 +147,7 @@ impl Operation for FindTransactionCoordinators {
             Some(one) => (one.error_code, one.node_id),
             None => (response.error_code, response.node_id),
         };
-        keys.iter().map(|id| answer(self, id.clone(), code, None, BrokerId(broker))).collect()
+        keys.iter().map(|id| key_result(self, id.clone(), code, None, BrokerId(broker))).collect()
     }
 }
 
@@ -224,7 +224,7 @@ impl Operation for DescribeTransactions {
                 started_ms: Some(one.transaction_start_time_ms).filter(|ms| *ms >= 0),
                 partitions: partitions.collect(),
             };
-            answer(
+            key_result(
                 self,
                 (one.transactional_id.to_string(), coordinator),
                 one.error_code,
@@ -293,6 +293,6 @@ impl Operation for AbortTransaction {
             .iter()
             .flat_map(|marker| &marker.topics)
             .flat_map(|topic| &topic.partitions);
-        results.map(|one| answer(self, (), one.error_code, None, ())).collect()
+        results.map(|one| key_result(self, (), one.error_code, None, ())).collect()
     }
 }

@@ -1,10 +1,10 @@
 //! The API `Mirror`, which only Headwater offers. `headwater_operations::mirror` is its public form.
 
-use super::{AdminClient, only};
+use super::{AdminClient, single_result};
 use crate::core::mirror::MirrorOrigin;
 use crate::core::{
     AdminError, Advice, Answers, CallError, Destination, Operation, Refusal, SendError, Subject,
-    answer, controller_advice,
+    controller_advice, key_result,
 };
 use headwater_protocol::extension::mirror::{action, state};
 use headwater_protocol::messages::mirror::{MirrorRequest, MirrorResponse};
@@ -27,9 +27,9 @@ impl AdminClient {
     ) -> Result<MirrorResponse, AdminError> {
         // Let the broker time out before the client, because it can report the cause.
         let mut patience_ms = 0;
-        self.fill(&mut patience_ms);
+        self.fill_timeout(&mut patience_ms);
         request.timeout_ms = request.timeout_ms.min(patience_ms - patience_ms / 10);
-        only(self.client.run(MirrorCall { broker, request }).await)
+        single_result(self.client.run(MirrorCall { broker, request }).await)
     }
 
     /// The origins of those `topics` that are or were mirrored. Empty if the broker does not know the API.
@@ -98,7 +98,7 @@ impl Operation for MirrorCall {
 
     fn answered(&self, _keys: &[()], response: MirrorResponse, _version: i16) -> Answers<Self> {
         let (code, message) = (response.error_code, response.error_message.clone());
-        vec![answer(self, (), code, message.as_deref(), response)]
+        vec![key_result(self, (), code, message.as_deref(), response)]
     }
 
     fn advice(&self, refusal: &Refusal) -> Advice {

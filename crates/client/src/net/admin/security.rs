@@ -2,11 +2,11 @@
 //!
 //! If a call that changes something is dropped before it ends, the change may have been made.
 
-use super::{AdminClient, only};
+use super::{AdminClient, single_result};
 use crate::core::admin::{DelegationToken, NewDelegationToken, QuotaEntity};
 use crate::core::{
-    AdminError, Advice, Answers, CallError, Operation, Refusal, SendError, Subject, answer,
-    controller_advice, single_key,
+    AdminError, Advice, Answers, CallError, Operation, Refusal, SendError, Subject,
+    controller_advice, key_result, single_key,
 };
 use bytes::Bytes;
 use headwater_protocol::messages::alter_client_quotas::{
@@ -49,7 +49,9 @@ impl AdminClient {
         let users = Some(Vec::new());
         let request = DescribeUserScramCredentialsRequest { users, ..Default::default() };
         let response = self
-            .ask(request, Subject::Cluster, |all| Some((all.error_code, all.error_message.clone())))
+            .send_single(request, Subject::Cluster, |all| {
+                Some((all.error_code, all.error_message.clone()))
+            })
             .await?;
         let users =
             response.results.iter().filter(|user| !user.credential_infos.is_empty()).map(|user| {
@@ -79,7 +81,9 @@ impl AdminClient {
             let message =
                 Some("a password must not be empty, and needs 4096 to 16384 iterations".to_owned());
             let code = ErrorCode::UnacceptableCredential.code();
-            return Err(Refusal { api, broker: None, subject: of_user(user), code, message }.into());
+            return Err(
+                Refusal { api, broker: None, subject: user_subject(user), code, message }.into()
+            );
         }
         let mut salt = Random::default();
         getrandom::fill(&mut salt).map_err(|error| {
@@ -140,7 +144,9 @@ impl AdminClient {
         let request =
             DescribeClientQuotasRequest { components: components.collect(), ..Default::default() };
         let response = self
-            .ask(request, Subject::Cluster, |all| Some((all.error_code, all.error_message.clone())))
+            .send_single(request, Subject::Cluster, |all| {
+                Some((all.error_code, all.error_message.clone()))
+            })
             .await?;
         let entries = response.entries.iter().flatten().map(|entry| {
             let parts = entry.entity.iter();
@@ -179,7 +185,7 @@ impl AdminClient {
             EntryData { entity: parts.collect(), ops: changes.collect(), ..Default::default() };
         let request = AlterClientQuotasRequest { entries: vec![entry], ..Default::default() };
         let subject = Subject::Resource(entity.to_string());
-        self.ask(request, subject, |all| {
+        self.send_single(request, subject, |all| {
             all.entries.first().map(|one| (one.error_code, one.error_message.clone()))
         })
         .await
@@ -210,7 +216,9 @@ impl AdminClient {
             request.owner_principal_type = Some(Str::from(owner.kind()));
             request.owner_principal_name = Some(Str::from(owner.name()));
         }
-        let token = self.ask(request, of_token(), |token| Some((token.error_code, None))).await?;
+        let token = self
+            .send_single(request, token_subject(), |token| Some((token.error_code, None)))
+            .await?;
         Ok(DelegationToken {
             id: token.token_id.to_string(),
             hmac: Secret::from(token.hmac),
@@ -233,7 +241,8 @@ impl AdminClient {
     /// As [`AdminClient::create_delegation_token`].
     pub async fn describe_delegation_tokens(&self) -> Result<Vec<DelegationToken>, AdminError> {
         let request = DescribeDelegationTokenRequest { owners: None, ..Default::default() };
-        let response = self.ask(request, of_token(), |all| Some((all.error_code, None))).await?;
+        let response =
+            self.send_single(request, token_subject(), |all| Some((all.error_code, None))).await?;
         let tokens = response.tokens.into_iter().map(|token| DelegationToken {
             id: token.token_id.to_string(),
             hmac: Secret::from(token.hmac),
@@ -271,7 +280,7 @@ impl AdminClient {
             ..Default::default()
         };
         Ok(self
-            .ask(request, of_token(), |token| Some((token.error_code, None)))
+            .send_single(request, token_subject(), |token| Some((token.error_code, None)))
             .await?
             .expiry_timestamp_ms)
     }
@@ -291,7 +300,7 @@ impl AdminClient {
             ..Default::default()
         };
         Ok(self
-            .ask(request, of_token(), |token| Some((token.error_code, None)))
+            .send_single(request, token_subject(), |token| Some((token.error_code, None)))
             .await?
             .expiry_timestamp_ms)
     }
@@ -301,14 +310,14 @@ impl AdminClient {
         user: &str,
         request: AlterUserScramCredentialsRequest,
     ) -> Result<(), AdminError> {
-        self.ask(request, of_user(user), |all| {
+        self.send_single(request, user_subject(user), |all| {
             all.results.first().map(|one| (one.error_code, one.error_message.clone()))
         })
         .await
         .map(drop)
     }
 
-    async fn ask<R>(
+    async fn send_single<R>(
         &self,
         request: R,
         subject: Subject,
@@ -317,7 +326,7 @@ impl AdminClient {
     where
         R: Request<Response: Send> + Clone + Send + Sync + 'static,
     {
-        only(self.client.run(Single { request, subject, error }).await)
+        single_result(self.client.run(SingleRequest { request, subject, error }).await)
     }
 }
 
@@ -325,13 +334,13 @@ impl AdminClient {
 type ErrorOf<Response> = fn(&Response) -> Option<(i16, Option<Str>)>;
 
 /// An operation whose request is the same in each version.
-struct Single<R: Request> {
+struct SingleRequest<R: Request> {
     request: R,
     subject: Subject,
     error: ErrorOf<R::Response>,
 }
 
-impl<R: Request<Response: Send> + Clone + Send + Sync + 'static> Operation for Single<R> {
+impl<R: Request<Response: Send> + Clone + Send + Sync + 'static> Operation for SingleRequest<R> {
     type Value = R::Response;
     type Request = R;
 
@@ -344,7 +353,7 @@ impl<R: Request<Response: Send> + Clone + Send + Sync + 'static> Operation for S
     fn answered(&self, _keys: &[()], response: R::Response, _version: i16) -> Answers<Self> {
         let error = (self.error)(&response);
         Vec::from_iter(
-            error.map(|(code, message)| answer(self, (), code, message.as_deref(), response)),
+            error.map(|(code, message)| key_result(self, (), code, message.as_deref(), response)),
         )
     }
 
@@ -353,11 +362,11 @@ impl<R: Request<Response: Send> + Clone + Send + Sync + 'static> Operation for S
     }
 }
 
-fn of_user(name: &str) -> Subject {
+fn user_subject(name: &str) -> Subject {
     Subject::Resource(format!("user {name}"))
 }
 
-fn of_token() -> Subject {
+fn token_subject() -> Subject {
     Subject::Resource("delegation token".to_owned())
 }
 

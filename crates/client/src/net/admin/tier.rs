@@ -1,9 +1,9 @@
 //! The API `Tier`, which only Headwater offers. `headwater_operations::tier` is its public form.
 
-use super::{AdminClient, only};
+use super::{AdminClient, single_result};
 use crate::core::{
-    AdminError, Advice, Answers, Destination, Operation, Refusal, Subject, answer,
-    controller_advice,
+    AdminError, Advice, Answers, Destination, Operation, Refusal, Subject, controller_advice,
+    key_result,
 };
 use headwater_protocol::messages::tier::{TierRequest, TierResponse};
 use headwater_types::BrokerId;
@@ -23,9 +23,9 @@ impl AdminClient {
     ) -> Result<TierResponse, AdminError> {
         // Let the broker time out before the client, because it can report the cause.
         let mut patience_ms = 0;
-        self.fill(&mut patience_ms);
+        self.fill_timeout(&mut patience_ms);
         request.timeout_ms = patience_ms - patience_ms / 10;
-        only(self.client.run(TierCall { broker, request }).await)
+        single_result(self.client.run(TierCall { broker, request }).await)
     }
 }
 
@@ -57,7 +57,7 @@ impl Operation for TierCall {
 
     fn answered(&self, _keys: &[()], response: TierResponse, _version: i16) -> Answers<Self> {
         let (code, message) = (response.error_code, response.error_message.clone());
-        vec![answer(self, (), code, message.as_deref(), response)]
+        vec![key_result(self, (), code, message.as_deref(), response)]
     }
 
     fn advice(&self, refusal: &Refusal) -> Advice {

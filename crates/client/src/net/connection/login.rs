@@ -3,7 +3,7 @@
 //! The connection's task performs the login, so dropping a caller cannot leave it half finished. No other request may
 //! come between its steps. Callers therefore wait from `login_due_ms` on, and only a finished login advances that time.
 
-use super::{Connection, Shared, State, Waiter, refused};
+use super::{Connection, Shared, State, Waiter, setup_error};
 use crate::core::{CallError, ConnectionError, SendError};
 use crate::net::security::Security;
 use bytes::Bytes;
@@ -56,8 +56,11 @@ async fn log_in(shared: &Shared, security: &Security) -> Result<i64, ConnectionE
     match ErrorCode::from_code(greeting.error_code) {
         Some(ErrorCode::None) => {}
         Some(ErrorCode::UnsupportedSaslMechanism) => {
-            let reason =
-                format!("the listener offers {}, not {}", offered(&greeting), mechanism.name());
+            let reason = format!(
+                "the listener offers {}, not {}",
+                offered_mechanisms(&greeting),
+                mechanism.name()
+            );
             return Err(ConnectionError::Login {
                 reason,
                 remedy: "set sasl.mechanism to one that it offers",
@@ -81,14 +84,14 @@ async fn log_in(shared: &Shared, security: &Security) -> Result<i64, ConnectionE
             auth_bytes: Bytes::copy_from_slice(message.expose()),
             ..Default::default()
         };
-        let answer = shared.ask(&request).await?;
-        if answer.error_code != ErrorCode::None.code() {
-            let words = answer.error_message.as_deref().filter(|words| !words.is_empty());
+        let response = shared.send_sasl(&request).await?;
+        if response.error_code != ErrorCode::None.code() {
+            let words = response.error_message.as_deref().filter(|words| !words.is_empty());
             return Err(denied(
                 words.unwrap_or("the broker has refused the credentials").to_owned(),
             ));
         }
-        (challenge, lifetime_ms) = (answer.auth_bytes, answer.session_lifetime_ms);
+        (challenge, lifetime_ms) = (response.auth_bytes, response.session_lifetime_ms);
     }
     Ok(lifetime_ms)
 }
@@ -100,13 +103,13 @@ fn without_sasl() -> ConnectionError {
     }
 }
 
-fn offered(greeting: &SaslHandshakeResponse) -> String {
+fn offered_mechanisms(greeting: &SaslHandshakeResponse) -> String {
     greeting.mechanisms.iter().map(|name| &**name).collect::<Vec<&str>>().join(", ")
 }
 
 impl Shared {
     /// Waits until the session is authenticated or the connection is closed, and returns the locked state.
-    pub(super) async fn logged_in(&self) -> MutexGuard<'_, State> {
+    pub(super) async fn wait_for_login(&self) -> MutexGuard<'_, State> {
         loop {
             let ended = {
                 let state = self.state.lock();
@@ -124,24 +127,24 @@ impl Shared {
     }
 
     async fn handshake(&self, mechanism: &str) -> Result<SaslHandshakeResponse, ConnectionError> {
-        self.ask(&SaslHandshakeRequest { mechanism: Str::from(mechanism) }).await
+        self.send_sasl(&SaslHandshakeRequest { mechanism: Str::from(mechanism) }).await
     }
 
-    async fn ask<R: Request>(&self, request: &R) -> Result<R::Response, ConnectionError> {
-        let (reply, answer) = oneshot::channel();
+    async fn send_sasl<R: Request>(&self, request: &R) -> Result<R::Response, ConnectionError> {
+        let (reply, response) = oneshot::channel();
         let sent = self.state.lock().core.send_login(
             self.now_ms(),
             request,
-            Waiter { reply, _place: None },
+            Waiter { reply, _permit: None },
         );
         sent.map_err(|error| match error {
             SendError::Closed(cause) => cause,
             _ => without_sasl(),
         })?;
-        self.written.notify_one();
+        self.write_wanted.notify_one();
         self.timer.notify_one();
-        let answer = answer.await.unwrap_or(Err(ConnectionError::Closed))?;
-        R::Response::decode(&mut Reader::new(answer.body), answer.version).map_err(|error| {
+        let response = response.await.unwrap_or(Err(ConnectionError::Closed))?;
+        R::Response::decode(&mut Reader::new(response.body), response.version).map_err(|error| {
             ConnectionError::Login {
                 reason: format!("the answer to {} cannot be read: {error}", R::KEY.name()),
                 remedy: "check that the address is a listener of a Kafka broker",
@@ -152,9 +155,9 @@ impl Shared {
 
 impl Connection {
     /// Whether the broker has closed the connection without an answer after ApiVersions.
-    pub(in crate::net) fn was_closed_unserved(&self) -> bool {
+    pub(in crate::net) fn was_closed_without_response(&self) -> bool {
         let state = self.shared.state.lock();
-        !state.has_served && state.core.end() == Some(&ConnectionError::ClosedByPeer)
+        !state.has_responded && state.core.close_reason() == Some(&ConnectionError::ClosedByPeer)
     }
 
     /// Probes whether the listener requires SASL. Such a listener closes the connection on any other request, which
@@ -163,7 +166,7 @@ impl Connection {
         if self.version::<SaslHandshakeRequest>().is_err() {
             return Ok(());
         }
-        let failed = |cause| refused(self.broker().clone(), cause);
+        let failed = |cause| setup_error(self.broker().clone(), cause);
         let greeting = self.shared.handshake("NONE").await.map_err(failed)?;
         if greeting.mechanisms.is_empty()
             || greeting.error_code != ErrorCode::UnsupportedSaslMechanism.code()
@@ -171,7 +174,10 @@ impl Connection {
             return Ok(());
         }
         Err(failed(ConnectionError::Login {
-            reason: format!("the listener demands SASL, and offers {}", offered(&greeting)),
+            reason: format!(
+                "the listener demands SASL, and offers {}",
+                offered_mechanisms(&greeting)
+            ),
             remedy: "set security.protocol to SASL_SSL or SASL_PLAINTEXT, with sasl.mechanism, sasl.username and sasl.password",
         }))
     }

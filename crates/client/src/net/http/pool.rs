@@ -3,9 +3,9 @@
 //! A connection is a task of the runtime that opened it, and it stalls while that runtime does not run. So each runtime
 //! has its own connections.
 
-use super::{Answer, Request, Target, with_causes};
+use super::{RawResponse, Request, Target, with_causes};
 use crate::net::security::Security;
-use crate::net::transport::{Streams, TcpTransport, Transport, late};
+use crate::net::transport::{Streams, TcpTransport, Transport, timeout_error};
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::Uri;
@@ -58,7 +58,7 @@ impl Pool {
 
     /// Sends a request on a pooled connection. It must be safe to repeat, because a server can close an idle connection
     /// at any moment.
-    pub async fn send(&self, request: Request) -> io::Result<Answer> {
+    pub async fn send(&self, request: Request) -> io::Result<RawResponse> {
         let (runtime, tls) = (Handle::current().id(), self.tls.tls_config());
         let server = request.uri().authority().cloned();
         let is_current = |entry: &&Entry| {
@@ -97,7 +97,7 @@ impl Pool {
 }
 
 /// Sends a request once, on a new connection that ends with the answer.
-pub(super) async fn send_once(tls: Option<&Security>, request: Request) -> io::Result<Answer> {
+pub(super) async fn send_once(tls: Option<&Security>, request: Request) -> io::Result<RawResponse> {
     let client = Client::builder(TokioExecutor::new())
         .pool_max_idle_per_host(0)
         .build(Connector(tls.cloned().unwrap_or_default()));
@@ -128,7 +128,9 @@ impl tower_service::Service<Uri> for Connector {
 
     fn call(&mut self, server: Uri) -> Self::Future {
         let opened = tokio::time::timeout(CONNECT_TIME_MAX, connect(self.0.clone(), server));
-        Box::pin(async { opened.await.map_err(|_| late("no connection", CONNECT_TIME_MAX))? })
+        Box::pin(async {
+            opened.await.map_err(|_| timeout_error("no connection", CONNECT_TIME_MAX))?
+        })
     }
 }
 

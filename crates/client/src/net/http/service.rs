@@ -3,7 +3,7 @@
 //! No error and no `Debug` here may show a password or a token.
 
 use super::pool::{IDLE_TIME, Pool, send_once};
-use super::{Call, Request, Response, Streamed, Target};
+use super::{Call, Request, Response, StreamingResponse, Target};
 use crate::core::ConfigError;
 use crate::net::security::Security;
 use base64::Engine as _;
@@ -16,7 +16,7 @@ use std::time::Duration;
 use std::{fmt, io, mem};
 
 /// A TLS setting whose name ends like this names a key store or a trust store.
-const STORE_ENDINGS: [&str; 5] = ["location", "certificates", "chain", "key", "pem"];
+const STORE_SUFFIXES: [&str; 5] = ["location", "certificates", "chain", "key", "pem"];
 
 /// A client for the servers of one service. Clones share their connections.
 ///
@@ -55,7 +55,7 @@ impl ServiceClient {
             given.iter().map(|(name, value)| (name.as_ref(), value.as_ref())).collect();
         let needs_tls = ssl.iter().any(|(name, value)| {
             *name == "security.protocol"
-                || (!value.is_empty() && STORE_ENDINGS.iter().any(|end| name.ends_with(end)))
+                || (!value.is_empty() && STORE_SUFFIXES.iter().any(|end| name.ends_with(end)))
         });
         let conflict = |what| ConfigError::Conflict { what };
         let urls = urls.split(',').filter(|url| !url.trim().is_empty());
@@ -101,7 +101,7 @@ impl ServiceClient {
     }
 
     /// Moves on by `steps` servers, so that clients spread over them or a retry goes to another.
-    pub fn prefer(&self, steps: usize) {
+    pub fn rotate(&self, steps: usize) {
         self.current.store((self.current.load(Relaxed) + steps) % self.servers.len(), Relaxed);
     }
 
@@ -131,7 +131,7 @@ impl ServiceClient {
         for step in 0..if call.is_repeatable { count } else { 1 } {
             let index = (first + step) % count;
             let Some(server) = self.servers.get(index) else { break };
-            let outcome = self.ask(server, &call, body.clone()).await;
+            let outcome = self.send_to(server, &call, body.clone()).await;
             match read(&server.url, outcome) {
                 Ok(accepted) => {
                     self.current.store(index, Relaxed);
@@ -147,21 +147,26 @@ impl ServiceClient {
     ///
     /// # Errors
     /// The response headers did not arrive in time.
-    pub async fn open(&self, mut call: Call<'_>) -> io::Result<Streamed> {
+    pub async fn open(&self, mut call: Call<'_>) -> io::Result<StreamingResponse> {
         let server = self.servers.get(self.current.load(Relaxed)).ok_or(io::ErrorKind::NotFound)?;
         let body = mem::take(&mut call.body).into();
         let request = self.request(server, &call, body)?;
-        call.streamed(send_once(Some(&self.pool.tls), request)).await
+        call.read_headers(send_once(Some(&self.pool.tls), request)).await
     }
 
-    async fn ask(&self, server: &ServiceUrl, call: &Call<'_>, body: Bytes) -> io::Result<Response> {
+    async fn send_to(
+        &self,
+        server: &ServiceUrl,
+        call: &Call<'_>,
+        body: Bytes,
+    ) -> io::Result<Response> {
         let request = self.request(server, call, body)?;
         if !call.is_repeatable {
-            return call.whole(send_once(Some(&self.pool.tls), request)).await;
+            return call.read_response(send_once(Some(&self.pool.tls), request)).await;
         }
         let authority = request.uri().authority().cloned();
         // Close the idle connections after an error. If the host is down, each would cost another timeout.
-        call.whole(self.pool.send(request))
+        call.read_response(self.pool.send(request))
             .await
             .inspect_err(|_| self.pool.clear(authority.as_ref()))
     }

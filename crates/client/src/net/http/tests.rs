@@ -122,12 +122,12 @@ async fn a_broken_connection_does_not_close_those_to_another_server() {
     };
     let mut numbers = Vec::new();
     for server in [&steady, &restarting, &restarting, &steady] {
-        let answer = call("GET", "/").whole(pool.send(request(server))).await;
+        let answer = call("GET", "/").read_response(pool.send(request(server))).await;
         numbers.extend(answer.unwrap().body);
     }
     assert_eq!(numbers, b"0010");
     pool.clear(request(&restarting).uri().authority());
-    let answer = call("GET", "/").whole(pool.send(request(&steady))).await;
+    let answer = call("GET", "/").read_response(pool.send(request(&steady))).await;
     assert_eq!(&answer.unwrap().body[..], b"0");
 }
 

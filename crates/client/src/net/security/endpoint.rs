@@ -6,7 +6,7 @@ use super::token::{OAuthToken, no_token};
 use super::{Lookup, Security, refusal_in, unusable};
 use crate::core::{ConfigError, ConnectionError};
 use crate::net::http::{Authorization, Call, Target};
-use crate::net::token_answer::TokenAnswer;
+use crate::net::token_response::TokenResponse;
 use headwater_security::jaas::Module;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::time::Duration;
@@ -90,16 +90,16 @@ impl Endpoint {
             timeout: self.timeout,
             ..Call::post(&self.url)
         };
-        let answer = call.send().await.map_err(|error| match refusal_in(&error) {
+        let response = call.send().await.map_err(|error| match refusal_in(&error) {
             Some(_) => ConnectionError::Login {
                 reason: format!("TLS to the token server {server} has failed: {error}"),
                 remedy: "name its issuer in https.ca.location, or in the option ssl.truststore.location of sasl.jaas.config",
             },
             None => no_token(server, error),
         })?;
-        let status = answer.status;
-        let TokenAnswer { token, lifetime, code, is_transient } =
-            TokenAnswer::parse(status, &answer.body);
+        let status = response.status;
+        let TokenResponse { token, lifetime, code, is_transient } =
+            TokenResponse::parse(status, &response.body);
         match token {
             Some(token) => Ok(OAuthToken::new(token, lifetime.unwrap_or(UNKNOWN_LIFETIME))),
             None if is_transient => Err(no_token(server, format!("status {status}"))),

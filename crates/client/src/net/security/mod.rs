@@ -52,7 +52,7 @@ type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 #[derive(Clone, Default)]
 pub struct Security {
     /// The underlying transport. `None` means TCP.
-    beneath: Option<Arc<dyn Transport>>,
+    underlying: Option<Arc<dyn Transport>>,
     #[cfg(feature = "tls")]
     tls: Option<tls::Tls>,
     sasl: Option<Arc<Sasl>>,
@@ -159,7 +159,7 @@ impl Security {
     /// Uses the connections of another transport in place of TCP.
     #[must_use]
     pub fn over(self, transport: impl Transport) -> Self {
-        Self { beneath: Some(Arc::new(transport)), ..self }
+        Self { underlying: Some(Arc::new(transport)), ..self }
     }
 
     /// The value of `security.protocol`.
@@ -213,7 +213,7 @@ impl Security {
     #[doc(hidden)]
     pub fn login_refused(&self) {
         if let Some(tokens) = self.tokens() {
-            tokens.refused();
+            tokens.expire_soon();
         }
     }
 
@@ -231,7 +231,7 @@ impl Security {
             return Err(without_feature("security.protocol with SSL"));
         }
         Ok(Self {
-            beneath: None,
+            underlying: None,
             sasl: protocol.has_sasl.then(|| Sasl::new(&lookup).map(Arc::new)).transpose()?,
             #[cfg(feature = "tls")]
             tls: protocol.has_tls.then(|| tls::Tls::new(&lookup)).transpose()?,
@@ -241,12 +241,12 @@ impl Security {
 
 impl Transport for Security {
     fn connect<'a>(&'a self, address: &'a Address, timeout: Duration) -> ConnectFuture<'a> {
-        let beneath = self.beneath.as_deref().unwrap_or(&TcpTransport);
+        let underlying = self.underlying.as_deref().unwrap_or(&TcpTransport);
         #[cfg(feature = "tls")]
         if let Some(tls) = &self.tls {
-            return Box::pin(tls.connect(beneath, address, timeout));
+            return Box::pin(tls.connect(underlying, address, timeout));
         }
-        beneath.connect(address, timeout)
+        underlying.connect(address, timeout)
     }
 
     fn security_settings(&self) -> Option<&Security> {
@@ -280,7 +280,7 @@ pub(super) fn refusal_in(error: &io::Error) -> Option<ConnectionError> {
 }
 
 /// Recognises a TLS alert that was read as the length of a frame.
-pub(super) fn explained(error: ConnectionError) -> ConnectionError {
+pub(super) fn detect_tls_alert(error: ConnectionError) -> ConnectionError {
     const ALERT: usize = 0x1503;
     match error {
         ConnectionError::Frame(FrameError::TooLarge { claimed_bytes, .. })

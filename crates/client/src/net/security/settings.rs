@@ -5,7 +5,7 @@ use crate::core::{ConfigError, warn_without_effect};
 use std::collections::BTreeMap;
 
 /// Settings that show that the user expects TLS or a login.
-const PROTECTING: &[&str] = &[
+const IMPLY_SECURITY: &[&str] = &[
     "https.ca.location",
     "https.ca.pem",
     "sasl.client.callback.handler.class",
@@ -56,7 +56,7 @@ const TUNING: &[&str] = &[
 ];
 
 /// Prefixes of settings that have no effect here. Most configure brokers or the Java client's threads.
-const WITHOUT_EFFECT: &[&str] = &[
+const IGNORED_PREFIXES: &[&str] = &[
     "sasl.enabled.mechanisms",
     "sasl.kerberos.",
     "sasl.login.refresh.",
@@ -73,7 +73,7 @@ const WITHOUT_EFFECT: &[&str] = &[
 ];
 
 /// Pairs of a librdkafka setting and its Java name.
-const OF_LIBRDKAFKA: &[(&str, &str)] = &[
+const LIBRDKAFKA_NAMES: &[(&str, &str)] = &[
     ("sasl.mechanisms", "sasl.mechanism"),
     ("sasl.oauthbearer.client.id", "sasl.oauthbearer.client.credentials.client.id"),
     ("sasl.oauthbearer.client.secret", "sasl.oauthbearer.client.credentials.client.secret"),
@@ -105,7 +105,7 @@ const REFUSED: &[(&str, &str, &str)] = &[
 ];
 
 /// The one setting whose empty value differs from its default.
-const CHECKS_NAME: &str = "ssl.endpoint.identification.algorithm";
+const ENDPOINT_IDENTIFICATION: &str = "ssl.endpoint.identification.algorithm";
 
 /// The user's settings, with librdkafka's aliases mapped to Java's names. If a setting is repeated, the last value
 /// wins.
@@ -119,21 +119,23 @@ pub(super) struct Protocol {
 
 impl Settings {
     pub fn new(given: &[(String, String)]) -> Result<Self, ConfigError> {
-        let known = PROTECTING
+        let known = IMPLY_SECURITY
             .iter()
             .chain(TUNING)
             .map(|name| (*name, *name))
-            .chain(OF_LIBRDKAFKA.iter().copied());
+            .chain(LIBRDKAFKA_NAMES.iter().copied());
         let mut values = BTreeMap::new();
         for (name, value) in given {
             let value = value.trim();
             if let Some((_, name)) = known.clone().find(|(known, _)| known == name) {
                 match name {
-                    CHECKS_NAME if value.eq_ignore_ascii_case("none") => {
+                    ENDPOINT_IDENTIFICATION if value.eq_ignore_ascii_case("none") => {
                         values.insert(name, String::new())
                     }
                     // An empty protocol comes from a variable that was not set. It must not mean PLAINTEXT.
-                    CHECKS_NAME | "security.protocol" => values.insert(name, value.to_owned()),
+                    ENDPOINT_IDENTIFICATION | "security.protocol" => {
+                        values.insert(name, value.to_owned())
+                    }
                     _ if value.is_empty() && !name.ends_with("store.password") => {
                         values.remove(name)
                     }
@@ -145,7 +147,7 @@ impl Settings {
                 if !value.is_empty() && !value.eq_ignore_ascii_case(taken) {
                     return Err(ConfigError::not_supported(name, reason));
                 }
-            } else if WITHOUT_EFFECT.iter().any(|start| name.starts_with(start)) {
+            } else if IGNORED_PREFIXES.iter().any(|start| name.starts_with(start)) {
                 warn_without_effect(name);
             } else {
                 return Err(ConfigError::unknown(name, known.map(|(known, _)| known)));
@@ -174,8 +176,9 @@ impl Settings {
                 ));
             }
         };
-        for name in
-            PROTECTING.iter().filter(|name| self.get(name).is_some_and(|value| !value.is_empty()))
+        for name in IMPLY_SECURITY
+            .iter()
+            .filter(|name| self.get(name).is_some_and(|value| !value.is_empty()))
         {
             let (is_used, needed) = match name.starts_with("ssl.") {
                 true => (has_tls, "SSL or SASL_SSL"),

@@ -3,7 +3,7 @@
 use super::{Lookup, Security, files, unusable};
 use crate::core::{Address, ConfigError, ConnectionConfig, ConnectionError};
 use crate::net::connection::Connection;
-use crate::net::transport::{Streams, Transport, late};
+use crate::net::transport::{Streams, Transport, timeout_error};
 use headwater_security::tls::{Sources, client_config};
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -90,18 +90,18 @@ impl Tls {
     /// Connects to a broker.
     pub(super) async fn connect(
         &self,
-        beneath: &dyn Transport,
+        underlying: &dyn Transport,
         address: &Address,
         timeout: Duration,
     ) -> io::Result<Streams> {
-        let streams = beneath.connect(address, timeout).await?;
+        let streams = underlying.connect(address, timeout).await?;
         let secured = async {
             match self.handshake(streams, address).await {
                 Err(error)
                     if matches!(
                         error.kind(),
                         ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset
-                    ) && answers_plainly(beneath, address, timeout).await =>
+                    ) && is_plaintext_listener(underlying, address, timeout).await =>
                 {
                     Err(io::Error::other(without_tls()))
                 }
@@ -110,7 +110,7 @@ impl Tls {
         };
         tokio::time::timeout(timeout, secured)
             .await
-            .map_err(|_| late("no TLS handshake", timeout))?
+            .map_err(|_| timeout_error("no TLS handshake", timeout))?
     }
 
     pub(in crate::net) async fn handshake(
@@ -129,9 +129,13 @@ impl Tls {
 /// Probes whether the listener is plaintext. Such a listener closes the connection during the TLS handshake, like a
 /// broker that is shutting down; an ApiVersions request tells them apart. The probe carries no user data, and its
 /// connection is not reused.
-async fn answers_plainly(beneath: &dyn Transport, address: &Address, timeout: Duration) -> bool {
-    !beneath.security_settings().is_some_and(Security::has_sasl)
-        && Connection::open(beneath, address, None, ConnectionConfig::default(), timeout)
+async fn is_plaintext_listener(
+    underlying: &dyn Transport,
+    address: &Address,
+    timeout: Duration,
+) -> bool {
+    !underlying.security_settings().is_some_and(Security::has_sasl)
+        && Connection::open(underlying, address, None, ConnectionConfig::default(), timeout)
             .await
             .is_ok()
 }

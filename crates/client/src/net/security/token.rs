@@ -38,7 +38,8 @@ impl OAuthToken {
     }
 }
 
-type Next = Pin<Box<dyn Future<Output = Result<OAuthToken, Box<dyn Error + Send + Sync>>> + Send>>;
+type TokenFuture =
+    Pin<Box<dyn Future<Output = Result<OAuthToken, Box<dyn Error + Send + Sync>>> + Send>>;
 
 pub(super) enum Source {
     /// No source yet. The application may still supply a token function.
@@ -47,7 +48,7 @@ pub(super) enum Source {
     File(String),
     #[cfg(feature = "tls")]
     Endpoint(Box<super::endpoint::Endpoint>),
-    Function(Box<dyn Fn() -> Next + Send + Sync>),
+    Function(Box<dyn Fn() -> TokenFuture + Send + Sync>),
 }
 
 pub(super) struct Tokens {
@@ -59,11 +60,11 @@ pub(super) struct Tokens {
 
 #[derive(Default)]
 struct Cache {
-    held: Option<Held>,
+    token: Option<CachedToken>,
     failure: Option<(Instant, ConnectionError)>,
 }
 
-struct Held {
+struct CachedToken {
     credentials: Credentials,
     since: Instant,
     lifetime: Duration,
@@ -81,18 +82,18 @@ impl Tokens {
     pub async fn current(&self) -> Result<Credentials, ConnectionError> {
         let mut cache = self.cache.lock().await;
         if let Some(held) =
-            cache.held.as_ref().filter(|held| held.since.elapsed() < held.lifetime / 5 * 4)
+            cache.token.as_ref().filter(|held| held.since.elapsed() < held.lifetime / 5 * 4)
         {
             return Ok(held.credentials.clone());
         }
         let error = match &cache.failure {
             Some((at, error)) if at.elapsed() < RETRY_AFTER => error.clone(),
             _ => match self.fetch().await {
-                Ok(held) => return Ok(cache.held.insert(held).credentials.clone()),
+                Ok(held) => return Ok(cache.token.insert(held).credentials.clone()),
                 Err(error) => cache.failure.insert((Instant::now(), error)).1.clone(),
             },
         };
-        let Some(held) = cache.held.as_ref().filter(|held| held.since.elapsed() < held.lifetime)
+        let Some(held) = cache.token.as_ref().filter(|held| held.since.elapsed() < held.lifetime)
         else {
             return Err(error);
         };
@@ -101,15 +102,15 @@ impl Tokens {
     }
 
     /// Expires the token soon after a broker has rejected it, because its signing key may have been revoked.
-    pub fn refused(&self) {
+    pub fn expire_soon(&self) {
         if let Ok(mut cache) = self.cache.try_lock()
-            && let Some(held) = &mut cache.held
+            && let Some(held) = &mut cache.token
         {
             held.lifetime = held.lifetime.min(RETRY_AFTER);
         }
     }
 
-    async fn fetch(&self) -> Result<Held, ConnectionError> {
+    async fn fetch(&self) -> Result<CachedToken, ConnectionError> {
         let since = Instant::now();
         let token = match &self.source {
             Source::Missing => {
@@ -142,7 +143,7 @@ impl Tokens {
                 remedy: "give the access token alone, without `Bearer` or quotes",
             }
         })?;
-        Ok(Held { credentials, since, lifetime: token.lifetime })
+        Ok(CachedToken { credentials, since, lifetime: token.lifetime })
     }
 }
 
@@ -161,7 +162,7 @@ mod tests {
     async fn a_token_is_shared_renewed_early_and_kept_through_an_outage() {
         let calls = Arc::new(AtomicU32::new(0));
         let counter = Arc::clone(&calls);
-        let next = move || -> Next {
+        let next = move || -> TokenFuture {
             let is_down = matches!(counter.fetch_add(1, Ordering::Relaxed), 2 | 3);
             Box::pin(async move {
                 if is_down {
@@ -182,7 +183,7 @@ mod tests {
         );
         assert_eq!([after(90).await, after(0).await], [(true, 3); 2], "the old token serves");
         assert_eq!([after(10).await, after(1).await], [(false, 4), (true, 5)]);
-        tokens.refused();
+        tokens.expire_soon();
         assert_eq!([after(0).await, after(1).await], [(true, 5), (true, 6)]);
     }
 }

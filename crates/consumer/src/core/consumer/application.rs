@@ -7,10 +7,10 @@ use super::super::fetched::Fetched;
 use super::super::group::Topics;
 use super::super::offsets::CommittedOffset;
 use super::super::partition::TopicPartition;
-use super::super::positions::{Assigned, Fetching, Place};
+use super::super::positions::{FetchState, PartitionState, Position};
 use super::super::record::Record;
 use super::super::settings::StartAt;
-use super::{Closing, Consumer, Given, Source, check_offset};
+use super::{Closing, Consumer, DeliveredPosition, SubscriptionType, check_offset};
 use headwater_client::core::{GroupMember, Refusal};
 use headwater_types::{BrokerId, LeaderEpoch};
 use std::collections::BTreeMap;
@@ -18,27 +18,27 @@ use std::collections::BTreeMap;
 impl Consumer {
     /// Replaces the assignment with these partitions and start positions.
     pub fn assign(&mut self, partitions: impl IntoIterator<Item = (TopicPartition, StartAt)>) {
-        self.turn_away();
-        self.source = Source::Assigned;
+        self.end_subscription();
+        self.subscription = SubscriptionType::Assigned;
         self.assign_more(partitions);
     }
 
     /// Removes a manually assigned partition. It has no effect on a subscription.
     pub fn unassign(&mut self, partition: &TopicPartition) {
-        if matches!(self.source, Source::Assigned) {
+        if matches!(self.subscription, SubscriptionType::Assigned) {
             self.positions.remove(partition);
         }
     }
 
     /// Adds partitions to the manual assignment. Any subscription ends.
     pub fn assign_more(&mut self, partitions: impl IntoIterator<Item = (TopicPartition, StartAt)>) {
-        if !matches!(self.source, Source::Assigned) {
+        if !matches!(self.subscription, SubscriptionType::Assigned) {
             return self.assign(partitions);
         }
         for (partition, start) in partitions {
             self.add(partition, start);
         }
-        self.missing.look_again();
+        self.missing.schedule_check();
     }
 
     /// Shares the partitions of these topics with the other members of the group.
@@ -49,28 +49,28 @@ impl Consumer {
         if self.settings.group.is_none() {
             return Err(ConsumerError::NoGroup);
         }
-        self.missing.look_again();
-        if let Source::Group { topics: before, .. } = &mut self.source {
+        self.missing.schedule_check();
+        if let SubscriptionType::Group { topics: before, .. } = &mut self.subscription {
             *before = topics;
             return Ok(());
         }
-        self.turn_away();
-        self.away_since_ms = self.away_since_ms.map(|_| now_ms);
-        self.source = Source::Group { topics, member: None };
+        self.end_subscription();
+        self.last_poll_ms = self.last_poll_ms.map(|_| now_ms);
+        self.subscription = SubscriptionType::Group { topics, member: None };
         self.join();
         Ok(())
     }
 
     /// Gives all partitions up.
     pub fn unsubscribe(&mut self) {
-        self.turn_away();
-        self.source = Source::Nowhere;
+        self.end_subscription();
+        self.subscription = SubscriptionType::None;
     }
 
     /// Ends the subscription or assignment. With auto-commit, it commits the processed records first.
-    fn turn_away(&mut self) {
-        if self.commits_by_itself() {
-            let offsets = self.dirty(|_| true);
+    fn end_subscription(&mut self) {
+        if self.is_auto_commit_enabled() {
+            let offsets = self.uncommitted_offsets(|_| true);
             if !offsets.is_empty() {
                 // If the commit queue is full, skip the commit. Some records are then read again.
                 let _ = self.commits.push(offsets);
@@ -81,10 +81,11 @@ impl Consumer {
 
     /// Starts an application poll, which marks all earlier records as processed. Returns whether the shell's task has
     /// new work.
-    pub fn come(&mut self) -> bool {
-        self.settle();
-        self.away_since_ms = None;
-        let is_away = matches!(self.source, Source::Group { member: None, .. });
+    #[doc(alias = "come")]
+    pub fn begin_poll(&mut self) -> bool {
+        self.mark_processed();
+        self.last_poll_ms = None;
+        let is_away = matches!(self.subscription, SubscriptionType::Group { member: None, .. });
         if is_away {
             self.join();
         }
@@ -92,36 +93,38 @@ impl Consumer {
     }
 
     /// Ends an application poll, whether or not it returned records.
-    pub fn go(&mut self, now_ms: u64) {
-        self.away_since_ms = Some(now_ms);
+    #[doc(alias = "go")]
+    pub fn end_poll(&mut self, now_ms: u64) {
+        self.last_poll_ms = Some(now_ms);
     }
 
     /// Marks all delivered records as processed.
-    pub fn settle(&mut self) {
-        for Given { source, generation, place } in self.given.drain(..) {
+    #[doc(alias = "settle")]
+    pub fn mark_processed(&mut self) {
+        for DeliveredPosition { source, generation, position } in self.delivered.drain(..) {
             if let Some(assigned) = self.positions.current(&source, generation) {
-                assigned.processed = Some(place);
+                assigned.processed = Some(position);
             }
         }
     }
 
     /// The fast path for polling one record: marks the previous one as processed, and returns the next from the current
-    /// batch. `None` means that the caller must take the full path: `come`, [`Consumer::take_next`], then `go`.
+    /// batch. `None` means that the caller must take the full path: `begin_poll`, [`Consumer::take_next`], then `end_poll`.
     pub fn read_on(&mut self, now_ms: u64) -> Option<Record> {
-        if self.closing != Closing::No || self.ownership.has_news() {
+        if self.closing != Closing::No || self.ownership.has_events() {
             return None;
         }
         let fetched = self.fetcher.peek_fetched(&self.positions)?;
         let record = fetched.take_inner()?;
-        let place = Place { offset: fetched.next_offset(), epoch: fetched.epoch() };
+        let position = Position { offset: fetched.next_offset(), epoch: fetched.epoch() };
         let generation = fetched.generation;
-        self.settle();
+        self.mark_processed();
         let source = record.source().clone();
         if let Some(assigned) = self.positions.current(&source, generation) {
-            assigned.next = Some(place);
+            assigned.next = Some(position);
         }
-        self.given.push(Given { source, generation, place });
-        self.away_since_ms = Some(now_ms);
+        self.delivered.push(DeliveredPosition { source, generation, position });
+        self.last_poll_ms = Some(now_ms);
         Some(record)
     }
 
@@ -130,7 +133,7 @@ impl Consumer {
         if self.closing != Closing::No {
             return Next::Error(ConsumerError::Closed);
         }
-        if let Some(rebalance) = self.ownership.next_news() {
+        if let Some(rebalance) = self.ownership.next_event() {
             return Next::Rebalance(rebalance);
         }
         if let Some(error) = self.fetcher.next_error() {
@@ -145,11 +148,11 @@ impl Consumer {
 
     /// Whether no record can ever arrive, because nothing is subscribed or assigned.
     fn reads_nothing(&self) -> bool {
-        match &self.source {
-            Source::Nowhere => true,
-            Source::Assigned => self.positions.iter().next().is_none(),
-            Source::Group { topics: Topics::Names(names), .. } => names.is_empty(),
-            Source::Group { topics: Topics::Pattern(_), .. } => false,
+        match &self.subscription {
+            SubscriptionType::None => true,
+            SubscriptionType::Assigned => self.positions.iter().next().is_none(),
+            SubscriptionType::Group { topics: Topics::Names(names), .. } => names.is_empty(),
+            SubscriptionType::Group { topics: Topics::Pattern(_), .. } => false,
         }
     }
 
@@ -158,19 +161,19 @@ impl Consumer {
         let generation = fetched.generation;
         let source = fetched.source().clone();
         let Some(assigned) = self.positions.current(&source, generation) else { return };
-        let place = Place { offset: fetched.next_offset(), epoch: fetched.epoch() };
-        assigned.next = Some(place);
-        let given = self.given.iter_mut().find(|given| given.source == source);
-        if let Some(given) = given {
-            (given.generation, given.place) = (generation, place);
-        } else if fetched.has_given() {
-            self.given.push(Given { source, generation, place });
+        let position = Position { offset: fetched.next_offset(), epoch: fetched.epoch() };
+        assigned.next = Some(position);
+        let delivered = self.delivered.iter_mut().find(|delivered| delivered.source == source);
+        if let Some(delivered) = delivered {
+            (delivered.generation, delivered.position) = (generation, position);
+        } else if fetched.has_delivered() {
+            self.delivered.push(DeliveredPosition { source, generation, position });
         } else {
             // No record was visible to the application, so the position counts as processed at once.
-            assigned.processed = Some(place);
+            assigned.processed = Some(position);
         }
         if !fetched.is_exhausted() {
-            self.fetcher.give_back(broker, fetched);
+            self.fetcher.put_back(broker, fetched);
         }
     }
 
@@ -178,38 +181,40 @@ impl Consumer {
     /// again. Earlier ones only count as processed at the next poll. Returns false and changes nothing if the position
     /// was moved meanwhile.
     pub fn give_back(&mut self, partition: &TopicPartition, offset: i64) -> bool {
-        let given = self.given.iter_mut().find(|given| given.source == *partition);
-        let Some(given) = given else { return false };
-        let place = Place::at(offset);
-        let generation = self.positions.go_back(partition, given.generation, place);
+        let delivered = self.delivered.iter_mut().find(|delivered| delivered.source == *partition);
+        let Some(delivered) = delivered else { return false };
+        let position = Position::at(offset);
+        let generation = self.positions.rewind(partition, delivered.generation, position);
         let Some(generation) = generation else { return false };
-        (given.generation, given.place) = (generation, place);
+        (delivered.generation, delivered.position) = (generation, position);
         true
     }
 
     /// The next record of that partition cannot be read: the application must seek.
     pub fn damaged(&mut self, source: &TopicPartition) {
-        self.positions.get_lost(source);
+        self.positions.require_seek(source);
     }
 
     /// Confirms that the application has handled the last [`Next::Rebalance`] and has finished with the revoked
     /// partitions.
-    pub fn heard(&mut self) {
-        let Some(leaving) = self.ownership.heard() else { return };
+    #[doc(alias = "heard")]
+    pub fn confirm_rebalance(&mut self) {
+        let Some(leaving) = self.ownership.confirm_event() else { return };
         if self.settings.auto_commit_ms.is_some() {
-            let offsets = self.dirty(|partition| leaving.contains(partition));
+            let offsets = self.uncommitted_offsets(|partition| leaving.contains(partition));
             // If the commit queue is full, skip the commit. The next owner then reads some records again.
             let _ = self.commits.push(offsets);
         }
-        self.letting_go = self.commits.now();
+        self.revocation_barrier = self.commits.barrier();
     }
 
     /// Whether auto-commit is in effect.
-    pub fn commits_by_itself(&self) -> bool {
+    #[doc(alias = "commits_by_itself")]
+    pub fn is_auto_commit_enabled(&self) -> bool {
         self.settings.auto_commit_ms.is_some() && self.settings.group.is_some()
     }
 
-    /// Commits the offsets of the processed records ([`Consumer::settle`]).
+    /// Commits the offsets of the processed records ([`Consumer::mark_processed`]).
     ///
     /// # Errors
     /// There is no group, or too many commits are queued. If the partitions were lost since the last poll, the commit's
@@ -218,7 +223,7 @@ impl Consumer {
         if self.ownership.has_lost() {
             return Ok(self.commits.push_lost());
         }
-        let offsets = self.dirty(|_| true);
+        let offsets = self.uncommitted_offsets(|_| true);
         self.commits.push(offsets)
     }
 
@@ -234,7 +239,7 @@ impl Consumer {
         for (partition, committed) in &offsets {
             check_offset(partition, committed.offset)?;
         }
-        let is_outside = matches!(self.source, Source::Group { member: None, .. });
+        let is_outside = matches!(self.subscription, SubscriptionType::Group { member: None, .. });
         if is_outside || self.ownership.has_lost() {
             return Ok(self.commits.push_lost());
         }
@@ -255,7 +260,9 @@ impl Consumer {
                 told.set_position(partition.key(), next.offset, LeaderEpoch(next.epoch));
             }
         }
-        let Source::Group { member, .. } = &self.source else { return Ok(Some(told)) };
+        let SubscriptionType::Group { member, .. } = &self.subscription else {
+            return Ok(Some(told));
+        };
         let member = member.as_ref().filter(|_| !self.ownership.has_lost());
         let Some(identity) = member.ok_or(ConsumerError::Rebalanced)?.identity() else {
             return Ok(None);
@@ -269,11 +276,11 @@ impl Consumer {
     /// committed further.
     pub fn seek_unless_lost(
         &mut self,
-        places: impl IntoIterator<Item = (TopicPartition, StartAt)>,
+        positions: impl IntoIterator<Item = (TopicPartition, StartAt)>,
     ) {
         if !self.ownership.has_lost() {
             // Ignore errors: a partition that is not assigned has nothing to read again.
-            places.into_iter().for_each(|(partition, to)| drop(self.seek(&partition, to)));
+            positions.into_iter().for_each(|(partition, to)| drop(self.seek(&partition, to)));
         }
     }
 
@@ -299,9 +306,9 @@ impl Consumer {
     /// [`ConsumerError::NotAssigned`], or the position is invalid.
     pub fn seek(&mut self, partition: &TopicPartition, to: StartAt) -> Result<(), ConsumerError> {
         self.positions.get(partition).ok_or_else(|| not_assigned(partition))?;
-        let to = self.possible(partition, to)?;
-        self.given.retain(|given| given.source != *partition);
-        self.positions.go_to(partition, to);
+        let to = self.resolve_start(partition, to)?;
+        self.delivered.retain(|delivered| delivered.source != *partition);
+        self.positions.seek(partition, to);
         Ok(())
     }
 
@@ -318,7 +325,7 @@ impl Consumer {
     /// The partitions, with the offset of the next record that the application gets, where that is
     /// known.
     pub fn assignment(&self) -> BTreeMap<TopicPartition, Option<i64>> {
-        let next = |place: Option<Place>| place.map(|place| place.offset);
+        let next = |position: Option<Position>| position.map(|position| position.offset);
         self.positions.iter().map(|(at, assigned)| (at.clone(), next(assigned.next))).collect()
     }
 
@@ -329,12 +336,14 @@ impl Consumer {
 
     /// Whether an error has stopped a partition until the application seeks.
     pub fn needs_seek(&self, partition: &TopicPartition) -> bool {
-        self.positions.get(partition).is_some_and(|it| matches!(it.fetching, Fetching::Nowhere))
+        self.positions
+            .get(partition)
+            .is_some_and(|it| matches!(it.fetch_state, FetchState::AwaitingSeek))
     }
 
     /// Whether the application has assigned the partitions.
     pub fn is_assigned(&self) -> bool {
-        matches!(self.source, Source::Assigned)
+        matches!(self.subscription, SubscriptionType::Assigned)
     }
 
     /// A generation number for the application's current pass over a partition. It changes with each seek, and when a
@@ -342,7 +351,7 @@ impl Consumer {
     /// revocation.
     pub fn reading(&self, partition: &TopicPartition) -> Option<u64> {
         let assigned = self.positions.get(partition)?;
-        let has_let_go = assigned.leaving && self.ownership.may_settle();
+        let has_let_go = assigned.pending_revocation && self.ownership.can_apply_target();
         (!has_let_go).then_some(assigned.held_since)
     }
 
@@ -355,7 +364,7 @@ impl Consumer {
 
     /// The partitions that cannot be read now, each with its broker's last error.
     pub fn refused_partitions(&self) -> BTreeMap<TopicPartition, Refusal> {
-        let refused = |(at, assigned): (&TopicPartition, &Assigned)| {
+        let refused = |(at, assigned): (&TopicPartition, &PartitionState)| {
             Some((at.clone(), assigned.refused.clone()?))
         };
         self.positions.iter().filter_map(refused).collect()
@@ -363,7 +372,7 @@ impl Consumer {
 
     /// Why the group's coordinator does not serve the group now; `None` while it does.
     pub fn unserved_group(&self) -> Option<&ConsumerError> {
-        self.unserved.as_ref()
+        self.coordinator_error.as_ref()
     }
 
     /// How often the group has changed the consumer's partitions.
@@ -406,9 +415,9 @@ impl Consumer {
             return false;
         }
         // Other records in progress stay held.
-        self.positions.follow_log(partition, StartAt::Offset(offset));
+        self.positions.reposition(partition, StartAt::Offset(offset));
         let error = ConsumerError::Abandoned { partition: partition.clone(), offset };
-        self.fetcher.tell_instead(error, |told| {
+        self.fetcher.replace_error(error, |told| {
             matches!(told, ConsumerError::Abandoned { partition: of, .. } if of == partition)
         });
         true
@@ -419,8 +428,8 @@ impl Consumer {
         if self.closing != Closing::No {
             return;
         }
-        if self.commits_by_itself() {
-            let offsets = self.dirty(|_| true);
+        if self.is_auto_commit_enabled() {
+            let offsets = self.uncommitted_offsets(|_| true);
             let _ = self.commits.push(offsets);
         }
         self.closing = Closing::Committing { until_ms: None };

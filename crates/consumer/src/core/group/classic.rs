@@ -7,8 +7,8 @@
 //!
 //! `headwater_membership` speaks the protocol. This file adds subscriptions and partitions.
 
-use super::assignor::{self, Claim, Members};
-use super::{Assignor, GroupAnswer, GroupCall, Member, Step, Topics, refused, user_data};
+use super::assignor::{self, Members, Subscription};
+use super::{Assignor, GroupCall, GroupResponse, Member, Step, Topics, refused, user_data};
 use crate::core::error::ConsumerError;
 use crate::core::offsets::Identity;
 use crate::core::partition::TopicPartition;
@@ -32,7 +32,7 @@ pub(crate) struct ClassicMember {
     rack: Option<String>,
     member: classic::Member,
     phase: Phase,
-    under_way: bool,
+    in_flight: bool,
     /// After a failed heartbeat the member sends no JoinGroup before that time.
     resume_ms: u64,
     assignor: Assignor,
@@ -42,7 +42,7 @@ pub(crate) struct ClassicMember {
     /// The topics that it subscribed to in its last JoinGroup.
     subscribed: BTreeSet<Arc<str>>,
     /// The partition counts that this leader assigned from. A change triggers a rebalance.
-    shared: Option<assignor::Topics>,
+    assignment_snapshot: Option<assignor::Topics>,
     /// Whether the metadata for a pattern subscription has been fetched.
     knows_topics: bool,
 }
@@ -50,26 +50,26 @@ pub(crate) struct ClassicMember {
 #[derive(Debug)]
 enum Phase {
     /// Joins as soon as possible.
-    Outside,
+    Unjoined,
     /// An eager member waits until the consumer has revoked all partitions.
-    Releasing,
+    Revoking,
     Joining,
     /// This member leads.
     Leading {
         members: Members,
         /// It has asked for the metadata of all topics.
-        asked: bool,
+        metadata_requested: bool,
         /// All members keep their existing assignments.
         skip_assignment: bool,
     },
     /// The assignments are ready to be sent in SyncGroup.
-    Shared(Vec<(Str, Bytes)>),
+    ReadyToSync(Vec<(Str, Bytes)>),
     Syncing,
     /// The member has received its assignment, but not applied it yet.
-    Given(BTreeSet<TopicPartition>),
-    /// The consumer is applying the assignment. If `again` is set, the member rejoins afterwards.
-    Settling {
-        again: bool,
+    AssignmentReceived(BTreeSet<TopicPartition>),
+    /// The consumer is applying the assignment. If `rejoin` is set, the member rejoins afterwards.
+    Reconciling {
+        rejoin: bool,
     },
     Stable,
     /// The partitions are lost, and the consumer must be notified.
@@ -89,14 +89,14 @@ impl ClassicMember {
         Self {
             rack: settings.rack.clone(),
             member: classic::Member::new(options, Backoff::new(settings.backoff, settings.seed)),
-            phase: Phase::Outside,
-            under_way: false,
+            phase: Phase::Unjoined,
+            in_flight: false,
             resume_ms: 0,
             assignor: group.assignors.first().copied().unwrap_or(Assignor::Range),
             owned: BTreeSet::new(),
             previous: (BTreeSet::new(), -1),
             subscribed: BTreeSet::new(),
-            shared: None,
+            assignment_snapshot: None,
             knows_topics: false,
             group,
         }
@@ -116,8 +116,8 @@ impl ClassicMember {
             };
             let topics = self.subscribed.clone();
             let rack = self.rack.as_deref().map(Str::from);
-            let claim = Claim { topics, owned, generation, instance_id: None, rack };
-            match user_data::subscription(assignor, &claim) {
+            let subscription = Subscription { topics, owned, generation, instance_id: None, rack };
+            match user_data::encode_subscription(assignor, &subscription) {
                 Ok(metadata) => protocols.push((Str::from_static(assignor.name()), metadata)),
                 Err(error) => return self.fail_with(ApiKey::JoinGroup, &error.to_string()),
             }
@@ -129,75 +129,84 @@ impl ClassicMember {
 
     fn send(&mut self) -> Step {
         let call = self.member.request();
-        self.under_way = call.is_some();
+        self.in_flight = call.is_some();
         call.map_or(Step::Wait(u64::MAX), |call| Step::Send(GroupCall::classic(call)))
     }
 
-    fn joined(&mut self) {
+    fn on_joined(&mut self) {
         // The core accepts only a protocol that was offered.
         self.assignor = Assignor::from_name(self.member.protocol()).unwrap_or(self.assignor);
-        self.shared = None;
+        self.assignment_snapshot = None;
     }
 
-    fn claims(&self, members: Vec<Candidate>) -> Members {
-        let claims = members.into_iter().map(|member| {
+    fn subscriptions(&self, members: Vec<Candidate>) -> Members {
+        let subscriptions = members.into_iter().map(|member| {
             let instance_id = member.instance_id.map(Str::from);
             // A member with an invalid subscription gets no partitions, without affecting the others.
-            let claim = user_data::claim(self.assignor, member.metadata, instance_id);
-            (Str::from(member.id), claim.unwrap_or_default())
+            let subscription =
+                user_data::decode_subscription(self.assignor, member.metadata, instance_id);
+            (Str::from(member.id), subscription.unwrap_or_default())
         });
-        claims.collect()
+        subscriptions.collect()
     }
 
-    fn changed(&mut self, change: Option<Change>) {
+    fn handle_change(&mut self, change: Option<Change>) {
         match (change, &mut self.phase) {
             // A returning static leader skips the assignment (KIP-814), but still watches for new partitions.
             (Some(Change::Lead { members, skip_assignment, .. }), _) => {
-                self.joined();
-                let members = self.claims(members);
-                self.phase = Phase::Leading { members, asked: false, skip_assignment };
+                self.on_joined();
+                let members = self.subscriptions(members);
+                self.phase = Phase::Leading { members, metadata_requested: false, skip_assignment };
             }
-            (Some(Change::Assigned(assignment)), _) => match user_data::share(assignment) {
-                Ok(share) => self.phase = Phase::Given(share),
-                Err(error) => {
-                    let error = self.inconsistent(ApiKey::SyncGroup, &error.to_string());
-                    self.phase = Phase::Failed(Some(Box::new(error)));
+            (Some(Change::Assigned(assignment)), _) => {
+                match user_data::decode_assignment(assignment) {
+                    Ok(share) => self.phase = Phase::AssignmentReceived(share),
+                    Err(error) => {
+                        let error = self.inconsistent(ApiKey::SyncGroup, &error.to_string());
+                        self.phase = Phase::Failed(Some(Box::new(error)));
+                    }
                 }
-            },
-            (Some(Change::Lost), _) if self.owned.is_empty() => self.phase = Phase::Outside,
+            }
+            (Some(Change::Lost), _) if self.owned.is_empty() => self.phase = Phase::Unjoined,
             (Some(Change::Lost), _) => self.phase = Phase::Fenced,
-            (Some(Change::Rebalancing), Phase::Settling { again }) => *again = true,
-            (Some(Change::Rebalancing), Phase::Stable) => self.phase = Phase::Outside,
+            (Some(Change::Rebalancing), Phase::Reconciling { rejoin: again }) => *again = true,
+            (Some(Change::Rebalancing), Phase::Stable) => self.phase = Phase::Unjoined,
             (None, Phase::Joining) if self.member.is_syncing() => {
-                self.joined();
-                self.phase = Phase::Shared(Vec::new());
+                self.on_joined();
+                self.phase = Phase::ReadyToSync(Vec::new());
             }
             // Start over, so that each JoinGroup carries the current topics and owned partitions.
-            (None, Phase::Joining | Phase::Syncing) => self.phase = Phase::Outside,
+            (None, Phase::Joining | Phase::Syncing) => self.phase = Phase::Unjoined,
             _ => {}
         }
     }
 
     /// Assigns all partitions in the metadata. With `skip_assignment` it only records the partition counts.
-    fn lead(&mut self, members: &Members, skip_assignment: bool, cluster: &Cluster) -> Phase {
-        let wanted: BTreeSet<_> = members.values().flat_map(|claim| &claim.topics).collect();
+    fn perform_assignment(
+        &mut self,
+        members: &Members,
+        skip_assignment: bool,
+        cluster: &Cluster,
+    ) -> Phase {
+        let wanted: BTreeSet<_> =
+            members.values().flat_map(|subscription| &subscription.topics).collect();
         let topics: assignor::Topics = wanted
             .into_iter()
             .map(|topic| (Arc::clone(topic), partitions_of(cluster, topic)))
             .collect();
         if skip_assignment {
-            self.shared = Some(topics);
-            return Phase::Shared(Vec::new());
+            self.assignment_snapshot = Some(topics);
+            return Phase::ReadyToSync(Vec::new());
         }
-        let shares = self.assignor.share(&topics, members, &racks_of(cluster, &topics));
-        self.shared = Some(topics);
+        let shares = self.assignor.assign(&topics, members, &racks_of(cluster, &topics));
+        self.assignment_snapshot = Some(topics);
         let mut assignments = Vec::with_capacity(shares.len());
         for (member_id, share) in shares {
             // Encoding cannot fail for the partitions of an existing topic.
-            let assignment = user_data::assignment(&share).unwrap_or_else(|_| Bytes::new());
+            let assignment = user_data::encode_assignment(&share).unwrap_or_else(|_| Bytes::new());
             assignments.push((member_id, assignment));
         }
-        Phase::Shared(assignments)
+        Phase::ReadyToSync(assignments)
     }
 
     fn fail_with(&mut self, api: ApiKey, reason: &str) -> Step {
@@ -215,7 +224,7 @@ impl ClassicMember {
         if topics.names(cluster) != self.subscribed {
             return true;
         }
-        self.shared.as_ref().is_some_and(|shared| {
+        self.assignment_snapshot.as_ref().is_some_and(|shared| {
             shared.iter().any(|(topic, &count)| {
                 // Ignore a missing topic, because the broker that answered may not know it yet.
                 let now = partitions_of(cluster, topic);
@@ -249,58 +258,60 @@ fn racks_of(cluster: &Cluster, topics: &assignor::Topics) -> assignor::Racks {
 
 impl Member for ClassicMember {
     fn poll(&mut self, now_ms: u64, topics: &Topics, cluster: &Cluster) -> Step {
-        if self.under_way {
+        if self.in_flight {
             return Step::Wait(u64::MAX);
         }
         if matches!(self.phase, Phase::Stable) && self.is_outdated(topics, cluster) {
-            self.phase = Phase::Outside;
+            self.phase = Phase::Unjoined;
         }
         let resume_ms = self.resume_ms.max(self.member.resume_ms());
         loop {
             match &mut self.phase {
-                Phase::Outside if resume_ms > now_ms => return Step::Wait(resume_ms),
-                Phase::Outside => {
+                Phase::Unjoined if resume_ms > now_ms => return Step::Wait(resume_ms),
+                Phase::Unjoined => {
                     if !self.knows_topics && matches!(topics, Topics::Pattern(_)) {
                         self.knows_topics = true;
                         return Step::Refresh(topics.metadata());
                     }
                     if !self.is_cooperative() && !self.owned.is_empty() {
-                        self.phase = Phase::Releasing;
-                        return Step::Own(BTreeSet::new());
+                        self.phase = Phase::Revoking;
+                        return Step::Reconcile(BTreeSet::new());
                     }
                     return self.join(now_ms, topics, cluster);
                 }
-                Phase::Leading { members, asked, skip_assignment } => {
+                Phase::Leading { members, metadata_requested: asked, skip_assignment } => {
                     if !std::mem::replace(asked, true) {
-                        let wanted: BTreeSet<_> =
-                            members.values().flat_map(|claim| &claim.topics).collect();
+                        let wanted: BTreeSet<_> = members
+                            .values()
+                            .flat_map(|subscription| &subscription.topics)
+                            .collect();
                         let names = wanted.into_iter().map(|name| name.to_string()).collect();
                         return Step::Refresh(MetadataRequestFor::Topics(names));
                     }
                     let (members, skip_assignment) = (std::mem::take(members), *skip_assignment);
-                    self.phase = self.lead(&members, skip_assignment, cluster);
+                    self.phase = self.perform_assignment(&members, skip_assignment, cluster);
                 }
-                Phase::Shared(assignments) => {
+                Phase::ReadyToSync(assignments) => {
                     self.member.assign(std::mem::take(assignments));
                     self.phase = Phase::Syncing;
                     return self.send();
                 }
-                Phase::Given(share) => {
+                Phase::AssignmentReceived(share) => {
                     let share = std::mem::take(share);
                     // Rejoin after a revocation, because other members are waiting for those partitions.
                     let again = self.is_cooperative() && !self.owned.is_subset(&share);
-                    self.phase = Phase::Settling { again };
-                    return Step::Own(share);
+                    self.phase = Phase::Reconciling { rejoin: again };
+                    return Step::Reconcile(share);
                 }
-                Phase::Stable | Phase::Settling { .. } | Phase::Releasing => {
+                Phase::Stable | Phase::Reconciling { .. } | Phase::Revoking => {
                     let beat_ms =
                         if self.member.is_assigned() { self.member.due_ms() } else { u64::MAX };
                     return if beat_ms <= now_ms { self.send() } else { Step::Wait(beat_ms) };
                 }
                 Phase::Fenced => {
-                    self.phase = Phase::Outside;
+                    self.phase = Phase::Unjoined;
                     self.owned.clear();
-                    return Step::Lose;
+                    return Step::PartitionsLost;
                 }
                 Phase::Failed(error) => {
                     let error = error.take();
@@ -311,49 +322,49 @@ impl Member for ClassicMember {
         }
     }
 
-    fn answered(&mut self, now_ms: u64, outcome: Result<GroupAnswer, CallError>) {
-        self.under_way = false;
-        let Some(outcome) = outcome.map(GroupAnswer::into_classic).transpose() else {
-            return self.changed(None);
+    fn handle_response(&mut self, now_ms: u64, outcome: Result<GroupResponse, CallError>) {
+        self.in_flight = false;
+        let Some(outcome) = outcome.map(GroupResponse::into_classic).transpose() else {
+            return self.handle_change(None);
         };
         let has_failed = outcome.is_err();
         match self.member.answered(now_ms, outcome) {
-            Ok(change) => self.changed(change),
+            Ok(change) => self.handle_change(change),
             Err(AdminError::Refused(refusal)) => {
                 self.phase = Phase::Failed(Some(Box::new(refusal.into())))
             }
             Err(error) => self.phase = Phase::Failed(Some(Box::new(error.into()))),
         }
-        if has_failed && matches!(self.phase, Phase::Outside) && self.member.is_assigned() {
+        if has_failed && matches!(self.phase, Phase::Unjoined) && self.member.is_assigned() {
             self.resume_ms = self.member.due_ms();
         }
     }
 
-    fn owns(&mut self, _now_ms: u64, owned: &BTreeSet<TopicPartition>) {
+    fn set_owned(&mut self, _now_ms: u64, owned: &BTreeSet<TopicPartition>) {
         self.owned = owned.clone();
         match self.phase {
-            Phase::Releasing => self.phase = Phase::Outside,
-            Phase::Settling { again } => {
+            Phase::Revoking => self.phase = Phase::Unjoined,
+            Phase::Reconciling { rejoin: again } => {
                 self.previous = (owned.clone(), self.member.generation());
-                self.phase = if again { Phase::Outside } else { Phase::Stable };
+                self.phase = if again { Phase::Unjoined } else { Phase::Stable };
             }
             _ => {}
         }
     }
 
-    fn missing(&self, cluster: &Cluster) -> Vec<String> {
-        let shared = self.shared.iter().flatten().map(|(topic, _)| topic);
+    fn missing_topics(&self, cluster: &Cluster) -> Vec<String> {
+        let shared = self.assignment_snapshot.iter().flatten().map(|(topic, _)| topic);
         let missing = shared.filter(|topic| partitions_of(cluster, topic) == 0);
         missing.map(|topic| topic.to_string()).collect()
     }
 
     fn identity(&self) -> Option<Identity> {
         let is_sharing = match self.phase {
-            Phase::Joining | Phase::Leading { .. } | Phase::Shared(_) | Phase::Syncing => true,
-            Phase::Outside
-            | Phase::Releasing
-            | Phase::Given(_)
-            | Phase::Settling { .. }
+            Phase::Joining | Phase::Leading { .. } | Phase::ReadyToSync(_) | Phase::Syncing => true,
+            Phase::Unjoined
+            | Phase::Revoking
+            | Phase::AssignmentReceived(_)
+            | Phase::Reconciling { .. }
             | Phase::Stable
             | Phase::Fenced
             | Phase::Failed(_) => false,

@@ -77,18 +77,18 @@ fn joined(member: &mut ClassicMember, leader: &'static str, members: &[(&'static
         members: members.collect(),
         ..Default::default()
     };
-    member.answered(0, Ok(GroupAnswer::Join(response)));
+    member.handle_response(0, Ok(GroupResponse::Join(response)));
 }
 
 fn synced(member: &mut ClassicMember, share: &[i32]) {
-    let assignment = user_data::assignment(&set(share)).unwrap();
+    let assignment = user_data::encode_assignment(&set(share)).unwrap();
     let response = SyncGroupResponse { assignment, ..Default::default() };
-    member.answered(0, Ok(GroupAnswer::Sync(response)));
+    member.handle_response(0, Ok(GroupResponse::Sync(response)));
 }
 
 fn own(member: &mut ClassicMember) -> BTreeSet<TopicPartition> {
     match member.poll(0, &topics(), &cluster(4)) {
-        Step::Own(target) => target,
+        Step::Reconcile(target) => target,
         other => panic!("{other:?}"),
     }
 }
@@ -101,15 +101,15 @@ fn with(assignor: Assignor, partitions: &[i32]) -> ClassicMember {
     assert!(syncing(&mut member, 0).assignments.is_empty(), "only the leader shares out");
     synced(&mut member, partitions);
     let target = own(&mut member);
-    member.owns(0, &target);
+    member.set_owned(0, &target);
     member
 }
 
-fn beaten_with(member: &mut ClassicMember, code: ErrorCode) {
+fn heartbeat_with(member: &mut ClassicMember, code: ErrorCode) {
     let call = sent(member, 3_000);
     assert!(matches!(call, GroupCall::Heartbeat(_)), "{call:?}");
     let response = HeartbeatResponse { error_code: code.code(), ..Default::default() };
-    member.answered(3_000, Ok(GroupAnswer::Heartbeat(response)));
+    member.handle_response(3_000, Ok(GroupResponse::Heartbeat(response)));
 }
 
 #[test]
@@ -119,8 +119,10 @@ fn an_unreadable_assignment_is_reported() {
     joined(&mut member, "other", &[]);
     syncing(&mut member, 0);
     let assignment = Bytes::from_static(&[0, 0, 0x7f]);
-    member
-        .answered(0, Ok(GroupAnswer::Sync(SyncGroupResponse { assignment, ..Default::default() })));
+    member.handle_response(
+        0,
+        Ok(GroupResponse::Sync(SyncGroupResponse { assignment, ..Default::default() })),
+    );
     assert!(matches!(member.poll(0, &topics(), &cluster(4)), Step::Failed(_)));
 }
 
@@ -133,7 +135,7 @@ fn the_first_join_response_assigns_the_member_id() {
         member_id: Str::from_static("me"),
         ..Default::default()
     };
-    member.answered(0, Ok(GroupAnswer::Join(response)));
+    member.handle_response(0, Ok(GroupResponse::Join(response)));
     assert_eq!(joining(&mut member, 0).member_id, "me");
 }
 
@@ -145,10 +147,10 @@ fn the_leader_refreshes_metadata_and_assigns_the_partitions() {
     let step = member.poll(0, &topics(), &Cluster::default());
     assert!(matches!(step, Step::Refresh(_)), "{step:?}");
     let shares = syncing(&mut member, 0).assignments;
-    let share = |at: usize| user_data::share(shares[at].assignment.clone()).unwrap();
+    let share = |at: usize| user_data::decode_assignment(shares[at].assignment.clone()).unwrap();
     assert_eq!((share(0), share(1)), (set(&[0, 1]), set(&[2, 3])));
     synced(&mut member, &[0, 1]);
-    member.owns(0, &set(&[0, 1]));
+    member.set_owned(0, &set(&[0, 1]));
 }
 
 #[test]
@@ -160,7 +162,7 @@ fn a_leader_rejoins_when_partitions_are_added() {
     syncing(&mut member, 0);
     synced(&mut member, &[0, 1, 2, 3]);
     let target = own(&mut member);
-    member.owns(0, &target);
+    member.set_owned(0, &target);
     assert!(matches!(member.poll(0, &topics(), &cluster(4)), Step::Wait(3_000)));
     let step = member.poll(0, &topics(), &cluster(5));
     assert!(matches!(step, Step::Send(GroupCall::Join { .. })), "{step:?}");
@@ -181,12 +183,12 @@ fn a_returning_static_leader_still_watches_for_new_partitions() {
         members: vec![mine],
         ..Default::default()
     };
-    member.answered(0, Ok(GroupAnswer::Join(response)));
+    member.handle_response(0, Ok(GroupResponse::Join(response)));
     member.poll(0, &topics(), &cluster(4));
     assert!(syncing(&mut member, 0).assignments.is_empty(), "everybody keeps what there is");
     synced(&mut member, &[0, 1, 2, 3]);
     let target = own(&mut member);
-    member.owns(0, &target);
+    member.set_owned(0, &target);
     let step = member.poll(0, &topics(), &cluster(5));
     assert!(matches!(step, Step::Send(GroupCall::Join { .. })), "{step:?}");
 }
@@ -194,9 +196,9 @@ fn a_returning_static_leader_still_watches_for_new_partitions() {
 #[test]
 fn a_leader_watches_for_topics_that_do_not_exist_yet() {
     let mut member = with(Assignor::Range, &[]);
-    member.shared = Some([(Arc::from("t"), 0)].into());
-    assert_eq!(member.missing(&cluster(0)), ["t"]);
-    assert!(member.missing(&cluster(1)).is_empty());
+    member.assignment_snapshot = Some([(Arc::from("t"), 0)].into());
+    assert_eq!(member.missing_topics(&cluster(0)), ["t"]);
+    assert!(member.missing_topics(&cluster(1)).is_empty());
     let step = member.poll(0, &topics(), &cluster(1));
     assert!(matches!(step, Step::Send(GroupCall::Join { .. })), "{step:?}");
 }
@@ -204,43 +206,44 @@ fn a_leader_watches_for_topics_that_do_not_exist_yet() {
 #[test]
 fn an_eager_member_gives_everything_up_before_it_joins_again() {
     let mut member = with(Assignor::Range, &[0, 1]);
-    beaten_with(&mut member, ErrorCode::RebalanceInProgress);
+    heartbeat_with(&mut member, ErrorCode::RebalanceInProgress);
     assert_eq!(own(&mut member), set(&[]));
     // The member keeps sending heartbeats while the application finishes.
-    beaten_at(&mut member, 6_000, ErrorCode::RebalanceInProgress);
-    member.owns(7_000, &set(&[]));
+    heartbeat_at(&mut member, 6_000, ErrorCode::RebalanceInProgress);
+    member.set_owned(7_000, &set(&[]));
     joining(&mut member, 7_000);
 }
 
-fn beaten_at(member: &mut ClassicMember, now_ms: u64, code: ErrorCode) {
+fn heartbeat_at(member: &mut ClassicMember, now_ms: u64, code: ErrorCode) {
     assert!(matches!(sent(member, now_ms), GroupCall::Heartbeat(_)));
     let response = HeartbeatResponse { error_code: code.code(), ..Default::default() };
-    member.answered(now_ms, Ok(GroupAnswer::Heartbeat(response)));
+    member.handle_response(now_ms, Ok(GroupResponse::Heartbeat(response)));
 }
 
 #[test]
 fn a_cooperative_member_keeps_its_partitions_and_joins_once_more_after_it_lost_some() {
     let mut member = with(Assignor::CooperativeSticky, &[0, 1]);
-    beaten_with(&mut member, ErrorCode::RebalanceInProgress);
+    heartbeat_with(&mut member, ErrorCode::RebalanceInProgress);
     let request = joining(&mut member, 3_000);
     let metadata = request.protocols[0].metadata.clone();
-    let claim = user_data::claim(Assignor::CooperativeSticky, metadata, None).unwrap();
-    assert_eq!(claim.owned, set(&[0, 1]));
+    let subscription =
+        user_data::decode_subscription(Assignor::CooperativeSticky, metadata, None).unwrap();
+    assert_eq!(subscription.owned, set(&[0, 1]));
     joined(&mut member, "other", &[]);
     syncing(&mut member, 3_000);
     synced(&mut member, &[0]);
     assert_eq!(own(&mut member), set(&[0]));
-    member.owns(3_000, &set(&[0]));
+    member.set_owned(3_000, &set(&[0]));
     joining(&mut member, 3_000);
 }
 
 #[test]
 fn a_removed_member_loses_all_partitions() {
     let mut member = with(Assignor::CooperativeSticky, &[0]);
-    beaten_with(&mut member, ErrorCode::UnknownMemberId);
+    heartbeat_with(&mut member, ErrorCode::UnknownMemberId);
     let step = member.poll(3_000, &topics(), &cluster(4));
-    assert!(matches!(step, Step::Lose), "{step:?}");
-    member.owns(3_000, &set(&[]));
+    assert!(matches!(step, Step::PartitionsLost), "{step:?}");
+    member.set_owned(3_000, &set(&[]));
     let Step::Wait(until_ms) = member.poll(3_000, &topics(), &cluster(4)) else { panic!() };
     assert!(joining(&mut member, until_ms).member_id.is_empty());
 }
@@ -248,16 +251,16 @@ fn a_removed_member_loses_all_partitions() {
 #[test]
 fn a_cooperative_member_that_has_missed_a_rebalance_loses_everything() {
     let mut member = with(Assignor::CooperativeSticky, &[0]);
-    beaten_with(&mut member, ErrorCode::RebalanceInProgress);
+    heartbeat_with(&mut member, ErrorCode::RebalanceInProgress);
     let error_code = ErrorCode::NotCoordinator.code();
-    let moved = || Ok(GroupAnswer::Join(JoinGroupResponse { error_code, ..Default::default() }));
+    let moved = || Ok(GroupResponse::Join(JoinGroupResponse { error_code, ..Default::default() }));
     joining(&mut member, 3_000);
-    member.answered(4_000, moved());
+    member.handle_response(4_000, moved());
     joining(&mut member, 10_000);
     let late_ms = 3_000 + member.wait_ms();
-    member.answered(late_ms, moved());
+    member.handle_response(late_ms, moved());
     let step = member.poll(late_ms, &topics(), &cluster(4));
-    assert!(matches!(step, Step::Lose), "{step:?}");
+    assert!(matches!(step, Step::PartitionsLost), "{step:?}");
 }
 
 #[test]

@@ -4,7 +4,7 @@
 //! The member acknowledges a revocation or an assignment only after applying it. If the coordinator no longer knows its
 //! epoch, its partitions have already been reassigned, and it rejoins from scratch.
 
-use super::{GroupAnswer, GroupCall, Member, Step, Topics, refused};
+use super::{GroupCall, GroupResponse, Member, Step, Topics, refused};
 use crate::core::error::ConsumerError;
 use crate::core::offsets::Identity;
 use crate::core::partition::TopicPartition;
@@ -20,11 +20,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The epoch of a member that is about to join.
-const JOINING: i32 = 0;
+const JOIN_EPOCH: i32 = 0;
 /// The epoch that a member sends to leave the group.
-const LEAVING: i32 = -1;
+const LEAVE_EPOCH: i32 = -1;
 /// The epoch that a static member sends to leave temporarily.
-const LEAVING_FOR_A_WHILE: i32 = -2;
+const STATIC_LEAVE_EPOCH: i32 = -2;
 
 /// A member that uses the KIP-848 protocol.
 #[derive(Debug)]
@@ -36,18 +36,18 @@ pub(crate) struct ConsumerMember {
     member_id: Str,
     epoch: i32,
     phase: Phase,
-    under_way: bool,
+    in_flight: bool,
     next_ms: u64,
     interval_ms: u64,
     backoff: Backoff,
     /// The state that the coordinator has confirmed; `None` if the next heartbeat must be a full one.
-    told: Option<Told>,
+    confirmed_fields: Option<SentFields>,
     /// The state sent in the heartbeat that is in flight.
-    telling: Option<Told>,
+    in_flight_fields: Option<SentFields>,
     /// The target assignment, by topic id.
     target: Option<Assignment>,
-    /// The consumer is applying the last [`Step::Own`].
-    settling: bool,
+    /// The consumer is applying the last [`Step::Reconcile`].
+    reconciling: bool,
     owned: BTreeSet<TopicPartition>,
     /// The ids of the topics that it has partitions of.
     ids: BTreeMap<Arc<str>, TopicId>,
@@ -67,7 +67,7 @@ enum Phase {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Told {
+struct SentFields {
     topics: Topics,
     /// The topic names that the subscription resolved to at that heartbeat.
     names: BTreeSet<Arc<str>>,
@@ -80,16 +80,16 @@ impl ConsumerMember {
             rack: settings.rack.as_deref().map(Str::from),
             rebalance_timeout_ms: i32::try_from(settings.poll_interval_max_ms).unwrap_or(i32::MAX),
             member_id: Str::from(member_id),
-            epoch: JOINING,
+            epoch: JOIN_EPOCH,
             phase: Phase::Member,
-            under_way: false,
+            in_flight: false,
             next_ms: 0,
             interval_ms: 0,
             backoff: Backoff::new(settings.backoff, settings.seed),
-            told: None,
-            telling: None,
+            confirmed_fields: None,
+            in_flight_fields: None,
             target: None,
-            settling: false,
+            reconciling: false,
             owned: BTreeSet::new(),
             ids: BTreeMap::new(),
             refresh_ms: 0,
@@ -99,7 +99,7 @@ impl ConsumerMember {
     }
 
     fn heartbeat(&mut self, topics: &Topics, cluster: &Cluster) -> GroupCall {
-        let told = self.told.as_ref();
+        let confirmed = self.confirmed_fields.as_ref();
         let mut request = ConsumerGroupHeartbeatRequest {
             group_id: Str::from(self.group.id.as_str()),
             member_id: self.member_id.clone(),
@@ -107,7 +107,7 @@ impl ConsumerMember {
             instance_id: self.group.instance_id.as_deref().map(Str::from),
             ..Default::default()
         };
-        if told.is_none() {
+        if confirmed.is_none() {
             request.rack_id = self.rack.clone();
             request.rebalance_timeout_ms = self.rebalance_timeout_ms;
             request.server_assignor = self.group.remote_assignor.as_deref().map(Str::from);
@@ -115,12 +115,12 @@ impl ConsumerMember {
         // Send names instead of the pattern. The coordinator would also match internal topics, and a group that
         // consumes its own commits would loop forever.
         let names = topics.names(cluster);
-        if told.is_none_or(|told| told.names != names) {
+        if confirmed.is_none_or(|confirmed| confirmed.names != names) {
             let names = names.iter().map(|name| Str::from(&**name)).collect();
             request.subscribed_topic_names = Some(names);
         }
         // Partitions under revocation count as owned until the consumer has released them.
-        if told.is_none_or(|told| told.owned != self.owned) {
+        if confirmed.is_none_or(|confirmed| confirmed.owned != self.owned) {
             let mut by_topic: BTreeMap<TopicId, Vec<i32>> = BTreeMap::new();
             for partition in &self.owned {
                 if let Some(&id) = self.ids.get(&partition.topic) {
@@ -134,8 +134,9 @@ impl ConsumerMember {
             });
             request.topic_partitions = Some(owned.collect());
         }
-        self.telling = Some(Told { topics: topics.clone(), names, owned: self.owned.clone() });
-        self.under_way = true;
+        self.in_flight_fields =
+            Some(SentFields { topics: topics.clone(), names, owned: self.owned.clone() });
+        self.in_flight = true;
         GroupCall::ConsumerHeartbeat(request)
     }
 
@@ -158,7 +159,7 @@ impl ConsumerMember {
         Some(wanted)
     }
 
-    fn accepted(&mut self, now_ms: u64, response: ConsumerGroupHeartbeatResponse) {
+    fn handle_success(&mut self, now_ms: u64, response: ConsumerGroupHeartbeatResponse) {
         self.backoff.succeeded();
         if let Some(id) = response.member_id.filter(|id| !id.is_empty()) {
             self.member_id = id;
@@ -166,18 +167,18 @@ impl ConsumerMember {
         self.epoch = response.member_epoch;
         self.interval_ms = u64::try_from(response.heartbeat_interval_ms).unwrap_or(0).max(1);
         self.next_ms = now_ms.saturating_add(self.interval_ms);
-        self.told = self.telling.take();
+        self.confirmed_fields = self.in_flight_fields.take();
         if let Some(assignment) = response.assignment {
             self.target = Some(assignment);
         }
     }
 
-    fn refused(&mut self, now_ms: u64, response: &ConsumerGroupHeartbeatResponse) {
+    fn handle_refusal(&mut self, now_ms: u64, response: &ConsumerGroupHeartbeatResponse) {
         let code = response.error_code;
         match ErrorCode::from_code(code) {
             // A join creates a missing group. So this error means that the group exists but cannot use this protocol:
             // it has another type, or its members may not migrate.
-            Some(ErrorCode::GroupIdNotFound) if self.epoch == JOINING => {
+            Some(ErrorCode::GroupIdNotFound) if self.epoch == JOIN_EPOCH => {
                 self.phase = Phase::Unsupported;
             }
             Some(
@@ -185,10 +186,10 @@ impl ConsumerMember {
                 | ErrorCode::FencedMemberEpoch
                 | ErrorCode::GroupIdNotFound,
             ) => {
-                self.epoch = JOINING;
-                self.told = None;
+                self.epoch = JOIN_EPOCH;
+                self.confirmed_fields = None;
                 self.target = None;
-                self.settling = false;
+                self.reconciling = false;
                 self.next_ms = now_ms;
                 // Do this even without partitions, because pending commits must still be failed.
                 self.phase = Phase::Fenced;
@@ -200,7 +201,7 @@ impl ConsumerMember {
                 | ErrorCode::NotCoordinator
                 | ErrorCode::RequestTimedOut
                 | ErrorCode::UnknownTopicOrPartition,
-            ) => self.try_later(now_ms),
+            ) => self.back_off(now_ms),
             _ => {
                 let message = response.error_message.as_ref();
                 let api = ConsumerGroupHeartbeatRequest::KEY;
@@ -211,8 +212,8 @@ impl ConsumerMember {
     }
 
     /// Backs off and makes the next heartbeat a full one, because the last one may not have arrived.
-    fn try_later(&mut self, now_ms: u64) {
-        self.told = None;
+    fn back_off(&mut self, now_ms: u64) {
+        self.confirmed_fields = None;
         self.next_ms = now_ms.saturating_add(self.backoff.failed());
     }
 }
@@ -224,19 +225,19 @@ impl Member for ConsumerMember {
             Phase::Fenced => {
                 self.phase = Phase::Member;
                 self.owned.clear();
-                return Step::Lose;
+                return Step::PartitionsLost;
             }
             Phase::Unsupported => return Step::Unsupported,
             Phase::Failed(error) => {
                 return error.take().map_or(Step::Wait(u64::MAX), |error| Step::Failed(*error));
             }
         }
-        if !self.settling
+        if !self.reconciling
             && let Some(target) = self.target.take()
         {
             if let Some(wanted) = self.resolve(&target, cluster) {
-                self.settling = true;
-                return Step::Own(wanted);
+                self.reconciling = true;
+                return Step::Reconcile(wanted);
             }
             self.target = Some(target);
             if self.refresh_ms <= now_ms {
@@ -248,29 +249,29 @@ impl Member for ConsumerMember {
             self.looked_up = Some(topics.clone());
             return Step::Refresh(topics.metadata());
         }
-        let changed = self.told.as_ref().is_some_and(|told| {
-            told.topics != *topics || (!self.settling && told.owned != self.owned)
+        let changed = self.confirmed_fields.as_ref().is_some_and(|confirmed| {
+            confirmed.topics != *topics || (!self.reconciling && confirmed.owned != self.owned)
         });
-        if !self.under_way && (self.next_ms <= now_ms || changed) {
+        if !self.in_flight && (self.next_ms <= now_ms || changed) {
             return Step::Send(self.heartbeat(topics, cluster));
         }
-        let next_ms = if self.under_way { u64::MAX } else { self.next_ms };
+        let next_ms = if self.in_flight { u64::MAX } else { self.next_ms };
         let refresh_ms = if self.target.is_some() { self.refresh_ms } else { u64::MAX };
         Step::Wait(next_ms.min(refresh_ms.max(now_ms + 1)))
     }
 
-    fn answered(&mut self, now_ms: u64, outcome: Result<GroupAnswer, CallError>) {
-        self.under_way = false;
+    fn handle_response(&mut self, now_ms: u64, outcome: Result<GroupResponse, CallError>) {
+        self.in_flight = false;
         match outcome {
-            Ok(GroupAnswer::ConsumerHeartbeat(response)) => {
+            Ok(GroupResponse::ConsumerHeartbeat(response)) => {
                 if response.error_code == ErrorCode::None.code() {
-                    self.accepted(now_ms, response);
+                    self.handle_success(now_ms, response);
                 } else {
-                    self.refused(now_ms, &response);
+                    self.handle_refusal(now_ms, &response);
                 }
             }
             // Treat a response of another API as no response.
-            Ok(_) => self.try_later(now_ms),
+            Ok(_) => self.back_off(now_ms),
             Err(CallError::Send { cause: SendError::Unsupported(unsupported), .. })
                 if unsupported.api == ConsumerGroupHeartbeatRequest::KEY =>
             {
@@ -279,18 +280,18 @@ impl Member for ConsumerMember {
             Err(error) if error.disposition() == Disposition::Fatal => {
                 self.phase = Phase::Failed(Some(Box::new(error.into())));
             }
-            Err(_) => self.try_later(now_ms),
+            Err(_) => self.back_off(now_ms),
         }
     }
 
-    fn owns(&mut self, _now_ms: u64, owned: &BTreeSet<TopicPartition>) {
-        self.settling = false;
+    fn set_owned(&mut self, _now_ms: u64, owned: &BTreeSet<TopicPartition>) {
+        self.reconciling = false;
         self.owned = owned.clone();
         self.ids.retain(|topic, _| owned.iter().any(|partition| partition.topic == *topic));
     }
 
     fn identity(&self) -> Option<Identity> {
-        (self.epoch > JOINING).then(|| Identity {
+        (self.epoch > JOIN_EPOCH).then(|| Identity {
             member_id: self.member_id.clone(),
             epoch: self.epoch,
             instance_id: self.group.instance_id.as_deref().map(Str::from),
@@ -298,11 +299,11 @@ impl Member for ConsumerMember {
     }
 
     fn leave(&mut self) -> Option<GroupCall> {
-        if self.epoch <= JOINING && !self.under_way {
+        if self.epoch <= JOIN_EPOCH && !self.in_flight {
             return None;
         }
         let is_static = self.group.instance_id.is_some();
-        self.epoch = if is_static { LEAVING_FOR_A_WHILE } else { LEAVING };
+        self.epoch = if is_static { STATIC_LEAVE_EPOCH } else { LEAVE_EPOCH };
         Some(GroupCall::ConsumerHeartbeat(ConsumerGroupHeartbeatRequest {
             group_id: Str::from(self.group.id.as_str()),
             member_id: self.member_id.clone(),

@@ -47,7 +47,7 @@ fn owned_in(request: &ConsumerGroupHeartbeatRequest) -> Option<Vec<i32>> {
     Some(topics.iter().flat_map(|topic| topic.partitions.clone()).collect())
 }
 
-fn answer(member: &mut ConsumerMember, now_ms: u64, epoch: i32, given: Option<&[i32]>) {
+fn respond(member: &mut ConsumerMember, now_ms: u64, epoch: i32, given: Option<&[i32]>) {
     let assignment = given.map(|partitions| {
         let partitions = partitions.to_vec();
         let topic = TopicPartitions { topic_id: ID, partitions, ..Default::default() };
@@ -59,17 +59,17 @@ fn answer(member: &mut ConsumerMember, now_ms: u64, epoch: i32, given: Option<&[
         assignment,
         ..Default::default()
     };
-    member.answered(now_ms, Ok(GroupAnswer::ConsumerHeartbeat(response)));
+    member.handle_response(now_ms, Ok(GroupResponse::ConsumerHeartbeat(response)));
 }
 
 fn refuse(member: &mut ConsumerMember, now_ms: u64, code: ErrorCode) {
     let response = ConsumerGroupHeartbeatResponse { error_code: code.code(), ..Default::default() };
-    member.answered(now_ms, Ok(GroupAnswer::ConsumerHeartbeat(response)));
+    member.handle_response(now_ms, Ok(GroupResponse::ConsumerHeartbeat(response)));
 }
 
 fn own(member: &mut ConsumerMember, now_ms: u64) -> BTreeSet<TopicPartition> {
     match member.poll(now_ms, &names(&["t"]), &cluster()) {
-        Step::Own(target) => target,
+        Step::Reconcile(target) => target,
         other => panic!("{other:?}"),
     }
 }
@@ -78,11 +78,11 @@ fn own(member: &mut ConsumerMember, now_ms: u64) -> BTreeSet<TopicPartition> {
 fn with(partitions: &[i32]) -> ConsumerMember {
     let mut member = member();
     sent(&mut member, 0);
-    answer(&mut member, 0, 1, Some(partitions));
+    respond(&mut member, 0, 1, Some(partitions));
     let target = own(&mut member, 0);
-    member.owns(0, &target);
+    member.set_owned(0, &target);
     sent(&mut member, 0);
-    answer(&mut member, 0, 1, None);
+    respond(&mut member, 0, 1, None);
     member
 }
 
@@ -93,14 +93,14 @@ fn the_first_heartbeat_is_full_and_later_ones_carry_only_changes() {
     assert_eq!((joining.member_epoch, joining.rebalance_timeout_ms), (0, 300_000));
     assert_eq!(joining.subscribed_topic_names, Some(vec![Str::from_static("t")]));
     assert_eq!(owned_in(&joining), Some(vec![]), "the coordinator insists on an empty list");
-    answer(&mut member, 0, 1, Some(&[0, 1]));
+    respond(&mut member, 0, 1, Some(&[0, 1]));
     let target = own(&mut member, 0);
     assert_eq!(target, set(&[0, 1]));
-    member.owns(1, &target);
+    member.set_owned(1, &target);
     let told = sent(&mut member, 1);
     assert_eq!((told.member_epoch, owned_in(&told)), (1, Some(vec![0, 1])));
     assert_eq!((told.subscribed_topic_names, told.rebalance_timeout_ms), (None, -1));
-    answer(&mut member, 2, 1, None);
+    respond(&mut member, 2, 1, None);
     let step = member.poll(3, &names(&["t"]), &cluster());
     assert!(matches!(step, Step::Wait(5_002)), "{step:?}");
     assert_eq!(owned_in(&sent(&mut member, 5_002)), None, "nothing new");
@@ -110,12 +110,12 @@ fn the_first_heartbeat_is_full_and_later_ones_carry_only_changes() {
 fn partitions_stay_owned_until_the_consumer_releases_them() {
     let mut member = with(&[0, 1]);
     sent(&mut member, 5_000);
-    answer(&mut member, 5_000, 2, Some(&[0]));
+    respond(&mut member, 5_000, 2, Some(&[0]));
     assert_eq!(own(&mut member, 5_000), set(&[0]));
     let meanwhile = sent(&mut member, 10_000);
     assert_eq!((meanwhile.member_epoch, owned_in(&meanwhile)), (2, None));
-    answer(&mut member, 10_000, 2, None);
-    member.owns(11_000, &set(&[0]));
+    respond(&mut member, 10_000, 2, None);
+    member.set_owned(11_000, &set(&[0]));
     assert_eq!(owned_in(&sent(&mut member, 11_000)), Some(vec![0]), "at once");
 }
 
@@ -127,8 +127,8 @@ fn a_fenced_member_loses_everything_and_joins_anew() {
         sent(&mut member, 5_000);
         refuse(&mut member, 5_000, code);
         let step = member.poll(5_000, &names(&["t"]), &cluster());
-        assert!(matches!(step, Step::Lose), "{step:?}");
-        member.owns(5_000, &BTreeSet::new());
+        assert!(matches!(step, Step::PartitionsLost), "{step:?}");
+        member.set_owned(5_000, &BTreeSet::new());
         let joining = sent(&mut member, 5_000);
         assert_eq!((joining.member_epoch, owned_in(&joining)), (0, Some(vec![])));
     }
@@ -149,7 +149,7 @@ fn after_a_failure_the_next_heartbeat_is_full() {
 fn an_unknown_topic_id_triggers_a_metadata_refresh() {
     let mut member = member();
     sent(&mut member, 0);
-    answer(&mut member, 0, 1, Some(&[0]));
+    respond(&mut member, 0, 1, Some(&[0]));
     let step = member.poll(0, &names(&["t"]), &Cluster::default());
     assert!(matches!(step, Step::Refresh(_)), "{step:?}");
     assert_eq!(own(&mut member, 1), set(&[0]));
@@ -194,7 +194,7 @@ fn a_broker_without_kip_848_is_reported_as_unsupported() {
     let api = ApiKey::ConsumerGroupHeartbeat;
     let range = headwater_client::core::VersionRange { min: 1, max: 1 };
     let cause = SendError::Unsupported(Unsupported { api, ours: range, theirs: None });
-    member.answered(0, Err(CallError::Send { broker: Default::default(), api, cause }));
+    member.handle_response(0, Err(CallError::Send { broker: Default::default(), api, cause }));
     let step = member.poll(0, &names(&["t"]), &cluster());
     assert!(matches!(step, Step::Unsupported), "{step:?}");
 }

@@ -1,8 +1,8 @@
 //! Membership in a group, by either of Kafka's protocols.
 //!
-//! A [`Member`] talks to the coordinator and reports the consumer's target assignment ([`Step::Own`]). Revoking
+//! A [`Member`] talks to the coordinator and reports the consumer's target assignment ([`Step::Reconcile`]). Revoking
 //! partitions takes time, because the application must finish with them and their offsets must be committed;
-//! [`Member::owns`] signals that it is done. Only then does the member notify the coordinator, so that no partition has
+//! [`Member::set_owned`] signals that it is done. Only then does the member notify the coordinator, so that no partition has
 //! two consumers.
 
 mod assignor;
@@ -72,7 +72,8 @@ impl GroupCall {
 
 /// The response to a `GroupCall`.
 #[derive(Clone, Debug, PartialEq)]
-pub enum GroupAnswer {
+#[doc(alias = "GroupAnswer")]
+pub enum GroupResponse {
     /// The response to [`GroupCall::ConsumerHeartbeat`].
     ConsumerHeartbeat(ConsumerGroupHeartbeatResponse),
     /// The response to [`GroupCall::Join`].
@@ -85,7 +86,7 @@ pub enum GroupAnswer {
     Leave(LeaveGroupResponse),
 }
 
-impl GroupAnswer {
+impl GroupResponse {
     pub(crate) fn classic(answer: Answer) -> Self {
         match answer {
             Answer::Join(response) => Self::Join(response),
@@ -147,12 +148,12 @@ impl Farewell {
 /// An action that a member asks the consumer to perform.
 #[derive(Debug)]
 pub(crate) enum Step {
-    /// Send this to the coordinator, and pass the outcome to [`Member::answered`].
+    /// Send this to the coordinator, and pass the outcome to [`Member::handle_response`].
     Send(GroupCall),
-    /// Change the assignment to exactly these partitions, then call [`Member::owns`].
-    Own(BTreeSet<TopicPartition>),
+    /// Change the assignment to exactly these partitions, then call [`Member::set_owned`].
+    Reconcile(BTreeSet<TopicPartition>),
     /// All partitions belong to others already: stop at once.
-    Lose,
+    PartitionsLost,
     /// Ask for metadata, then go on.
     Refresh(MetadataRequestFor),
     /// The coordinator does not speak this protocol.
@@ -169,13 +170,13 @@ pub(crate) trait Member: std::fmt::Debug + Send {
     fn poll(&mut self, now_ms: u64, topics: &Topics, cluster: &Cluster) -> Step;
 
     /// Handles the outcome of the last [`Step::Send`].
-    fn answered(&mut self, now_ms: u64, outcome: Result<GroupAnswer, CallError>);
+    fn handle_response(&mut self, now_ms: u64, outcome: Result<GroupResponse, CallError>);
 
     /// The consumer has exactly these partitions now.
-    fn owns(&mut self, now_ms: u64, owned: &BTreeSet<TopicPartition>);
+    fn set_owned(&mut self, now_ms: u64, owned: &BTreeSet<TopicPartition>);
 
     /// Subscribed topics that this member, as the leader, would assign if they existed.
-    fn missing(&self, _cluster: &Cluster) -> Vec<String> {
+    fn missing_topics(&self, _cluster: &Cluster) -> Vec<String> {
         Vec::new()
     }
 
@@ -190,9 +191,9 @@ pub(crate) trait Member: std::fmt::Debug + Send {
 
 /// The error in an outcome that shows that the group has no working coordinator. The member keeps retrying for as long
 /// as that lasts.
-pub(crate) fn unserved(
+pub(crate) fn coordinator_error(
     group: &str,
-    outcome: &Result<GroupAnswer, CallError>,
+    outcome: &Result<GroupResponse, CallError>,
 ) -> Option<ConsumerError> {
     match outcome {
         Ok(answer) => matches!(

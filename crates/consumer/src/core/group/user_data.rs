@@ -1,7 +1,7 @@
 //! Encodes the subscriptions and assignments of a classic group: Kafka's `ConsumerProtocol`, with a version before each
 //! message, and the user data of the sticky assignors.
 
-use super::assignor::{Assignor, Claim};
+use super::assignor::{Assignor, Subscription};
 use crate::core::partition::TopicPartition;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use headwater_protocol::Message;
@@ -17,17 +17,20 @@ use std::sync::Arc;
 const VERSION: i16 = 3;
 
 /// Encodes a member's subscription and owned partitions for one assignor.
-pub(super) fn subscription(assignor: Assignor, claim: &Claim) -> Result<Bytes, EncodeError> {
-    let owned = by_topic(&claim.owned);
+pub(super) fn encode_subscription(
+    assignor: Assignor,
+    subscription: &Subscription,
+) -> Result<Bytes, EncodeError> {
+    let owned = by_topic(&subscription.owned);
     let user_data = match assignor {
         Assignor::Range | Assignor::RoundRobin => None,
-        Assignor::Sticky => Some(previous(&owned, claim.generation)),
+        Assignor::Sticky => Some(encode_sticky_data(&owned, subscription.generation)),
         Assignor::CooperativeSticky => {
-            Some(Bytes::copy_from_slice(&claim.generation.to_be_bytes()))
+            Some(Bytes::copy_from_slice(&subscription.generation.to_be_bytes()))
         }
     };
     let message = ConsumerProtocolSubscription {
-        topics: claim.topics.iter().map(|topic| Str::from(&**topic)).collect(),
+        topics: subscription.topics.iter().map(|topic| Str::from(&**topic)).collect(),
         user_data,
         owned_partitions: owned
             .into_iter()
@@ -36,18 +39,18 @@ pub(super) fn subscription(assignor: Assignor, claim: &Claim) -> Result<Bytes, E
                 partitions,
             })
             .collect(),
-        generation_id: claim.generation,
-        rack_id: claim.rack.clone(),
+        generation_id: subscription.generation,
+        rack_id: subscription.rack.clone(),
     };
     encode(&message)
 }
 
 /// Decodes a member's subscription. A newer version is read as our version.
-pub(super) fn claim(
+pub(super) fn decode_subscription(
     assignor: Assignor,
     metadata: Bytes,
     instance_id: Option<Str>,
-) -> Result<Claim, DecodeError> {
+) -> Result<Subscription, DecodeError> {
     let message: ConsumerProtocolSubscription = decode(metadata)?;
     let topics = message.topics.iter().map(|topic| Arc::from(&**topic)).collect();
     let mut owned = BTreeSet::new();
@@ -62,7 +65,7 @@ pub(super) fn claim(
     if let Some(notes) = message.user_data {
         match assignor {
             Assignor::Sticky if owned.is_empty() => {
-                (owned, generation) = read_previous(notes).unwrap_or((owned, generation));
+                (owned, generation) = decode_sticky_data(notes).unwrap_or((owned, generation));
             }
             Assignor::CooperativeSticky if generation < 0 => {
                 generation = notes.clone().try_get_i32().unwrap_or(generation);
@@ -70,11 +73,11 @@ pub(super) fn claim(
             _ => {}
         }
     }
-    Ok(Claim { topics, owned, generation, instance_id, rack: message.rack_id })
+    Ok(Subscription { topics, owned, generation, instance_id, rack: message.rack_id })
 }
 
 /// Encodes a member's assignment.
-pub(super) fn assignment(share: &BTreeSet<TopicPartition>) -> Result<Bytes, EncodeError> {
+pub(super) fn encode_assignment(share: &BTreeSet<TopicPartition>) -> Result<Bytes, EncodeError> {
     let assigned = by_topic(share).into_iter().map(|(topic, partitions)| {
         let topic = Str::from(topic);
         AssignedTopicPartition { topic, partitions }
@@ -86,7 +89,9 @@ pub(super) fn assignment(share: &BTreeSet<TopicPartition>) -> Result<Bytes, Enco
 }
 
 /// Decodes an assignment. Empty bytes mean no partitions.
-pub(super) fn share(assignment: Bytes) -> Result<BTreeSet<TopicPartition>, DecodeError> {
+pub(super) fn decode_assignment(
+    assignment: Bytes,
+) -> Result<BTreeSet<TopicPartition>, DecodeError> {
     if assignment.is_empty() {
         return Ok(BTreeSet::new());
     }
@@ -122,7 +127,7 @@ fn decode<M: Message>(bytes: Bytes) -> Result<M, DecodeError> {
 }
 
 /// The user data of Java's `StickyAssignor`: the member's previous assignment and its generation.
-fn previous(owned: &BTreeMap<&str, Vec<i32>>, generation: i32) -> Bytes {
+fn encode_sticky_data(owned: &BTreeMap<&str, Vec<i32>>, generation: i32) -> Bytes {
     let count = |length: usize| i32::try_from(length).unwrap_or(i32::MAX);
     let mut notes = BytesMut::new();
     notes.put_i32(count(owned.len()));
@@ -137,7 +142,7 @@ fn previous(owned: &BTreeMap<&str, Vec<i32>>, generation: i32) -> Bytes {
     notes.freeze()
 }
 
-fn read_previous(mut notes: Bytes) -> Option<(BTreeSet<TopicPartition>, i32)> {
+fn decode_sticky_data(mut notes: Bytes) -> Option<(BTreeSet<TopicPartition>, i32)> {
     let mut owned = BTreeSet::new();
     for _ in 0..notes.try_get_i32().ok()? {
         let length = usize::try_from(notes.try_get_i16().ok()?).ok()?;
@@ -158,8 +163,8 @@ fn read_previous(mut notes: Bytes) -> Option<(BTreeSet<TopicPartition>, i32)> {
 mod tests {
     use super::*;
 
-    fn claimed() -> Claim {
-        Claim {
+    fn sample_subscription() -> Subscription {
+        Subscription {
             topics: [Arc::from("t"), Arc::from("u")].into(),
             owned: [TopicPartition::new("t", 1), TopicPartition::new("u", 0)].into(),
             generation: 7,
@@ -171,32 +176,36 @@ mod tests {
     #[test]
     fn subscriptions_round_trip() {
         for assignor in Assignor::ALL {
-            let bytes = subscription(assignor, &claimed()).unwrap();
-            assert_eq!(claim(assignor, bytes, None).unwrap(), claimed(), "{assignor:?}");
+            let bytes = encode_subscription(assignor, &sample_subscription()).unwrap();
+            assert_eq!(
+                decode_subscription(assignor, bytes, None).unwrap(),
+                sample_subscription(),
+                "{assignor:?}"
+            );
         }
     }
 
     #[test]
     fn the_user_data_of_javas_sticky_assignor_is_read() {
         // Version 0 of the subscription has only topics and user data.
-        let owned = Claim { rack: None, ..claimed() };
-        let notes = previous(&by_topic(&owned.owned), 7);
+        let owned = Subscription { rack: None, ..sample_subscription() };
+        let notes = encode_sticky_data(&by_topic(&owned.owned), 7);
         let mut bytes = BytesMut::from(&b"\0\0\0\0\0\x02\0\x01t\0\x01u"[..]);
         bytes.put_i32(i32::try_from(notes.len()).unwrap());
         bytes.put_slice(&notes);
-        assert_eq!(claim(Assignor::Sticky, bytes.freeze(), None).unwrap(), owned);
+        assert_eq!(decode_subscription(Assignor::Sticky, bytes.freeze(), None).unwrap(), owned);
     }
 
     #[test]
     fn truncated_subscriptions_and_assignments_do_not_panic() {
-        let whole = subscription(Assignor::Sticky, &claimed()).unwrap();
+        let whole = encode_subscription(Assignor::Sticky, &sample_subscription()).unwrap();
         for end in 0..whole.len() {
-            let _ = claim(Assignor::Sticky, whole.slice(..end), None);
-            let _ = read_previous(whole.slice(end..));
-            let _ = share(whole.slice(..end));
+            let _ = decode_subscription(Assignor::Sticky, whole.slice(..end), None);
+            let _ = decode_sticky_data(whole.slice(end..));
+            let _ = decode_assignment(whole.slice(..end));
         }
-        assert_eq!(share(Bytes::new()).unwrap(), BTreeSet::new());
-        let told = assignment(&claimed().owned).unwrap();
-        assert_eq!(share(told).unwrap(), claimed().owned);
+        assert_eq!(decode_assignment(Bytes::new()).unwrap(), BTreeSet::new());
+        let told = encode_assignment(&sample_subscription().owned).unwrap();
+        assert_eq!(decode_assignment(told).unwrap(), sample_subscription().owned);
     }
 }

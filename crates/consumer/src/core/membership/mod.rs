@@ -8,19 +8,23 @@ mod streams;
 pub use streams::{StreamsEvent, StreamsMember, TaskSet};
 
 use super::error::ConsumerError;
-use super::fetcher::is_passing;
+use super::fetcher::is_transient;
 use headwater_client::core::{AdminError, CallError, Disposition, Unroutable};
+
+// Former names, which released programs use.
+pub use self::unless_transient as unless_passing;
 
 /// Turns a transient error into `Ok(None)`.
 ///
 /// # Errors
 /// The error is not transient.
-pub fn unless_passing<T>(error: ConsumerError) -> Result<Option<T>, ConsumerError> {
+#[doc(alias = "unless_passing")]
+pub fn unless_transient<T>(error: ConsumerError) -> Result<Option<T>, ConsumerError> {
     let passes = match &error {
         ConsumerError::Call(AdminError::Call(call))
             if !matches!(call, CallError::Unroutable(Unroutable::NoCoordinator { .. })) =>
         {
-            is_passing(call)
+            is_transient(call)
         }
         other => other.disposition() == Disposition::Retriable,
     };

@@ -3,7 +3,7 @@
 //! The member reports a task from the moment when it is assigned until the caller has confirmed an assignment without it.
 //! Otherwise the coordinator could give a task away that the caller is just starting.
 
-use super::unless_passing;
+use super::unless_transient;
 use crate::core::ConsumerError;
 use crate::core::group::refused;
 use headwater_client::core::{Backoff, CallError, GroupMember, SendError};
@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 
 /// The delay of the next heartbeat after a change. It is short because more changes follow in a rebalance, and then
 /// grows by half each time.
-const QUICK_MS: u64 = 50;
+const FAST_HEARTBEAT_MS: u64 = 50;
 
 /// Tasks, each as its subtopology and partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -71,7 +71,7 @@ impl StreamsMember {
             status: Vec::new(),
             endpoints: None,
             endpoints_epoch: -1,
-            pause_ms: QUICK_MS,
+            pause_ms: FAST_HEARTBEAT_MS,
             due_ms: 0,
             backoff,
         }
@@ -90,12 +90,13 @@ impl StreamsMember {
             active_tasks: Some(to_wire(&self.held.active)),
             standby_tasks: Some(to_wire(&self.held.standby)),
             warmup_tasks: Some(Vec::new()),
-            ..if self.epoch == 0 { self.join.clone() } else { self.farewell() }
+            ..if self.epoch == 0 { self.join.clone() } else { self.leave_request() }
         }
     }
 
     /// The last request of a member that leaves.
-    pub fn farewell(&self) -> StreamsGroupHeartbeatRequest {
+    #[doc(alias = "farewell")]
+    pub fn leave_request(&self) -> StreamsGroupHeartbeatRequest {
         let (group_id, member_id) = (self.join.group_id.clone(), self.join.member_id.clone());
         StreamsGroupHeartbeatRequest { group_id, member_id, member_epoch: -1, ..Default::default() }
     }
@@ -111,7 +112,8 @@ impl StreamsMember {
     ///
     /// # Errors
     /// The coordinator has refused the member. If the caller goes on, the member retries.
-    pub fn answered(
+    #[doc(alias = "answered")]
+    pub fn handle_response(
         &mut self,
         now_ms: u64,
         outcome: Result<StreamsGroupHeartbeatResponse, CallError>,
@@ -122,24 +124,24 @@ impl StreamsMember {
                 return Ok(Some(StreamsEvent::Unsupported));
             }
             Err(error) => error.into(),
-            Ok(answer) => match ErrorCode::from_code(answer.error_code) {
-                Some(ErrorCode::None) => return Ok(self.accepted(now_ms, answer)),
+            Ok(response) => match ErrorCode::from_code(response.error_code) {
+                Some(ErrorCode::None) => return Ok(self.handle_success(now_ms, response)),
                 Some(ErrorCode::UnsupportedVersion) => return Ok(Some(StreamsEvent::Unsupported)),
                 Some(
                     ErrorCode::UnknownMemberId
                     | ErrorCode::FencedMemberEpoch
                     | ErrorCode::GroupIdNotFound,
-                ) if self.epoch != 0 => return Ok(Some(self.lose())),
+                ) if self.epoch != 0 => return Ok(Some(self.lose_tasks())),
                 _ => refused(
                     StreamsGroupHeartbeatRequest::KEY,
                     &self.join.group_id,
-                    answer.error_code,
-                    answer.error_message.as_ref(),
+                    response.error_code,
+                    response.error_message.as_ref(),
                 ),
             },
         };
         self.may_have_missed = self.epoch != 0;
-        unless_passing(error)
+        unless_transient(error)
     }
 
     /// The identity for offset commits, once the member has joined.
@@ -159,32 +161,32 @@ impl StreamsMember {
         self.endpoints.take()
     }
 
-    fn accepted(
+    fn handle_success(
         &mut self,
         now_ms: u64,
-        answer: StreamsGroupHeartbeatResponse,
+        response: StreamsGroupHeartbeatResponse,
     ) -> Option<StreamsEvent> {
         self.backoff.succeeded();
-        if std::mem::take(&mut self.may_have_missed) && answer.active_tasks.is_none() {
-            return Some(self.lose());
+        if std::mem::take(&mut self.may_have_missed) && response.active_tasks.is_none() {
+            return Some(self.lose_tasks());
         }
-        let target = answer.active_tasks.map(|active| TaskSet {
+        let target = response.active_tasks.map(|active| TaskSet {
             active: from_wire(active),
-            standby: from_wire(answer.standby_tasks.unwrap_or_default()),
+            standby: from_wire(response.standby_tasks.unwrap_or_default()),
         });
         let target = target.filter(|target| Some(target) != self.target.as_ref());
-        let has_changed = target.is_some() || answer.member_epoch != self.epoch;
-        let interval_ms = u64::from(answer.heartbeat_interval_ms.unsigned_abs());
+        let has_changed = target.is_some() || response.member_epoch != self.epoch;
+        let interval_ms = u64::from(response.heartbeat_interval_ms.unsigned_abs());
         self.pause_ms = if has_changed {
-            QUICK_MS
+            FAST_HEARTBEAT_MS
         } else {
-            (self.pause_ms * 3 / 2).min(interval_ms).max(QUICK_MS)
+            (self.pause_ms * 3 / 2).min(interval_ms).max(FAST_HEARTBEAT_MS)
         };
-        (self.epoch, self.due_ms) = (answer.member_epoch, now_ms.saturating_add(self.pause_ms));
-        self.status = answer.status.unwrap_or_default();
-        if answer.partitions_by_user_endpoint.is_some() {
+        (self.epoch, self.due_ms) = (response.member_epoch, now_ms.saturating_add(self.pause_ms));
+        self.status = response.status.unwrap_or_default();
+        if response.partitions_by_user_endpoint.is_some() {
             (self.endpoints, self.endpoints_epoch) =
-                (answer.partitions_by_user_endpoint, answer.endpoint_information_epoch);
+                (response.partitions_by_user_endpoint, response.endpoint_information_epoch);
         }
         let target = self.target.insert(target?);
         self.held.active.extend(target.active.iter().cloned());
@@ -192,7 +194,7 @@ impl StreamsMember {
         Some(StreamsEvent::Assigned(target.clone()))
     }
 
-    fn lose(&mut self) -> StreamsEvent {
+    fn lose_tasks(&mut self) -> StreamsEvent {
         (self.epoch, self.endpoints_epoch, self.may_have_missed) = (0, -1, false);
         (self.target, self.held) = (None, TaskSet::default());
         StreamsEvent::Lost
@@ -226,33 +228,33 @@ fn from_wire(all: Vec<TaskIds>) -> BTreeSet<(Str, i32)> {
 mod tests {
     use super::*;
 
-    fn answer(
+    fn respond(
         member: &mut StreamsMember,
         code: ErrorCode,
         active: Option<&[i32]>,
     ) -> Option<StreamsEvent> {
         let active_tasks = active
             .map(|active| vec![TaskIds { partitions: active.to_vec(), ..Default::default() }]);
-        let answer = StreamsGroupHeartbeatResponse {
+        let response = StreamsGroupHeartbeatResponse {
             error_code: code.code(),
             member_epoch: 2,
             active_tasks,
             ..Default::default()
         };
-        member.answered(0, Ok(answer)).unwrap()
+        member.handle_response(0, Ok(response)).unwrap()
     }
 
     fn with_two_tasks() -> StreamsMember {
         let mut member =
             StreamsMember::new(Default::default(), Backoff::new(Default::default(), 1));
-        assert!(answer(&mut member, ErrorCode::None, Some(&[0, 1])).is_some());
+        assert!(respond(&mut member, ErrorCode::None, Some(&[0, 1])).is_some());
         member
     }
 
     #[test]
     fn a_task_is_reported_until_the_caller_has_given_it_up() {
         let mut member = with_two_tasks();
-        assert!(answer(&mut member, ErrorCode::None, Some(&[0])).is_some());
+        assert!(respond(&mut member, ErrorCode::None, Some(&[0])).is_some());
         assert_eq!(member.request().active_tasks.unwrap()[0].partitions, [0, 1]);
         member.confirm();
         assert_eq!(member.request().active_tasks.unwrap()[0].partitions, [0]);
@@ -262,8 +264,8 @@ mod tests {
     #[test]
     fn a_member_that_may_have_missed_an_assignment_joins_again() {
         let mut member = with_two_tasks();
-        assert_eq!(answer(&mut member, ErrorCode::NotCoordinator, None), None);
-        assert_eq!(answer(&mut member, ErrorCode::None, None), Some(StreamsEvent::Lost));
+        assert_eq!(respond(&mut member, ErrorCode::NotCoordinator, None), None);
+        assert_eq!(respond(&mut member, ErrorCode::None, None), Some(StreamsEvent::Lost));
         assert_eq!((member.request().member_epoch, member.identity()), (0, None));
     }
 }

@@ -19,7 +19,7 @@ pub(super) struct Acquired {
     pub records: Vec<(Record, u16)>,
     /// Acknowledges the acquired offsets that gave no record.
     pub unread: Vec<AcknowledgementBatch>,
-    pub damage: Option<ConsumerError>,
+    pub decode_error: Option<ConsumerError>,
 }
 
 pub(super) fn read(source: &TopicPartition, bytes: Bytes, ranges: &[AcquiredRecords]) -> Acquired {
@@ -68,7 +68,7 @@ pub(super) fn read(source: &TopicPartition, bytes: Bytes, ranges: &[AcquiredReco
         missing(next, range.last_offset + 1);
     }
     acquired.records = reader.records;
-    acquired.damage = damage.map(|(offset, cause)| ConsumerError::BatchReleased {
+    acquired.decode_error = damage.map(|(offset, cause)| ConsumerError::BatchReleased {
         partition: source.clone(),
         offset,
         cause,

@@ -82,16 +82,16 @@ pub(super) struct Output {
 }
 
 impl Output {
-    pub fn tell(&mut self, error: ConsumerError) {
+    pub fn report_error(&mut self, error: ConsumerError) {
         if self.errors.len() < ERRORS_MAX && !self.errors.contains(&error) {
             self.errors.push_back(error);
         }
     }
 
     /// Logs a failure, and tells the application unless a retry may help.
-    pub fn failed(&mut self, error: ConsumerError) {
+    pub fn handle_failure(&mut self, error: ConsumerError) {
         if error.disposition() == Disposition::Fatal {
-            self.tell(error.clone());
+            self.report_error(error.clone());
         }
         self.warn(error);
     }

@@ -7,10 +7,10 @@ use super::Key;
 use super::action::{Action, Call, Outcome, Output, batch};
 use super::member::Member;
 use super::record::{Acknowledgement, ShareRecord};
-use super::session::{Quota, Session, lock_lost};
+use super::session::{FetchLimits, Session, lock_lost};
 use crate::core::consumer::member_id;
 use crate::core::limits::CLOSE_MS;
-use crate::core::refreshing::Refreshing;
+use crate::core::metadata_refresher::MetadataRefresher;
 use crate::core::{ConsumerError, Settings, TopicPartition};
 use headwater_client::core::{Backoff, Cluster, Disposition, MetadataRequestFor};
 use headwater_types::BrokerId;
@@ -34,7 +34,7 @@ pub struct Consumer {
     options: Options,
     member: Member,
     sessions: BTreeMap<BrokerId, Session>,
-    refreshing: Refreshing,
+    refresher: MetadataRefresher,
     out: Output,
     /// Acquired, and not yet taken by the application.
     records: VecDeque<ShareRecord>,
@@ -57,7 +57,7 @@ impl Consumer {
             options,
             member: Member::new(group, &member_id(settings.seed, 0), &settings),
             sessions: BTreeMap::new(),
-            refreshing: Refreshing::new(now_ms, settings.metadata_age_max_ms.max(1), backoff),
+            refresher: MetadataRefresher::new(now_ms, settings.metadata_age_max_ms.max(1), backoff),
             out: Output::default(),
             records: VecDeque::new(),
             taken: BTreeMap::new(),
@@ -173,26 +173,28 @@ impl Consumer {
     }
 
     /// Handles the outcome of a call.
-    pub fn answered(&mut self, now_ms: u64, outcome: Outcome) {
+    pub fn handle_response(&mut self, now_ms: u64, outcome: Outcome) {
         let out = &mut self.out;
         match outcome {
-            Outcome::Refreshed(Ok(())) => self.refreshing.answered(now_ms, true),
+            Outcome::Refreshed(Ok(())) => self.refresher.handle_response(now_ms, true),
             Outcome::Refreshed(Err(error)) => {
-                self.refreshing.answered(now_ms, false);
-                if error.disposition() != Disposition::Fatal && self.refreshing.reports(&error) {
-                    out.tell(error.clone().into());
+                self.refresher.handle_response(now_ms, false);
+                if error.disposition() != Disposition::Fatal
+                    && self.refresher.record_failure(&error)
+                {
+                    out.report_error(error.clone().into());
                 }
-                out.failed(error.into());
+                out.handle_failure(error.into());
             }
-            Outcome::Heartbeat(outcome) => self.member.answered(now_ms, outcome, out),
+            Outcome::Heartbeat(outcome) => self.member.handle_response(now_ms, outcome, out),
             Outcome::Fetched(broker, outcome) => {
                 let Some(session) = self.sessions.get_mut(&broker) else { return };
                 self.serial = self.serial.wrapping_add(1);
-                session.fetched(now_ms, self.serial, outcome, &mut self.records, out);
+                session.handle_fetch_response(now_ms, self.serial, outcome, &mut self.records, out);
             }
             Outcome::Acknowledged(broker, outcome) => {
                 let Some(session) = self.sessions.get_mut(&broker) else { return };
-                session.acknowledged(now_ms, outcome, out);
+                session.handle_acknowledge_response(now_ms, outcome, out);
             }
         }
     }
@@ -203,7 +205,7 @@ impl Consumer {
             return action;
         }
         self.route(cluster);
-        let renewal_ms = self.tend(now_ms);
+        let renewal_ms = self.maintain_locks(now_ms);
         if let Some(action) = self.out.actions.pop_front() {
             return action;
         }
@@ -235,7 +237,7 @@ impl Consumer {
         if let Some(request) = self.member.poll(now_ms, stays) {
             return Action::Call(Call::Heartbeat(request));
         }
-        let refresh_ms = self.refreshing.wait_ms().filter(|_| is_reading);
+        let refresh_ms = self.refresher.wait_ms().filter(|_| is_reading);
         let times =
             [self.member.wait_ms(stays), refresh_ms, renewal_ms, stalls_ms, self.close_by_ms];
         let resumes = self.sessions.values().map(|session| session.resume_ms);
@@ -270,7 +272,7 @@ impl Consumer {
     }
 
     /// Releases, expires and renews locks. Returns when the next renewal is due.
-    fn tend(&mut self, now_ms: u64) -> Option<u64> {
+    fn maintain_locks(&mut self, now_ms: u64) -> Option<u64> {
         self.records.retain(|record| {
             let is_wanted = !self.is_draining && self.member.topics.contains(record.topic());
             if !is_wanted && let Some(session) = self.sessions.get_mut(&record.broker) {
@@ -291,7 +293,7 @@ impl Consumer {
                 Some(_) => session.release_all(),
                 None => {}
             }
-            let due_ms = session.tend(now_ms, self.options.renews, &mut self.out);
+            let due_ms = session.maintain_locks(now_ms, self.options.renews, &mut self.out);
             renewal_ms = renewal_ms.into_iter().chain(due_ms).min();
         }
         self.sessions.retain(|_, session| !session.is_over());
@@ -299,13 +301,13 @@ impl Consumer {
     }
 
     fn refresh(&mut self, now_ms: u64, cluster: &Cluster) -> Option<MetadataRequestFor> {
-        self.refreshing.look_at(cluster);
-        let is_old = self.refreshing.is_old(now_ms);
+        self.refresher.observe(cluster);
+        let is_old = self.refresher.take_periodic_refresh(now_ms);
         if std::mem::take(&mut self.out.needs_metadata) || is_old {
             let topics = self.member.topics.iter().cloned().collect();
-            self.refreshing.want(MetadataRequestFor::Topics(topics));
+            self.refresher.request(MetadataRequestFor::Topics(topics));
         }
-        self.refreshing.next(now_ms)
+        self.refresher.next(now_ms)
     }
 
     /// Splits the demand among the brokers, so that all fetches together stay within it.
@@ -322,13 +324,13 @@ impl Consumer {
         // acknowledgements.
         let leaders = self.sessions.values().filter(|session| !session.wanted.is_empty()).count();
         let parts = if self.sessions.get(&broker)?.has_records { 1 } else { leaders };
-        let quota = Quota {
+        let limits = FetchLimits {
             records: free.div_ceil(ready.len()).min(self.demand.div_ceil(parts)),
             is_strict: self.options.is_strict,
             is_probe: others.any(|(_, other)| other.has_records && !other.wanted.is_empty()),
             wait_ms: self.settings.fetch_max_wait_ms / turns,
         };
         let session = self.sessions.get_mut(&broker)?;
-        Some(Call::Fetch(broker, session.fetch(now_ms, &self.member, &self.settings, &quota)))
+        Some(Call::Fetch(broker, session.fetch(now_ms, &self.member, &self.settings, &limits)))
     }
 }

@@ -12,8 +12,8 @@ use headwater_protocol::wire::Str;
 use headwater_types::ErrorCode;
 use std::collections::BTreeSet;
 
-const JOINING: i32 = 0;
-const LEAVING: i32 = -1;
+const JOIN_EPOCH: i32 = 0;
+const LEAVE_EPOCH: i32 = -1;
 
 const NO_SHARE_GROUPS: ConsumerError = ConsumerError::Unsupported {
     feature: "share groups",
@@ -31,9 +31,9 @@ pub(super) struct Member {
     /// Whether the coordinator may know this member.
     has_joined: bool,
     /// The member epoch of the heartbeat in flight.
-    under_way: Option<i32>,
+    in_flight: Option<i32>,
     /// The subscription in the last request, unless that failed.
-    told: Option<BTreeSet<String>>,
+    sent_topics: Option<BTreeSet<String>>,
     next_ms: u64,
     backoff: Backoff,
 }
@@ -46,57 +46,57 @@ impl Member {
             topics: BTreeSet::new(),
             assignment: BTreeSet::new(),
             rack: settings.rack.as_deref().map(Str::from),
-            epoch: JOINING,
+            epoch: JOIN_EPOCH,
             has_joined: false,
-            under_way: None,
-            told: None,
+            in_flight: None,
+            sent_topics: None,
             next_ms: 0,
             backoff: Backoff::new(settings.backoff, settings.seed),
         }
     }
 
     pub fn has_left(&self) -> bool {
-        !self.has_joined && self.under_way.is_none()
+        !self.has_joined && self.in_flight.is_none()
     }
 
     /// The heartbeat that is due, if any. If `stays` is false, the member leaves and may rejoin later.
     pub fn poll(&mut self, now_ms: u64, stays: bool) -> Option<ShareGroupHeartbeatRequest> {
-        let has_changed = self.told.as_ref().is_some_and(|told| *told != self.topics);
+        let has_changed = self.sent_topics.as_ref().is_some_and(|told| *told != self.topics);
         let is_due = if stays { has_changed || self.next_ms <= now_ms } else { self.has_joined };
-        if self.under_way.is_some() || !is_due {
+        if self.in_flight.is_some() || !is_due {
             return None;
         }
         let mut request = ShareGroupHeartbeatRequest {
             group_id: self.group.clone(),
             member_id: self.id.clone(),
-            member_epoch: if stays { self.epoch } else { LEAVING },
+            member_epoch: if stays { self.epoch } else { LEAVE_EPOCH },
             ..Default::default()
         };
         if !stays {
-            self.start_over(now_ms);
-        } else if has_changed || self.told.is_none() {
+            self.reset(now_ms);
+        } else if has_changed || self.sent_topics.is_none() {
             request.rack_id = self.rack.clone();
             let names = self.topics.iter().map(|name| Str::from(name.as_str()));
             request.subscribed_topic_names = Some(names.collect());
-            self.told = Some(self.topics.clone());
+            self.sent_topics = Some(self.topics.clone());
         }
         self.has_joined = stays;
-        self.under_way = Some(request.member_epoch);
+        self.in_flight = Some(request.member_epoch);
         Some(request)
     }
 
     pub fn wait_ms(&self, stays: bool) -> Option<u64> {
-        (stays && self.under_way.is_none()).then_some(self.next_ms)
+        (stays && self.in_flight.is_none()).then_some(self.next_ms)
     }
 
-    pub fn answered(
+    pub fn handle_response(
         &mut self,
         now_ms: u64,
         outcome: Result<ShareGroupHeartbeatResponse, CallError>,
         out: &mut Output,
     ) {
         // A leave request is not retried. If the coordinator misses it, the member's session times out.
-        if self.under_way.take().is_none_or(|epoch| epoch == LEAVING) {
+        if self.in_flight.take().is_none_or(|epoch| epoch == LEAVE_EPOCH) {
             return;
         }
         match outcome {
@@ -108,20 +108,20 @@ impl Member {
                     response.error_message.as_deref(),
                 );
                 match refusal {
-                    Some(refusal) => self.refused(now_ms, refusal, out),
-                    None => return self.accepted(now_ms, response),
+                    Some(refusal) => self.handle_refusal(now_ms, refusal, out),
+                    None => return self.handle_success(now_ms, response),
                 }
             }
             Err(CallError::Send { cause: SendError::Unsupported(_), .. }) => {
-                out.failed(NO_SHARE_GROUPS);
+                out.handle_failure(NO_SHARE_GROUPS);
             }
-            Err(error) => out.failed(error.into()),
+            Err(error) => out.handle_failure(error.into()),
         }
-        self.told = None;
+        self.sent_topics = None;
         self.next_ms = now_ms.saturating_add(self.backoff.failed());
     }
 
-    fn accepted(&mut self, now_ms: u64, response: ShareGroupHeartbeatResponse) {
+    fn handle_success(&mut self, now_ms: u64, response: ShareGroupHeartbeatResponse) {
         self.backoff.succeeded();
         self.epoch = response.member_epoch;
         let interval_ms = u64::try_from(response.heartbeat_interval_ms).unwrap_or(0);
@@ -134,25 +134,27 @@ impl Member {
         }
     }
 
-    fn refused(&mut self, now_ms: u64, refusal: Refusal, out: &mut Output) {
+    fn handle_refusal(&mut self, now_ms: u64, refusal: Refusal, out: &mut Output) {
         match refusal.error_code() {
             // The name belongs to a group of another kind.
-            Some(ErrorCode::GroupIdNotFound) if self.epoch == JOINING => out.failed(refusal.into()),
+            Some(ErrorCode::GroupIdNotFound) if self.epoch == JOIN_EPOCH => {
+                out.handle_failure(refusal.into())
+            }
             Some(
                 ErrorCode::UnknownMemberId
                 | ErrorCode::FencedMemberEpoch
                 | ErrorCode::GroupIdNotFound,
             ) => {
-                self.start_over(now_ms);
+                self.reset(now_ms);
                 out.warn(refusal.into());
             }
-            Some(ErrorCode::UnsupportedVersion) => out.failed(NO_SHARE_GROUPS),
-            _ => out.failed(refusal.into()),
+            Some(ErrorCode::UnsupportedVersion) => out.handle_failure(NO_SHARE_GROUPS),
+            _ => out.handle_failure(refusal.into()),
         }
     }
 
-    fn start_over(&mut self, now_ms: u64) {
-        (self.epoch, self.told, self.next_ms) = (JOINING, None, now_ms);
+    fn reset(&mut self, now_ms: u64) {
+        (self.epoch, self.sent_topics, self.next_ms) = (JOIN_EPOCH, None, now_ms);
         self.assignment.clear();
     }
 }

@@ -7,7 +7,7 @@ use super::action::{Action, Output, batch};
 use super::member::Member;
 use super::record::{Acknowledgement, ShareRecord};
 use super::{Key, acquired};
-use crate::core::limits::{SHARE_LOCK_MS, SHARE_REST_MS, SHARE_WAIT_MIN_MS};
+use crate::core::limits::{SHARE_EMPTY_BACKOFF_MS, SHARE_LOCK_MS, SHARE_WAIT_MIN_MS};
 use crate::core::{ConsumerError, Settings, TopicPartition};
 use headwater_client::core::{
     AdminError, Backoff, Broker, BrokerAddress, CallError, LeaderHint, Refusal, Subject,
@@ -25,8 +25,8 @@ use headwater_protocol::wire::Str;
 use headwater_types::{BrokerId, ErrorCode, LeaderEpoch, TopicId};
 use std::collections::{BTreeMap, VecDeque};
 
-const OPENING: i32 = 0;
-const CLOSING: i32 = -1;
+const INITIAL_EPOCH: i32 = 0;
+const FINAL_EPOCH: i32 = -1;
 const RENEW: i8 = Acknowledgement::Renew as i8;
 
 /// The first version with renewals (KIP-1222) and strict limits (KIP-1206).
@@ -54,14 +54,14 @@ impl Lock {
 
 /// The acquired offsets of one partition.
 #[derive(Debug)]
-struct Held {
+struct PartitionLocks {
     source: TopicPartition,
     locks: BTreeMap<i64, Lock>,
     /// Queued acknowledgements for acquired offsets that yielded no record.
     unread: Vec<AcknowledgementBatch>,
 }
 
-impl Held {
+impl PartitionLocks {
     fn has_acknowledgements(&self) -> bool {
         self.has_decisions() || self.has_renewals()
     }
@@ -76,7 +76,7 @@ impl Held {
 
     /// Drops the locks that have ended. One such lock would make the broker reject all acknowledgements of the
     /// partition.
-    fn lose(&mut self, has_ended: impl Fn(i64, &Lock) -> bool, out: &mut Output) {
+    fn drop_ended(&mut self, has_ended: impl Fn(i64, &Lock) -> bool, out: &mut Output) {
         let before = self.locks.len();
         let mut unsent = Vec::new();
         self.locks.retain(|&offset, lock| {
@@ -130,16 +130,16 @@ fn append(batches: &mut Vec<AcknowledgementBatch>, offset: i64, kind: i8) {
     }
 }
 
-type Sent = BTreeMap<Key, (TopicPartition, Vec<AcknowledgementBatch>)>;
+type SentAcknowledgements = BTreeMap<Key, (TopicPartition, Vec<AcknowledgementBatch>)>;
 
 #[derive(Debug)]
-enum UnderWay {
+enum InFlight {
     Fetch { records: usize, is_probe: bool },
-    Acknowledge { sent: Sent, closes: bool },
+    Acknowledge { sent: SentAcknowledgements, closes: bool },
 }
 
 /// The limits for one fetch.
-pub(super) struct Quota {
+pub(super) struct FetchLimits {
     pub records: usize,
     pub is_strict: bool,
     /// Another broker has records, so this fetch must return at once instead of tying up its quota.
@@ -153,10 +153,10 @@ pub(super) struct Session {
     /// The assigned partitions that this broker leads.
     pub wanted: BTreeMap<Key, TopicPartition>,
     /// The partitions that the broker has in the session.
-    told: BTreeMap<Key, TopicPartition>,
-    held: BTreeMap<Key, Held>,
+    in_session: BTreeMap<Key, TopicPartition>,
+    held: BTreeMap<Key, PartitionLocks>,
     epoch: i32,
-    under_way: Option<UnderWay>,
+    in_flight: Option<InFlight>,
     lock_ms: u64,
     /// When the last records came.
     acquired_ms: u64,
@@ -177,10 +177,10 @@ impl Session {
         Self {
             broker,
             wanted: BTreeMap::new(),
-            told: BTreeMap::new(),
+            in_session: BTreeMap::new(),
             held: BTreeMap::new(),
-            epoch: OPENING,
-            under_way: None,
+            epoch: INITIAL_EPOCH,
+            in_flight: None,
             lock_ms: SHARE_LOCK_MS,
             acquired_ms: 0,
             can_renew: true,
@@ -193,26 +193,26 @@ impl Session {
     }
 
     pub fn is_over(&self) -> bool {
-        self.wanted.is_empty() && self.epoch == OPENING && self.under_way.is_none()
+        self.wanted.is_empty() && self.epoch == INITIAL_EPOCH && self.in_flight.is_none()
     }
 
     /// Whether every acknowledgement has its outcome.
     pub fn is_settled(&self) -> bool {
-        !matches!(self.under_way, Some(UnderWay::Acknowledge { .. }))
-            && !self.held.values().any(Held::has_acknowledgements)
+        !matches!(self.in_flight, Some(InFlight::Acknowledge { .. }))
+            && !self.held.values().any(PartitionLocks::has_acknowledgements)
     }
 
     /// The number of records that the fetch in flight may return.
     pub fn reserved(&self) -> usize {
-        match self.under_way {
-            Some(UnderWay::Fetch { records, .. }) => records,
+        match self.in_flight {
+            Some(InFlight::Fetch { records, .. }) => records,
             _ => 0,
         }
     }
 
     /// Acknowledgements go first, but a steady flow of them takes turns with fetches.
     pub fn can_fetch(&self, now_ms: u64) -> bool {
-        self.under_way.is_none()
+        self.in_flight.is_none()
             && !self.wanted.is_empty()
             && self.resume_ms <= now_ms
             && ((self.has_records && !self.has_fetched) || self.is_settled())
@@ -247,13 +247,13 @@ impl Session {
     }
 
     /// Drops expired locks and, if asked, renews the others. Returns when the next renewal is due.
-    pub fn tend(&mut self, now_ms: u64, renews: bool, out: &mut Output) -> Option<u64> {
+    pub fn maintain_locks(&mut self, now_ms: u64, renews: bool, out: &mut Output) -> Option<u64> {
         // The answer may still extend a lock.
-        if matches!(self.under_way, Some(UnderWay::Acknowledge { .. })) {
+        if matches!(self.in_flight, Some(InFlight::Acknowledge { .. })) {
             return None;
         }
         for held in self.held.values_mut() {
-            held.lose(|_, lock| lock.expires_ms <= now_ms, out);
+            held.drop_ended(|_, lock| lock.expires_ms <= now_ms, out);
         }
         self.held.retain(|_, held| !held.locks.is_empty() || !held.unread.is_empty());
         if !renews || !self.can_renew {
@@ -275,28 +275,29 @@ impl Session {
         now_ms: u64,
         member: &Member,
         settings: &Settings,
-        quota: &Quota,
+        limits: &FetchLimits,
     ) -> ShareFetchRequest {
-        let wait_ms = if quota.is_probe || !self.is_settled() {
+        let wait_ms = if limits.is_probe || !self.is_settled() {
             0
         } else if self.held.is_empty() {
-            quota.wait_ms
+            limits.wait_ms
         } else {
             // Acknowledgements queue behind this fetch. They must arrive before the locks expire, and may unblock a
             // partition at its in-flight limit. So wait only a fraction of the processing time so far.
             let worked_ms = now_ms.saturating_sub(self.acquired_ms);
             let wait_ms = (worked_ms / 4).max(SHARE_WAIT_MIN_MS).min(self.lock_ms / 6);
-            quota.wait_ms.min(i32::try_from(wait_ms).unwrap_or(i32::MAX))
+            limits.wait_ms.min(i32::try_from(wait_ms).unwrap_or(i32::MAX))
         };
         let topics = by_topic(self.wanted.keys().map(|&(id, partition_index)| {
             (id, FetchPartition { partition_index, ..Default::default() })
         }));
         let gone =
-            by_topic(self.told.keys().filter(|&key| !self.wanted.contains_key(key)).copied());
-        self.told.clone_from(&self.wanted);
+            by_topic(self.in_session.keys().filter(|&key| !self.wanted.contains_key(key)).copied());
+        self.in_session.clone_from(&self.wanted);
         self.has_fetched = true;
-        self.under_way = Some(UnderWay::Fetch { records: quota.records, is_probe: quota.is_probe });
-        let max_records = i32::try_from(quota.records).unwrap_or(i32::MAX);
+        self.in_flight =
+            Some(InFlight::Fetch { records: limits.records, is_probe: limits.is_probe });
+        let max_records = i32::try_from(limits.records).unwrap_or(i32::MAX);
         let topic =
             |(topic_id, partitions)| FetchTopic { topic_id, partitions, ..Default::default() };
         let forgotten =
@@ -310,7 +311,7 @@ impl Session {
             max_bytes: settings.fetch_max_bytes,
             max_records,
             batch_size: max_records,
-            share_acquire_mode: i8::from(quota.is_strict),
+            share_acquire_mode: i8::from(limits.is_strict),
             topics: topics.into_iter().map(topic).collect(),
             forgotten_topics_data: gone.into_iter().map(forgotten).collect(),
             ..Default::default()
@@ -319,7 +320,7 @@ impl Session {
 
     /// Builds the request for the queued acknowledgements. It also closes a session that is no longer needed.
     pub fn acknowledgements(&mut self, member: &Member) -> Option<ShareAcknowledgeRequest> {
-        if self.under_way.is_some() || self.epoch == OPENING {
+        if self.in_flight.is_some() || self.epoch == INITIAL_EPOCH {
             return None;
         }
         let closes = self.wanted.is_empty()
@@ -329,9 +330,9 @@ impl Session {
         }
         // A group may forbid renewals, and a rejection fails all acknowledgements of a partition. So renewals and other
         // acknowledgements alternate in separate requests.
-        let is_renew_ack = self.held.values().any(Held::has_renewals)
-            && !(self.has_renewed && self.held.values().any(Held::has_decisions));
-        let mut sent = Sent::new();
+        let is_renew_ack = self.held.values().any(PartitionLocks::has_renewals)
+            && !(self.has_renewed && self.held.values().any(PartitionLocks::has_decisions));
+        let mut sent = SentAcknowledgements::new();
         for (&key, held) in &mut self.held {
             let batches = if is_renew_ack { held.take_renewals() } else { held.take_decisions() };
             if !batches.is_empty() {
@@ -348,7 +349,7 @@ impl Session {
             (id, partition)
         }));
         (self.has_fetched, self.has_renewed) = (false, is_renew_ack);
-        self.under_way = Some(UnderWay::Acknowledge { sent, closes });
+        self.in_flight = Some(InFlight::Acknowledge { sent, closes });
         let topic = |(topic_id, partitions)| AcknowledgeTopic {
             topic_id,
             partitions,
@@ -357,14 +358,14 @@ impl Session {
         Some(ShareAcknowledgeRequest {
             group_id: Some(member.group.clone()),
             member_id: Some(member.id.clone()),
-            share_session_epoch: if closes { CLOSING } else { self.epoch },
+            share_session_epoch: if closes { FINAL_EPOCH } else { self.epoch },
             is_renew_ack,
             topics: topics.into_iter().map(topic).collect(),
             ..Default::default()
         })
     }
 
-    pub fn fetched(
+    pub fn handle_fetch_response(
         &mut self,
         now_ms: u64,
         serial: u64,
@@ -372,7 +373,7 @@ impl Session {
         records: &mut VecDeque<ShareRecord>,
         out: &mut Output,
     ) {
-        let Some(UnderWay::Fetch { is_probe, .. }) = self.under_way.take() else { return };
+        let Some(InFlight::Fetch { is_probe, .. }) = self.in_flight.take() else { return };
         let (version, response) = match outcome {
             Ok(answer) => answer,
             Err(error) => return self.fail(now_ms, error.into(), out),
@@ -391,14 +392,14 @@ impl Session {
         for topic in response.responses {
             for data in topic.partitions {
                 let key = (topic.topic_id, data.partition_index);
-                let Some(source) = self.told.get(&key).cloned() else { continue };
+                let Some(source) = self.in_session.get(&key).cloned() else { continue };
                 let (code, message) = (data.error_code, data.error_message.as_ref());
                 if let Err(error) = self.check(ApiKey::ShareFetch, Some(&source), code, message) {
                     has_failed = true;
                     let leader = hint(&source, &data, &response.node_endpoints);
                     out.actions.extend(leader.map(Action::Learn));
-                    self.refused(key, code, out);
-                    if is_transient(code) { out.warn(error) } else { out.failed(error) }
+                    self.handle_refusal(key, code, out);
+                    if is_transient(code) { out.warn(error) } else { out.handle_failure(error) }
                 } else if !data.acquired_records.is_empty() {
                     (self.has_records, self.acquired_ms) = (true, now_ms);
                     self.acquire(now_ms, serial, (key, source), data, records, out);
@@ -411,7 +412,7 @@ impl Session {
         }
         self.backoff.succeeded();
         // The broker that has waited longest gets the next quota.
-        let rest_ms = if is_probe && !self.has_records { SHARE_REST_MS } else { 0 };
+        let rest_ms = if is_probe && !self.has_records { SHARE_EMPTY_BACKOFF_MS } else { 0 };
         self.resume_ms = now_ms.saturating_add(rest_ms);
     }
 
@@ -426,12 +427,12 @@ impl Session {
     ) {
         let ranges = data.acquired_records;
         let read = acquired::read(&source, data.records.into_memory().unwrap_or_default(), &ranges);
-        let new = || Held { source, locks: BTreeMap::new(), unread: Vec::new() };
+        let new = || PartitionLocks { source, locks: BTreeMap::new(), unread: Vec::new() };
         let held = self.held.entry(key).or_insert_with(new);
         // The broker redelivers an offset only after its lock has ended, so drop the old lock.
         let is_acquired =
             |at: i64| ranges.iter().any(|it| (it.first_offset..=it.last_offset).contains(&at));
-        held.lose(|offset, _| is_acquired(offset), out);
+        held.drop_ended(|offset, _| is_acquired(offset), out);
         held.unread.extend(read.unread);
         let expires_ms = now_ms.saturating_add(self.lock_ms);
         let renew_ms = renewal_ms(now_ms, self.lock_ms);
@@ -441,13 +442,13 @@ impl Session {
             let broker = self.broker;
             records.push_back(ShareRecord { record, delivery_count, broker, key, serial });
         }
-        if let Some(error) = read.damage {
-            out.tell(error.clone());
+        if let Some(error) = read.decode_error {
+            out.report_error(error.clone());
             out.warn(error);
         }
     }
 
-    pub fn acknowledged(
+    pub fn handle_acknowledge_response(
         &mut self,
         now_ms: u64,
         outcome: Result<ShareAcknowledgeResponse, CallError>,
@@ -462,7 +463,7 @@ impl Session {
             Ok(response) => response,
             Err(error) => return self.fail(now_ms, error, out),
         };
-        let Some(UnderWay::Acknowledge { sent, closes }) = self.under_way.take() else { return };
+        let Some(InFlight::Acknowledge { sent, closes }) = self.in_flight.take() else { return };
         self.advance(response.acquisition_lock_timeout_ms);
         let mut answers = BTreeMap::new();
         for topic in &response.responses {
@@ -477,7 +478,7 @@ impl Session {
             let (code, message) = answers.get(&key).copied().unwrap_or(unanswered);
             let outcome = self.check(API, Some(&source), code, message);
             if outcome.is_err() {
-                self.refused(key, code, out);
+                self.handle_refusal(key, code, out);
             } else if let Some(held) = self.held.get_mut(&key) {
                 for renewed in batches.iter().filter(|batch| is_renewal(batch)) {
                     for (_, lock) in
@@ -502,14 +503,14 @@ impl Session {
     }
 
     /// The broker has refused one partition.
-    fn refused(&mut self, key: Key, code: i16, out: &mut Output) {
+    fn handle_refusal(&mut self, key: Key, code: i16, out: &mut Output) {
         if !has_moved(code) {
             return;
         }
         out.needs_metadata = true;
         // Locks live in the leader's memory.
         if let Some(mut held) = self.held.remove(&key) {
-            held.lose(|_, _| true, out);
+            held.drop_ended(|_, _| true, out);
         }
     }
 
@@ -524,21 +525,21 @@ impl Session {
             ConsumerError::Call(AdminError::Call(CallError::Unroutable(_))) => true,
             _ => false,
         };
-        if is_transient { out.warn(error) } else { out.failed(error) }
+        if is_transient { out.warn(error) } else { out.handle_failure(error) }
     }
 
     /// Forgets the session and its locks. Unanswered acknowledgements fail with the error.
     pub fn end(&mut self, error: &ConsumerError, out: &mut Output) {
-        if let Some(UnderWay::Acknowledge { sent, .. }) = self.under_way.take() {
+        if let Some(InFlight::Acknowledge { sent, .. }) = self.in_flight.take() {
             for (source, batches) in sent.into_values() {
                 out.acknowledged(&source, batches, Err(error.clone()));
             }
         }
         for mut held in std::mem::take(&mut self.held).into_values() {
-            held.lose(|_, _| true, out);
+            held.drop_ended(|_, _| true, out);
         }
-        self.told.clear();
-        (self.epoch, self.has_records) = (OPENING, false);
+        self.in_session.clear();
+        (self.epoch, self.has_records) = (INITIAL_EPOCH, false);
     }
 
     fn check(

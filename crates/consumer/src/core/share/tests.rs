@@ -79,7 +79,7 @@ impl Rig {
     /// A consumer that has taken the offsets 0 to 2 from broker 1.
     fn holding(options: Options, version: i16) -> (Self, Vec<ShareRecord>) {
         let mut rig = Self { version, ..Self::new(options, &[1]) };
-        rig.ask(10);
+        rig.request_records(10);
         rig.deliver(&[batch(0, 3)], &[(0, 2, 1)]);
         let records = rig.take(10);
         assert_eq!(records.len(), 3);
@@ -90,7 +90,7 @@ impl Rig {
         let mut calls = Vec::new();
         loop {
             match self.consumer.poll(self.now_ms, &self.cluster) {
-                Action::Call(Call::Refresh(_)) => self.answer(Outcome::Refreshed(Ok(()))),
+                Action::Call(Call::Refresh(_)) => self.respond(Outcome::Refreshed(Ok(()))),
                 Action::Call(Call::Heartbeat(request)) => self.heartbeat(request.member_epoch),
                 Action::Call(call) => calls.push(call),
                 Action::Acknowledged(acknowledged) => self.outcomes.push(acknowledged.outcome),
@@ -104,8 +104,8 @@ impl Rig {
         }
     }
 
-    fn answer(&mut self, outcome: Outcome) {
-        self.consumer.answered(self.now_ms, outcome);
+    fn respond(&mut self, outcome: Outcome) {
+        self.consumer.handle_response(self.now_ms, outcome);
     }
 
     fn heartbeat(&mut self, epoch: i32) {
@@ -113,7 +113,7 @@ impl Rig {
         let partitions = self.cluster.topic("t").unwrap().partitions.keys().copied().collect();
         let topic = beat::TopicPartitions { topic_id: TOPIC, partitions, ..Default::default() };
         let assignment = beat::Assignment { topic_partitions: vec![topic], ..Default::default() };
-        self.answer(Outcome::Heartbeat(Ok(beat::ShareGroupHeartbeatResponse {
+        self.respond(Outcome::Heartbeat(Ok(beat::ShareGroupHeartbeatResponse {
             member_epoch: 1,
             heartbeat_interval_ms: 5_000,
             assignment: Some(assignment),
@@ -126,7 +126,7 @@ impl Rig {
     }
 
     /// Waits for records, and returns the broker, session epoch and limit of each fetch.
-    fn ask(&mut self, count: usize) -> Vec<(i32, i32, i32)> {
+    fn request_records(&mut self, count: usize) -> Vec<(i32, i32, i32)> {
         assert!(self.take(count).is_empty());
         let fetch = |call: Call| match call {
             Call::Fetch(broker, it) => (broker.0, it.share_session_epoch, it.max_records),
@@ -159,7 +159,7 @@ impl Rig {
             responses: vec![topic],
             ..Default::default()
         };
-        self.answer(Outcome::Fetched(BrokerId(1), Ok((self.version, response))));
+        self.respond(Outcome::Fetched(BrokerId(1), Ok((self.version, response))));
     }
 
     /// The session epoch and the ranges of the one request that is due.
@@ -187,7 +187,7 @@ impl Rig {
             responses: vec![topic],
             ..Default::default()
         };
-        self.answer(Outcome::Acknowledged(BrokerId(1), Ok(response)));
+        self.respond(Outcome::Acknowledged(BrokerId(1), Ok(response)));
     }
 
     fn confirm(&mut self) {
@@ -208,7 +208,7 @@ fn implicit_mode_accepts_the_records_that_were_not_acknowledged() {
     assert_eq!(rig.sent(), (1, vec![(0, 1, 1), (2, 2, 3)]));
     assert!(!rig.consumer.is_settled());
     rig.confirm();
-    assert_eq!(rig.ask(10), [(1, 2, 10)]);
+    assert_eq!(rig.request_records(10), [(1, 2, 10)]);
     assert!(rig.consumer.is_settled());
     assert_eq!(rig.outcomes, [Ok(())]);
 }
@@ -216,7 +216,7 @@ fn implicit_mode_accepts_the_records_that_were_not_acknowledged() {
 #[test]
 fn only_acquired_records_are_delivered_and_missing_ones_are_gaps() {
     let mut rig = Rig::new(EXPLICIT, &[1]);
-    rig.ask(10);
+    rig.request_records(10);
     rig.deliver(&[batch(0, 3), batch(6, 3)], &[(6, 7, 1), (1, 6, 3), (20, i64::MAX, 1)]);
     assert_eq!(offsets(&rig.take(10)), [(1, 3), (2, 3), (6, 3), (7, 1)]);
     assert_eq!(rig.sent().1, [(3, 5, 0), (20, i64::MAX - 1, 0)]);
@@ -227,32 +227,32 @@ fn a_corrupt_or_partial_batch_is_released_and_the_others_are_delivered() {
     let mut bad = batch(1, 2);
     *bad.last_mut().unwrap() ^= 1;
     let mut rig = Rig::new(EXPLICIT, &[1]);
-    rig.ask(10);
+    rig.request_records(10);
     rig.deliver(&[batch(0, 1), bad, batch(3, 1)], &[(0, 3, 1)]);
     let error = rig.consumer.take(0, 10).unwrap_err();
     assert!(matches!(error, ConsumerError::BatchReleased { offset: 1, .. }), "{error}");
     assert_eq!(offsets(&rig.take(10)), [(0, 1), (3, 1)]);
     assert_eq!(rig.sent().1, [(1, 2, 2)]);
     rig.confirm();
-    rig.ask(10);
+    rig.request_records(10);
     rig.deliver(&[batch(4, 1), batch(5, 2)[..30].to_vec()], &[(4, 6, 1)]);
     assert_eq!(rig.sent().1, [(5, 6, 2)]);
 }
 
 #[test]
 fn all_fetches_together_stay_within_the_demand() {
-    assert_eq!(Rig::new(WORKER, &[1, 2]).ask(5), [(1, 0, 3), (2, 0, 2)]);
+    assert_eq!(Rig::new(WORKER, &[1, 2]).request_records(5), [(1, 0, 3), (2, 0, 2)]);
     let mut rig = Rig::new(WORKER, &[1, 2]);
-    assert_eq!(rig.ask(1), [(1, 0, 1)]);
+    assert_eq!(rig.request_records(1), [(1, 0, 1)]);
     rig.now_ms = 250;
     rig.deliver(&[], &[]);
-    assert_eq!(rig.ask(1), [(2, 0, 1)], "the brokers take turns");
+    assert_eq!(rig.request_records(1), [(2, 0, 1)], "the brokers take turns");
 }
 
 #[test]
 fn an_abandoned_wait_fetches_only_once() {
     let mut rig = Rig::new(EXPLICIT, &[1]);
-    rig.ask(10);
+    rig.request_records(10);
     rig.deliver(&[batch(0, 1)], &[(0, 0, 1)]);
     rig.now_ms = LOCK_MS;
     assert!(rig.calls().is_empty());
@@ -284,7 +284,7 @@ fn an_old_broker_is_not_asked_to_renew() {
 fn an_old_delivery_cannot_acknowledge_a_new_one() {
     let (mut rig, old) = Rig::holding(EXPLICIT, 2);
     rig.now_ms = LOCK_MS;
-    rig.ask(10);
+    rig.request_records(10);
     rig.deliver(&[batch(0, 3)], &[(0, 2, 2)]);
     let new = rig.take(10);
     rig.consumer.acknowledge(&old[0], Acknowledgement::Reject);
@@ -301,7 +301,7 @@ fn a_lost_session_fails_its_acknowledgements_and_a_new_one_opens() {
     rig.consumer.acknowledge(&records[1], Acknowledgement::Accept);
     rig.reply(ErrorCode::ShareSessionNotFound, ErrorCode::None);
     rig.now_ms = 1_000;
-    assert_eq!(rig.ask(10), [(1, 0, 10)]);
+    assert_eq!(rig.request_records(10), [(1, 0, 10)]);
     assert!(matches!(
         rig.outcomes[..],
         [Err(ConsumerError::Refused(_)), Err(ConsumerError::LockLost { offset: 1, .. })]
@@ -317,13 +317,13 @@ fn a_new_leader_gets_the_fetches_and_the_old_session_closes() {
     rig.reply(ErrorCode::None, ErrorCode::NotLeaderOrFollower);
     assert_eq!(rig.sent(), (-1, vec![]));
     assert!(matches!(rig.outcomes[..], [Err(ConsumerError::Refused(_))]));
-    assert_eq!(rig.ask(10), [(2, 0, 10)]);
+    assert_eq!(rig.request_records(10), [(2, 0, 10)]);
 }
 
 #[test]
 fn closing_releases_unacknowledged_records_including_those_of_a_fetch_in_flight() {
     let (mut rig, records) = Rig::holding(Options::default(), 2);
-    rig.ask(10);
+    rig.request_records(10);
     rig.consumer.acknowledge(&records[0], Acknowledgement::Accept);
     rig.consumer.close(0);
     assert!(rig.calls().is_empty());
@@ -351,13 +351,13 @@ fn a_stuck_application_leaves_the_group_until_it_polls_again() {
     rig.now_ms = Settings::default().poll_interval_max_ms;
     rig.calls();
     assert_eq!(rig.member_epochs, [0, -1]);
-    assert_eq!(rig.ask(1), [(1, 0, 1)]);
+    assert_eq!(rig.request_records(1), [(1, 0, 1)]);
 }
 
 #[test]
 fn records_of_an_old_subscription_do_not_end_the_wait() {
     let mut rig = Rig::new(EXPLICIT, &[1]);
-    rig.ask(10);
+    rig.request_records(10);
     rig.consumer.subscribe(0, ["other".to_owned()]);
     rig.deliver(&[batch(0, 1)], &[(0, 0, 1)]);
     assert_eq!(rig.sent(), (-1, vec![(0, 0, 2)]));
@@ -382,13 +382,13 @@ fn a_fetch_waits_briefly_while_new_records_are_held() {
 #[test]
 fn an_idle_broker_gets_only_its_part_of_the_demand() {
     let mut rig = Rig::new(WORKER, &[1, 2]);
-    rig.ask(8);
+    rig.request_records(8);
     rig.deliver(&[batch(0, 1)], &[(0, 0, 1)]);
     let records = rig.take(8);
     rig.consumer.acknowledge(&records[0], Acknowledgement::Accept);
     rig.sent();
-    rig.answer(Outcome::Fetched(BrokerId(2), Ok((2, fetch::ShareFetchResponse::default()))));
-    assert_eq!(rig.ask(8), [(2, 1, 4)]);
+    rig.respond(Outcome::Fetched(BrokerId(2), Ok((2, fetch::ShareFetchResponse::default()))));
+    assert_eq!(rig.request_records(8), [(2, 1, 4)]);
 }
 
 #[test]

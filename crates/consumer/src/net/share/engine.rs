@@ -1,12 +1,12 @@
 //! The share consumer's task. It carries out the core's calls, and wakes the application.
 
 use super::meter::Counts;
-use crate::calls::Lanes;
+use crate::calls::Connections;
 use crate::core::share::{Acknowledged, Action, Call, Consumer};
 use crate::core::{ConsumerError, TopicPartition};
-use crate::share_calls::carry_out;
+use crate::share_calls::execute;
 use headwater_client::Client;
-use headwater_client::calls::UnderWay;
+use headwater_client::calls::InFlightCalls;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -39,7 +39,7 @@ impl State {
         let cluster = client.cluster();
         loop {
             match self.core.poll(now_ms, &cluster) {
-                Action::Acknowledged(acknowledged) => self.note(acknowledged),
+                Action::Acknowledged(acknowledged) => self.record_acknowledged(acknowledged),
                 Action::LocksLost(partition, count) => {
                     tracing::warn!(%partition, count, "locks ended before an acknowledgement");
                     self.counts.locks_lost += count as u64;
@@ -56,8 +56,8 @@ impl State {
         while matches!(self.next_action(client, u64::MAX), Action::Learn(_)) {}
     }
 
-    fn note(&mut self, Acknowledged { partition, batches, outcome }: Acknowledged) {
-        self.counts.note(&batches, outcome.is_ok());
+    fn record_acknowledged(&mut self, Acknowledged { partition, batches, outcome }: Acknowledged) {
+        self.counts.record(&batches, outcome.is_ok());
         if let Err(error) = &outcome {
             tracing::warn!(%partition, %error, "acknowledgements were not confirmed");
         }
@@ -98,9 +98,9 @@ impl Shared {
 }
 
 /// Wakes all waiters when the task ends, even if the runtime drops the task.
-struct Ending(Arc<Shared>);
+struct CloseGuard(Arc<Shared>);
 
-impl Drop for Ending {
+impl Drop for CloseGuard {
     fn drop(&mut self) {
         let mut state = self.0.state.lock();
         state.is_finished = true;
@@ -113,7 +113,7 @@ impl Drop for Ending {
 /// The task. It ends when the consumer was closed and has left its group.
 pub(super) fn run(shared: Arc<Shared>) -> impl Future<Output = ()> + Send {
     // Made outside of the future, which may be dropped before its first poll.
-    let ending = Ending(shared);
+    let ending = CloseGuard(shared);
     async move {
         drive(&ending.0).await;
         drop(ending);
@@ -122,14 +122,14 @@ pub(super) fn run(shared: Arc<Shared>) -> impl Future<Output = ()> + Send {
 
 async fn drive(shared: &Shared) {
     let client = &shared.client;
-    let lanes = Lanes {
+    let connections = Connections {
         plain: client.clone(),
         fetching: client.with_own_connections(),
         // A share group's coordinator answers at once.
         group: client.clone(),
         group_id: None,
     };
-    let mut under_way = UnderWay::default();
+    let mut in_flight = InFlightCalls::default();
     loop {
         let action = shared.state.lock().next_action(client, client.now_ms());
         match action {
@@ -137,7 +137,7 @@ async fn drive(shared: &Shared) {
                 if matches!(call, Call::Fetch(..)) {
                     shared.state.lock().counts.fetches += 1;
                 }
-                under_way.push(carry_out(lanes.clone(), call));
+                in_flight.push(execute(connections.clone(), call));
             }
             Action::Learn(hint) => client.update_cluster(|cluster| cluster.after_hint(&hint)),
             Action::Wait { until_ms } => {
@@ -145,8 +145,8 @@ async fn drive(shared: &Shared) {
                 tokio::select! {
                     // No branch starves, because the core is polled after each of them.
                     biased;
-                    outcome = poll_fn(|cx| under_way.poll_next(cx)) => {
-                        shared.state.lock().core.answered(client.now_ms(), outcome);
+                    outcome = poll_fn(|cx| in_flight.poll_next(cx)) => {
+                        shared.state.lock().core.handle_response(client.now_ms(), outcome);
                     }
                     () = shared.changed.notified() => {}
                     () = tokio::time::sleep_until(client.at(until_ms)) => {}

@@ -23,7 +23,7 @@ pub(super) struct Counts {
 }
 
 impl Counts {
-    pub fn note(&mut self, batches: &[AcknowledgementBatch], is_confirmed: bool) {
+    pub fn record(&mut self, batches: &[AcknowledgementBatch], is_confirmed: bool) {
         for batch in batches {
             let offsets = batch.last_offset.abs_diff(batch.first_offset) + 1;
             let add = |count: &mut u64| *count = count.saturating_add(offsets);

@@ -1,12 +1,12 @@
 //! Several controllers in one process, on virtual time and from one seed. The network loses, delays and
 //! repeats encoded messages, links are cut, disks stall, and power fails in the middle of a write.
 //!
-//! After every event, `Judge` checks the invariants. At the end, all nodes must agree.
+//! After every event, `InvariantChecker` checks the invariants. At the end, all nodes must agree.
 
-use super::judge::Judge;
+use super::invariants::InvariantChecker;
 use crate::core::{Committed, QuorumTimeouts, SnapshotEvery, node_of, raft_id_of};
-use crate::driver::{ControllerOptions, DiskJob, Driver, EndedJob, PieceJob, Surroundings};
-use crate::first_start::{FolderRecord, Profile, Report, Stage, Voter, VoterSet};
+use crate::driver::{ChunkJob, ControllerOptions, DiskJob, Driver, DriverEnvironment, EndedJob};
+use crate::first_start::{MetadataDirRecord, Profile, Report, Stage, Voter, VoterSet};
 use crate::generated::controller::{RaftMessage, SnapshotChunk, SnapshotRequest};
 use crate::sessions::Heartbeat;
 use crate::storage::SnapshotJob;
@@ -27,16 +27,16 @@ const TICK_MS: u64 = 100;
 
 /// The duration of the fault phase, followed by the time that the cluster gets to converge.
 pub(super) const FAULTS_MS: u64 = 40_000;
-const PEACE_MS: u64 = 10_000;
+const CONVERGE_MS: u64 = 10_000;
 
 /// An encoded message in flight between two nodes.
 #[derive(Clone)]
-pub(super) enum Parcel {
+pub(super) enum Packet {
     Message(Vec<u8>),
     Request(Vec<u8>),
-    Piece(Vec<u8>),
-    Question(Vec<u8>),
-    Answer(Vec<u8>),
+    Chunk(Vec<u8>),
+    Introduction(Vec<u8>),
+    IntroductionResponse(Vec<u8>),
 }
 
 pub(super) enum Event {
@@ -44,35 +44,35 @@ pub(super) enum Event {
     Deliver {
         from: u64,
         to: u64,
-        parcel: Parcel,
+        packet: Packet,
     },
-    /// A disk job finishes. `life` is the node's incarnation, which each power cut increments.
+    /// A disk job finishes. `incarnation` is the node's incarnation, which each power cut increments.
     JobEnds {
         node: u64,
-        life: u64,
+        incarnation: u64,
     },
     SnapshotEnds {
         node: u64,
-        life: u64,
+        incarnation: u64,
     },
     Start(u64),
-    Ask,
+    ClientRequest,
     Fault,
 }
 
 /// The surroundings of one driver. They record its effects.
-pub(super) struct World {
+pub(super) struct TestEnvironment {
     now_ms: u64,
     random: SplitMix64,
-    sent: Vec<(u64, Parcel)>,
+    sent: Vec<(u64, Packet)>,
     jobs: Vec<DiskJob>,
     snapshots: Vec<SnapshotJob>,
     committed: Vec<Committed>,
     pub(super) snapshots_refused: usize,
-    answered: Vec<(u64, Result<CommandReply, CommandError>)>,
+    responses: Vec<(u64, Result<CommandReply, CommandError>)>,
 }
 
-impl Surroundings for World {
+impl DriverEnvironment for TestEnvironment {
     type Ticket = u64;
 
     fn now_ms(&mut self) -> i64 {
@@ -90,7 +90,7 @@ impl Surroundings for World {
     }
 
     fn answer(&mut self, ticket: u64, outcome: Result<CommandReply, CommandError>) {
-        self.answered.push((ticket, outcome));
+        self.responses.push((ticket, outcome));
     }
 
     fn snapshot_refused(&mut self, _: &str) {
@@ -104,11 +104,11 @@ impl Surroundings for World {
     }
 
     fn send(&mut self, message: RaftMessage) {
-        self.sent.push((message.to, Parcel::Message(message.encode_to_vec())));
+        self.sent.push((message.to, Packet::Message(message.encode_to_vec())));
     }
 
     fn fetch(&mut self, from: u64, request: SnapshotRequest) {
-        self.sent.push((from, Parcel::Request(request.encode_to_vec())));
+        self.sent.push((from, Packet::Request(request.encode_to_vec())));
     }
 
     fn run(&mut self, job: DiskJob) -> Option<EndedJob> {
@@ -121,27 +121,28 @@ pub(super) struct Machine {
     pub(super) disk: MemoryDisk,
     /// `None` while the machine is off.
     pub(super) driver: Option<Driver<u64>>,
-    world: World,
-    life: u64,
+    env: TestEnvironment,
+    incarnation: u64,
     /// The id of the node's current metadata directory.
-    folder: Uuid,
+    directory_id: Uuid,
     pub(super) profile: Profile,
     /// Whether the quorum has yet to admit this metadata directory.
-    is_outside: bool,
+    awaits_admission: bool,
     /// The disk does nothing before this time.
     pub(super) stalled_until_ms: u64,
 }
 
 /// The fault rates, each per thousand messages.
 #[derive(Clone, Copy)]
-pub(super) struct Weather {
+pub(super) struct FaultRates {
     pub(super) lost: u64,
     pub(super) repeated: u64,
     pub(super) late: u64,
     pub(super) faults: bool,
 }
 
-pub(super) const CALM: Weather = Weather { lost: 0, repeated: 0, late: 0, faults: false };
+pub(super) const NO_FAULTS: FaultRates =
+    FaultRates { lost: 0, repeated: 0, late: 0, faults: false };
 
 pub(super) struct Cluster {
     random: SplitMix64,
@@ -151,15 +152,15 @@ pub(super) struct Cluster {
     pub(super) machines: BTreeMap<u64, Machine>,
     /// The links that drop all messages, each in one direction.
     pub(super) cut: BTreeSet<(u64, u64)>,
-    weather: Weather,
-    pub(super) judge: Judge,
+    fault_rates: FaultRates,
+    pub(super) checker: InvariantChecker,
     pub(super) timeouts: QuorumTimeouts,
     /// The voters with which the quorum began.
     pub(super) first: VoterSet,
     /// The outcome of the last [`Cluster::command`].
     pub(super) outcome: Option<Result<CommandReply, CommandError>>,
     /// The number of requests so far. Each request's ticket is also its topic's number.
-    asked: u64,
+    request_count: u64,
     pub(super) acknowledged: BTreeSet<String>,
     pub(super) snapshots_fetched: u64,
     /// The brokers' session timeout. `None` disables sessions.
@@ -167,12 +168,12 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    pub(super) fn new(nodes: u64, seed: u64, weather: Weather) -> Self {
-        Self::growing(nodes, nodes, seed, weather)
+    pub(super) fn new(nodes: u64, seed: u64, fault_rates: FaultRates) -> Self {
+        Self::growing(nodes, nodes, seed, fault_rates)
     }
 
     /// The first `voters` nodes form the quorum, and the others join it.
-    pub(super) fn growing(voters: u64, nodes: u64, seed: u64, weather: Weather) -> Self {
+    pub(super) fn growing(voters: u64, nodes: u64, seed: u64, fault_rates: FaultRates) -> Self {
         let first =
             (1..=voters).map(|id| Voter { node: node_of(id), folder: Uuid([id as u8; 16]) });
         let first = VoterSet { cluster_id: "c".into(), voters: first.collect(), recovered_term: 0 };
@@ -180,7 +181,7 @@ impl Cluster {
         let machines = (1..=nodes).map(|id| {
             let disk = MemoryDisk::new();
             disk.create_folder(Path::new("/data")).unwrap();
-            let world = World {
+            let env = TestEnvironment {
                 now_ms: 0,
                 random: SplitMix64::new(random.draw()),
                 sent: Vec::new(),
@@ -188,10 +189,10 @@ impl Cluster {
                 snapshots: Vec::new(),
                 committed: Vec::new(),
                 snapshots_refused: 0,
-                answered: Vec::new(),
+                responses: Vec::new(),
             };
             let disk = disk.crash(|_| Fate::Kept);
-            let (folder, is_outside, driver) = (Uuid([id as u8; 16]), id > voters, None);
+            let (dir, is_outside, driver) = (Uuid([id as u8; 16]), id > voters, None);
             let endpoint = Endpoint {
                 name: "CONTROLLER".into(),
                 host: "host".into(),
@@ -205,11 +206,11 @@ impl Cluster {
                 Machine {
                     disk,
                     driver,
-                    world,
-                    life: 0,
-                    folder,
+                    env,
+                    incarnation: 0,
+                    directory_id: dir,
                     profile,
-                    is_outside,
+                    awaits_admission: is_outside,
                     stalled_until_ms: 0,
                 },
             )
@@ -222,12 +223,12 @@ impl Cluster {
             events_count: 0,
             machines,
             cut: BTreeSet::new(),
-            weather,
-            judge: Judge::default(),
+            fault_rates,
+            checker: InvariantChecker::default(),
             timeouts: QuorumTimeouts::default(),
             first,
             outcome: None,
-            asked: 0,
+            request_count: 0,
             acknowledged: BTreeSet::new(),
             snapshots_fetched: 0,
             session_ticks: None,
@@ -237,7 +238,7 @@ impl Cluster {
             let skew = cluster.below(TICK_MS);
             cluster.after(skew, Event::Tick(id));
         }
-        cluster.after(500, Event::Ask);
+        cluster.after(500, Event::ClientRequest);
         cluster.after(3_000, Event::Fault);
         cluster
     }
@@ -270,45 +271,45 @@ impl Cluster {
                     .driver
                     .as_ref()
                     .filter(|_| (self.now_ms / TICK_MS).is_multiple_of(2));
-                if let Some(question) = driver.and_then(Driver::question) {
+                if let Some(request) = driver.and_then(Driver::introduction) {
                     for to in (1..=self.machines.len() as u64).filter(|to| *to != id) {
-                        self.send(id, to, Parcel::Question(question.encode()));
+                        self.send(id, to, Packet::Introduction(request.encode()));
                     }
                 }
             }
-            Event::Deliver { from, to, parcel } => {
+            Event::Deliver { from, to, packet } => {
                 if !self.cut.contains(&(from, to)) {
-                    self.deliver(from, to, parcel);
+                    self.deliver(from, to, packet);
                 }
             }
-            Event::JobEnds { node, life } => {
+            Event::JobEnds { node, incarnation } => {
                 let machine = self.machines.get_mut(&node).unwrap();
-                if machine.life != life || machine.world.jobs.is_empty() {
+                if machine.incarnation != incarnation || machine.env.jobs.is_empty() {
                     return;
                 }
                 if machine.stalled_until_ms > self.now_ms {
                     let rest = machine.stalled_until_ms - self.now_ms;
-                    self.after(rest, Event::JobEnds { node, life });
+                    self.after(rest, Event::JobEnds { node, incarnation });
                     return;
                 }
-                let ended = machine.world.jobs.remove(0).run();
-                self.with(node, |driver, world| driver.job_ended(ended, world).unwrap());
+                let ended = machine.env.jobs.remove(0).run();
+                self.with(node, |driver, env| driver.job_ended(ended, env).unwrap());
             }
-            Event::SnapshotEnds { node, life } => {
+            Event::SnapshotEnds { node, incarnation } => {
                 let machine = self.machines.get_mut(&node).unwrap();
-                if machine.life == life {
-                    let outcome = machine.world.snapshots.remove(0).run();
+                if machine.incarnation == incarnation {
+                    let outcome = machine.env.snapshots.remove(0).run();
                     self.with(node, |driver, _| driver.snapshot_ended(outcome, 0));
                 }
             }
             Event::Start(id) => self.start(id),
-            Event::Ask => {
-                self.ask();
+            Event::ClientRequest => {
+                self.send_request();
                 let pause = 50 + self.below(200);
-                self.after(pause, Event::Ask);
+                self.after(pause, Event::ClientRequest);
             }
             Event::Fault => {
-                if self.weather.faults {
+                if self.fault_rates.faults {
                     self.fail();
                 }
                 let pause = 500 + self.below(4_000);
@@ -317,67 +318,73 @@ impl Cluster {
         }
     }
 
-    fn deliver(&mut self, from: u64, to: u64, parcel: Parcel) {
-        match parcel {
-            Parcel::Message(bytes) => {
+    fn deliver(&mut self, from: u64, to: u64, packet: Packet) {
+        match packet {
+            Packet::Message(bytes) => {
                 let message = RaftMessage::decode(&*bytes).unwrap();
-                self.with(to, |driver, world| {
+                self.with(to, |driver, env| {
                     // A message from before a restart may contradict what the node knows now.
-                    let _ = driver.receive(message, world);
+                    let _ = driver.receive(message, env);
                 });
             }
-            Parcel::Question(bytes) => {
+            Packet::Introduction(bytes) => {
                 if let Some(answer) = self.introduce(to, &Report::decode(&bytes).unwrap()) {
-                    self.send(to, from, Parcel::Answer(answer.encode()));
+                    self.send(to, from, Packet::IntroductionResponse(answer.encode()));
                 }
             }
-            Parcel::Answer(bytes) => {
+            Packet::IntroductionResponse(bytes) => {
                 self.with(to, |driver, _| driver.take_report(Report::decode(&bytes).unwrap()))
             }
-            Parcel::Request(bytes) => {
+            Packet::Request(bytes) => {
                 let request = SnapshotRequest::decode(&*bytes).unwrap();
                 let mut job = None;
-                self.with(to, |driver, _| job = Some(driver.read_piece(&request)));
-                if let Some(Ok(piece)) = job.map(PieceJob::run) {
-                    self.send(to, from, Parcel::Piece(piece.encode_to_vec()));
+                self.with(to, |driver, _| job = Some(driver.read_snapshot_chunk(&request)));
+                if let Some(Ok(chunk)) = job.map(ChunkJob::run) {
+                    self.send(to, from, Packet::Chunk(chunk.encode_to_vec()));
                 }
             }
-            Parcel::Piece(bytes) => {
+            Packet::Chunk(bytes) => {
                 self.snapshots_fetched += 1;
-                let piece = SnapshotChunk::decode(&*bytes).unwrap();
+                let chunk = SnapshotChunk::decode(&*bytes).unwrap();
                 let from = self.raft_id(from);
-                self.with(to, |driver, world| driver.take_piece(from, piece, world).unwrap());
+                self.with(to, |driver, env| {
+                    driver.handle_snapshot_chunk(from, chunk, env).unwrap()
+                });
             }
         }
     }
 
     /// Runs `act` on a node's driver, lets the driver work, and then processes and checks its effects.
-    pub(super) fn with(&mut self, id: u64, act: impl FnOnce(&mut Driver<u64>, &mut World)) {
+    pub(super) fn with(
+        &mut self,
+        id: u64,
+        act: impl FnOnce(&mut Driver<u64>, &mut TestEnvironment),
+    ) {
         let machine = self.machines.get_mut(&id).unwrap();
         let Some(driver) = &mut machine.driver else { return };
-        machine.world.now_ms = self.now_ms;
-        let (jobs, snapshots) = (machine.world.jobs.len(), machine.world.snapshots.len());
+        machine.env.now_ms = self.now_ms;
+        let (jobs, snapshots) = (machine.env.jobs.len(), machine.env.snapshots.len());
         let operations = machine.disk.operations();
         let had_peers = driver.has_peers();
-        act(driver, &mut machine.world);
-        driver.work(&mut machine.world).unwrap();
+        act(driver, &mut machine.env);
+        driver.work(&mut machine.env).unwrap();
         let operations = machine.disk.operations() - operations;
         assert!(
             operations == 0 || !had_peers || !driver.has_peers(),
             "the thread that sends heartbeats waits for the disk"
         );
-        self.judge.check(id, driver, &mut machine.world.committed);
-        let life = machine.life;
-        let jobs = machine.world.jobs.len() - jobs;
-        let snapshots = machine.world.snapshots.len() - snapshots;
-        let sent = std::mem::take(&mut machine.world.sent);
-        for (_, parcel) in &sent {
-            if let Parcel::Message(bytes) = parcel {
+        self.checker.check(id, driver, &mut machine.env.committed);
+        let incarnation = machine.incarnation;
+        let jobs = machine.env.jobs.len() - jobs;
+        let snapshots = machine.env.snapshots.len() - snapshots;
+        let sent = std::mem::take(&mut machine.env.sent);
+        for (_, packet) in &sent {
+            if let Packet::Message(bytes) = packet {
                 let message = RaftMessage::decode(&**bytes).unwrap();
-                self.judge.check_promise(&message, driver, &machine.disk);
+                self.checker.check_durable(&message, driver, &machine.disk);
             }
         }
-        for (ticket, outcome) in std::mem::take(&mut machine.world.answered) {
+        for (ticket, outcome) in std::mem::take(&mut machine.env.responses) {
             if let Ok(CommandReply::TopicsCreated(topics)) = &outcome
                 && topics.iter().all(Result::is_ok)
             {
@@ -389,19 +396,19 @@ impl Cluster {
         }
         for _ in 0..jobs {
             let delay = 1 + self.below(20);
-            self.after(delay, Event::JobEnds { node: id, life });
+            self.after(delay, Event::JobEnds { node: id, incarnation });
         }
         for _ in 0..snapshots {
             let delay = 1 + self.below(200);
-            self.after(delay, Event::SnapshotEnds { node: id, life });
+            self.after(delay, Event::SnapshotEnds { node: id, incarnation });
         }
-        for (to, parcel) in sent {
-            self.send(id, raft_id_of(node_of(to)), parcel);
+        for (to, packet) in sent {
+            self.send(id, raft_id_of(node_of(to)), packet);
         }
     }
 
-    fn send(&mut self, from: u64, to: u64, parcel: Parcel) {
-        let Weather { lost, repeated, late, .. } = self.weather;
+    fn send(&mut self, from: u64, to: u64, packet: Packet) {
+        let FaultRates { lost, repeated, late, .. } = self.fault_rates;
         if self.below(1000) < lost {
             return;
         }
@@ -409,12 +416,12 @@ impl Cluster {
         for _ in 0..copies {
             let range = if self.below(1000) < late { 3_000 } else { 10 };
             let delay = 1 + self.below(range);
-            self.after(delay, Event::Deliver { from, to, parcel: parcel.clone() });
+            self.after(delay, Event::Deliver { from, to, packet: packet.clone() });
         }
     }
 
     fn start(&mut self, id: u64) {
-        if self.machines[&id].driver.is_none() && !self.is_taken_in(id) {
+        if self.machines[&id].driver.is_none() && !self.try_join(id) {
             return self.after(200, Event::Start(id));
         }
         let seed = self.random.draw();
@@ -422,7 +429,7 @@ impl Cluster {
         if machine.driver.is_some() {
             return;
         }
-        self.judge.restarted(id);
+        self.checker.restarted(id);
         let options = ControllerOptions {
             disk: Arc::new(machine.disk.clone()),
             log_folder: "/data".into(),
@@ -431,26 +438,27 @@ impl Cluster {
             policy: Policy::free(),
             snapshot_every: SnapshotEvery { entries: 40, bytes: u64::MAX },
         };
-        let mut membership = self.first.membership(node_of(id), machine.folder);
+        let mut membership = self.first.membership(node_of(id), machine.directory_id);
         membership.report.as_mut().unwrap().profile = machine.profile.clone();
         membership.timeouts = self.timeouts;
-        let opened = Driver::open_member(options, membership, seed, &mut machine.world);
+        let opened = Driver::open_member(options, membership, seed, &mut machine.env);
         let mut driver = opened.unwrap_or_else(|error| panic!("node {id}: {error}"));
         if let Some(ticks) = self.session_ticks {
             driver.keep_sessions(ticks);
         }
         machine.driver = Some(driver);
         let (life, jobs, snapshots) =
-            (machine.life, machine.world.jobs.len(), machine.world.snapshots.len());
-        (0..jobs).for_each(|_| self.after(10, Event::JobEnds { node: id, life }));
-        (0..snapshots).for_each(|_| self.after(10, Event::SnapshotEnds { node: id, life }));
+            (machine.incarnation, machine.env.jobs.len(), machine.env.snapshots.len());
+        (0..jobs).for_each(|_| self.after(10, Event::JobEnds { node: id, incarnation: life }));
+        (0..snapshots)
+            .for_each(|_| self.after(10, Event::SnapshotEnds { node: id, incarnation: life }));
         self.with(id, |_, _| {});
     }
 
     /// Sends a command to the active controller without waiting for the response.
     pub(super) fn command(&mut self, command: &Command) {
         let leader = self.leader().expect("somebody leads");
-        self.with(leader, |driver, world| driver.take(0, command, world));
+        self.with(leader, |driver, env| driver.take(0, command, env));
     }
 
     /// Sends a broker's heartbeat to the active controller.
@@ -466,7 +474,7 @@ impl Cluster {
     }
 
     fn raft_id(&self, id: u64) -> u64 {
-        self.first.raft_id(node_of(id), self.machines[&id].folder)
+        self.first.raft_id(node_of(id), self.machines[&id].directory_id)
     }
 
     pub(super) fn driver(&self, id: u64) -> &Driver<u64> {
@@ -474,24 +482,25 @@ impl Cluster {
     }
 
     /// The report of a node with an empty metadata directory.
-    pub(super) fn newcomer(&self, id: u64, folder: Uuid) -> Report {
-        let record = FolderRecord { folder, cluster_id: "new".into(), stage: Stage::Empty };
+    pub(super) fn newcomer(&self, id: u64, dir: Uuid) -> Report {
+        let record =
+            MetadataDirRecord { folder: dir, cluster_id: "new".into(), stage: Stage::Empty };
         Report::new(node_of(id), record, self.machines[&id].profile.clone())
     }
 
     pub(super) fn introduce(&mut self, to: u64, report: &Report) -> Option<Report> {
         let mut answer = None;
-        self.with(to, |driver, _| answer = driver.answer_to(report));
+        self.with(to, |driver, _| answer = driver.handle_introduction(report));
         answer
     }
 
     /// Asks the active controller to admit a machine's metadata directory. Returns whether it is a member.
-    fn is_taken_in(&mut self, id: u64) -> bool {
-        let Machine { folder, is_outside, .. } = self.machines[&id];
+    fn try_join(&mut self, id: u64) -> bool {
+        let Machine { directory_id: dir, awaits_admission: is_outside, .. } = self.machines[&id];
         let Some(leader) = self.leader().filter(|_| is_outside) else { return !is_outside };
-        let answer = self.introduce(leader, &self.newcomer(id, folder)).unwrap();
+        let answer = self.introduce(leader, &self.newcomer(id, dir)).unwrap();
         let is_member = answer.view.members.contains(&self.raft_id(id));
-        self.machines.get_mut(&id).unwrap().is_outside = !is_member;
+        self.machines.get_mut(&id).unwrap().awaits_admission = !is_member;
         is_member
     }
 
@@ -502,18 +511,18 @@ impl Cluster {
         older: Option<(MemoryDisk, Uuid)>,
     ) -> (MemoryDisk, Uuid) {
         self.cut_power(id);
-        let mut folder = [0; 16];
-        folder[..8].copy_from_slice(&self.random.draw().to_be_bytes());
+        let mut dir = [0; 16];
+        dir[..8].copy_from_slice(&self.random.draw().to_be_bytes());
         let machine = self.machines.get_mut(&id).unwrap();
         // An older disk already belongs to a quorum, so its node starts at once.
-        machine.is_outside = older.is_none();
-        let (disk, folder) = older.unwrap_or_else(|| {
+        machine.awaits_admission = older.is_none();
+        let (disk, dir) = older.unwrap_or_else(|| {
             let disk = MemoryDisk::new();
             disk.create_folder(Path::new("/data")).unwrap();
-            (disk.crash(|_| Fate::Kept), Uuid(folder))
+            (disk.crash(|_| Fate::Kept), Uuid(dir))
         });
         let lost = std::mem::replace(&mut machine.disk, disk);
-        let lost = (lost, std::mem::replace(&mut machine.folder, folder));
+        let lost = (lost, std::mem::replace(&mut machine.directory_id, dir));
         self.after(100, Event::Start(id));
         lost
     }
@@ -531,13 +540,13 @@ impl Cluster {
         let (steps, seed) = (self.below(12), self.random.draw());
         let machine = self.machines.get_mut(&id).unwrap();
         machine.driver = None;
-        machine.life += 1;
+        machine.incarnation += 1;
         let from = machine.disk.operations() + steps;
         machine.disk.plan_failures(|plan| plan.all_from = Some(from));
-        for job in std::mem::take(&mut machine.world.jobs) {
+        for job in std::mem::take(&mut machine.env.jobs) {
             drop(job.run());
         }
-        machine.world.snapshots.clear();
+        machine.env.snapshots.clear();
         let mut fates = SplitMix64::new(seed);
         machine.disk = machine.disk.crash(|effect| match (fates.draw() % 3, effect) {
             (0, _) => Fate::Kept,
@@ -588,39 +597,39 @@ impl Cluster {
     }
 
     /// Sends a client's command to the leader, or sometimes to a node that may not lead.
-    fn ask(&mut self) {
+    fn send_request(&mut self) {
         let nodes = self.machines.len() as u64;
         let anyone = 1 + self.below(nodes);
         let to = self.leader().filter(|_| anyone != 1).unwrap_or(anyone);
-        self.asked += 1;
-        let ticket = self.asked;
-        self.with(to, |driver, world| {
+        self.request_count += 1;
+        let ticket = self.request_count;
+        self.with(to, |driver, env| {
             let command = if driver.image().brokers().next().is_none() {
                 register(BrokerId(0), 3)
             } else {
                 create(&format!("t{ticket}"))
             };
-            driver.take(ticket, &command, world);
+            driver.take(ticket, &command, env);
         });
     }
 
     /// Stops the clients' requests.
-    pub(super) fn stop_asking(&mut self) {
-        self.events.retain(|_, event| !matches!(event, Event::Ask));
+    pub(super) fn stop_requests(&mut self) {
+        self.events.retain(|_, event| !matches!(event, Event::ClientRequest));
     }
 
     /// Ends all faults, and asserts that the nodes converge.
-    pub(super) fn make_peace(&mut self) {
-        self.weather = CALM;
+    pub(super) fn heal(&mut self) {
+        self.fault_rates = NO_FAULTS;
         self.cut.clear();
         for id in 1..=self.machines.len() as u64 {
             self.machines.get_mut(&id).unwrap().stalled_until_ms = 0;
             self.after(0, Event::Start(id));
         }
         let before = self.acknowledged.len();
-        self.run_for(PEACE_MS);
+        self.run_for(CONVERGE_MS);
         assert!(self.acknowledged.len() > before + 10, "nothing is answered in peace");
-        self.stop_asking();
+        self.stop_requests();
         self.run_for(2_000);
         let images: Vec<_> = self
             .machines

@@ -2,7 +2,7 @@
 //! and no change may be partial.
 
 use crate::core::{Committed, SnapshotEvery};
-use crate::driver::{ControllerOptions, Driver, Surroundings};
+use crate::driver::{ControllerOptions, Driver, DriverEnvironment};
 use crate::storage::{SnapshotJob, StorageError};
 use headwater_log::{Disk, DiskError, Fate, MemoryDisk, PendingEffect};
 use headwater_metadata::command::{
@@ -19,16 +19,16 @@ use std::sync::Arc;
 /// A controller and its responses.
 struct Machine {
     driver: Driver<usize>,
-    world: World,
+    env: TestEnvironment,
 }
 
 #[derive(Default)]
-struct World {
+struct TestEnvironment {
     ids: u8,
-    answered: Vec<(usize, Result<CommandReply, CommandError>)>,
+    responses: Vec<(usize, Result<CommandReply, CommandError>)>,
 }
 
-impl Surroundings for World {
+impl DriverEnvironment for TestEnvironment {
     type Ticket = usize;
 
     fn now_ms(&mut self) -> i64 {
@@ -43,7 +43,7 @@ impl Surroundings for World {
     fn committed(&mut self, _: &Committed) {}
 
     fn answer(&mut self, ticket: usize, outcome: Result<CommandReply, CommandError>) {
-        self.answered.push((ticket, outcome));
+        self.responses.push((ticket, outcome));
     }
 
     fn stalled(&mut self, _: Option<&str>) {}
@@ -64,14 +64,14 @@ impl Machine {
             policy: Policy::free(),
             snapshot_every: SnapshotEvery { entries: 4, bytes: u64::MAX },
         };
-        let mut world = World::default();
-        let driver = Driver::open(options, 7, &mut world).map_err(|error| error.to_string())?;
-        Ok(Self { driver, world })
+        let mut env = TestEnvironment::default();
+        let driver = Driver::open(options, 7, &mut env).map_err(|error| error.to_string())?;
+        Ok(Self { driver, env })
     }
 
-    fn ask(&mut self, ticket: usize, command: &Command) -> Result<(), String> {
-        self.driver.take(ticket, command, &mut self.world);
-        self.driver.work(&mut self.world).map_err(|error| error.to_string())
+    fn submit(&mut self, ticket: usize, command: &Command) -> Result<(), String> {
+        self.driver.take(ticket, command, &mut self.env);
+        self.driver.work(&mut self.env).map_err(|error| error.to_string())
     }
 
     /// The names of the existing topics.
@@ -127,7 +127,7 @@ fn expected() -> Vec<BTreeSet<String>> {
     let mut machine = Machine::open(&disk()).unwrap();
     let mut states = vec![machine.topics()];
     for (ticket, command) in script().iter().enumerate() {
-        machine.ask(ticket, command).unwrap();
+        machine.submit(ticket, command).unwrap();
         states.push(machine.topics());
     }
     states
@@ -137,12 +137,12 @@ fn expected() -> Vec<BTreeSet<String>> {
 fn run(disk: &MemoryDisk) -> usize {
     let Ok(mut machine) = Machine::open(disk) else { return 0 };
     for (ticket, command) in script().iter().enumerate() {
-        if machine.ask(ticket, command).is_err() {
+        if machine.submit(ticket, command).is_err() {
             break;
         }
     }
-    assert!(machine.world.answered.iter().all(|(_, outcome)| outcome.is_ok()));
-    machine.world.answered.len()
+    assert!(machine.env.responses.iter().all(|(_, outcome)| outcome.is_ok()));
+    machine.env.responses.len()
 }
 
 type Chooser = fn(usize, &PendingEffect) -> Fate;
@@ -188,7 +188,7 @@ fn acknowledged_commands_survive_a_failure_at_any_operation() {
             // The controller keeps working after the recovery.
             let mut machine = machine;
             for (ticket, command) in script().iter().enumerate() {
-                machine.ask(ticket, command).unwrap();
+                machine.submit(ticket, command).unwrap();
             }
             assert!(machine.topics().contains("h"), "{context}");
         }
@@ -204,7 +204,7 @@ fn a_failed_sync_stops_the_controller_even_if_it_was_for_a_snapshot() {
         disk.plan_failures(|plan| plan.sync_lost = Some(number));
         let Ok(mut machine) = Machine::open(&disk) else { continue };
         let ends =
-            (0..).zip(script()).any(|(ticket, command)| machine.ask(ticket, &command).is_err());
+            (0..).zip(script()).any(|(ticket, command)| machine.submit(ticket, &command).is_err());
         assert!(ends, "the controller went on behind sync {number}");
     }
 }

@@ -1,21 +1,21 @@
 //! Disks that hang, and nodes that are not ready.
 
-use super::cluster::{CALM, Cluster, register};
+use super::cluster::{Cluster, NO_FAULTS, register};
 use crate::core::{DiskWatch, node_of};
 use std::time::Duration;
 
 /// Three voters and an observer. Each has a broker and watches its disks.
-struct Watched {
+struct WatchedCluster {
     cluster: Cluster,
     watches: [DiskWatch; 4],
 }
 
-impl Watched {
+impl WatchedCluster {
     fn new() -> Self {
-        let mut cluster = Cluster::growing(3, 4, 5, CALM);
+        let mut cluster = Cluster::growing(3, 4, 5, NO_FAULTS);
         cluster.machines.get_mut(&4).unwrap().profile.vote = headwater_metadata::image::Vote::Never;
         cluster.session_ticks = Some(90);
-        cluster.stop_asking();
+        cluster.stop_requests();
         cluster.run_for(5_000);
         (1..=4).for_each(|id| cluster.command(&register(node_of(id), 3)));
         cluster.run_for(500);
@@ -26,8 +26,8 @@ impl Watched {
     fn run(&mut self, seconds: u64, probe: impl Fn(u64, u64) -> Option<u64>) {
         for look in 0..2 * seconds {
             for (id, watch) in (1..).zip(&mut self.watches) {
-                let health = watch.look(probe(id, look), None);
-                self.cluster.with(id, |driver, _| driver.note_disk(health));
+                let health = watch.check(probe(id, look), None);
+                self.cluster.with(id, |driver, _| driver.set_disk_health(health));
                 if self.cluster.leader().is_some() {
                     self.cluster.heartbeat(node_of(id));
                 }
@@ -54,7 +54,7 @@ impl Watched {
 #[test]
 fn a_node_whose_disk_hangs_hands_over_in_every_role_and_returns() {
     for (sick, holds_metadata) in (1..=4).flat_map(|id| [(id, true), (id, false)]) {
-        let mut all = Watched::new();
+        let mut all = WatchedCluster::new();
         if holds_metadata {
             all.cluster.machines.get_mut(&sick).unwrap().stalled_until_ms =
                 all.cluster.now_ms + 27_000;
@@ -65,7 +65,7 @@ fn a_node_whose_disk_hangs_hands_over_in_every_role_and_returns() {
         assert_ne!(all.leader(), sick);
         assert_eq!(all.fenced(), [sick]);
         let end = all.log_end();
-        all.cluster.with(all.leader(), |driver, _| assert!(driver.hand_over()));
+        all.cluster.with(all.leader(), |driver, _| assert!(driver.transfer_leadership()));
         all.run(20, hanging);
         assert_eq!(all.log_end(), end + 1, "the next leader keeps {sick} fenced");
         all.run(10, |_, _| None);
@@ -76,7 +76,7 @@ fn a_node_whose_disk_hangs_hands_over_in_every_role_and_returns() {
 #[test]
 fn leaders_stay_if_all_disks_are_slow() {
     for looks in [8, 13, 40, 1_000] {
-        let mut all = Watched::new();
+        let mut all = WatchedCluster::new();
         let end = all.log_end();
         // The probes begin at different times, and pause for two checks.
         all.run(60, |id, look| {
@@ -90,7 +90,7 @@ fn leaders_stay_if_all_disks_are_slow() {
 
 #[test]
 fn a_node_with_a_hanging_disk_hands_over_to_nodes_with_slow_disks() {
-    let mut all = Watched::new();
+    let mut all = WatchedCluster::new();
     let sick = all.leader();
     all.run(12, |id, look| Some(if id == sick { 0 } else { look / 6 }));
     assert_ne!(all.leader(), sick);
@@ -100,17 +100,19 @@ fn a_node_with_a_hanging_disk_hands_over_to_nodes_with_slow_disks() {
 #[test]
 fn the_next_voter_may_lose_its_disk_as_soon_as_the_last_one_is_ready() {
     for seed in super::seeds(super::SEEDS) {
-        let mut cluster = Cluster::new(3, seed, CALM);
+        let mut cluster = Cluster::new(3, seed, NO_FAULTS);
         cluster.run_for(3_000);
         for id in [1, 2, 3, 2, 1, 3] {
             cluster.replace_disk(id, None);
             let is_ready = (0..30_000).any(|_| {
                 cluster.run_for(1);
                 let driver = cluster.machines[&id].driver.as_ref();
-                driver.is_some_and(|one| one.quorum().leader.is_some() && one.obstacle().is_none())
+                driver.is_some_and(|one| {
+                    one.quorum().leader.is_some() && one.not_ready_reason().is_none()
+                })
             });
             assert!(is_ready, "seed {seed}: the quorum is lost");
         }
-        cluster.make_peace();
+        cluster.heal();
     }
 }

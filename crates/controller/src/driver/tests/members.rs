@@ -1,9 +1,9 @@
 //! Members that join, leave, and switch between voter and observer.
 
 use super::SEEDS;
-use super::cluster::{CALM, Cluster, Event, Weather};
+use super::cluster::{Cluster, Event, FaultRates, NO_FAULTS};
 use crate::core::{Core, CoreOptions, Refusal, Restored, SnapshotEvery, node_of};
-use crate::first_start::{FolderRecord, Report, Stage, VoterFolder};
+use crate::first_start::{MetadataDir, MetadataDirRecord, Report, Stage};
 use crate::recovery::{EPOCH_JUMP, PRODUCER_ID_JUMP, Recovery};
 use crate::storage::Storage;
 use headwater_log::Fate;
@@ -32,8 +32,8 @@ fn voters(cluster: &Cluster) -> Vec<u64> {
     voters.iter().map(|voter| voter.node().0 as u64 + 1).collect()
 }
 
-fn calm(voters: u64, nodes: u64) -> Cluster {
-    let mut cluster = Cluster::growing(voters, nodes, 1, CALM);
+fn healthy_cluster(voters: u64, nodes: u64) -> Cluster {
+    let mut cluster = Cluster::growing(voters, nodes, 1, NO_FAULTS);
     cluster.run_for(1_000);
     while !cluster.all_vote() {
         cluster.run_for(100);
@@ -66,9 +66,9 @@ fn voters_change_while_leaders_change() {
     for seed in 0..SEEDS {
         println!("seed {seed}");
         let mut random = SplitMix64::new(seed);
-        let weather = Weather { lost: 30, repeated: 30, late: 20, faults: true };
+        let fault_rates = FaultRates { lost: 30, repeated: 30, late: 20, faults: true };
         let nodes = 3 + seed % 3;
-        let mut cluster = Cluster::growing(1 + seed % 2 * 2, nodes, seed, weather);
+        let mut cluster = Cluster::growing(1 + seed % 2 * 2, nodes, seed, fault_rates);
         for _ in 0..100 {
             cluster.run_for(random.draw() % 600);
             changes += usize::from(cluster.outcome.take() == Some(Ok(CommandReply::Done)));
@@ -88,18 +88,18 @@ fn voters_change_while_leaders_change() {
                     cluster.cut_power(leader);
                     cluster.after(random.draw() % 2_000, Event::Start(leader));
                 }
-                1 => cluster.with(leader, |driver, _| _ = driver.hand_over()),
+                1 => cluster.with(leader, |driver, _| _ = driver.transfer_leadership()),
                 _ => {}
             }
         }
-        cluster.make_peace();
+        cluster.heal();
     }
     assert!(changes > 20, "only {changes} changes were made");
 }
 
 #[test]
 fn operators_add_and_remove_voters() {
-    let cluster = &mut Cluster::growing(1, 3, 1, CALM);
+    let cluster = &mut Cluster::growing(1, 3, 1, NO_FAULTS);
     cluster.machines.get_mut(&2).unwrap().profile.vote = Vote::OnRequest;
     cluster.machines.get_mut(&3).unwrap().profile.vote = Vote::Never;
     cluster.run_for(3_000);
@@ -126,24 +126,24 @@ fn operators_add_and_remove_voters() {
     cluster.run_for(2_000);
     assert_eq!(decide(cluster, &Command::AddVoter(key(2))), Ok(CommandReply::Done));
     assert_eq!(decide(cluster, &Command::RemoveVoter(key(1))), Ok(CommandReply::Done));
-    cluster.make_peace();
+    cluster.heal();
     assert_eq!(voters(cluster), [2], "the settings of node 1 do not bring it back");
 }
 
 #[test]
 fn a_response_before_the_first_start_completes_confirms_no_member() {
-    let cluster = &mut calm(3, 3);
+    let cluster = &mut healthy_cluster(3, 3);
     let leader = cluster.leader().unwrap();
     let late = 1 + leader % 3;
-    let mut asking = cluster.newcomer(late, key(late).directory);
-    asking.record.stage = Stage::Prepared(cluster.first.clone());
-    let answer = cluster.introduce(leader, &asking).unwrap();
+    let mut request = cluster.newcomer(late, key(late).directory);
+    request.record.stage = Stage::Prepared(cluster.first.clone());
+    let answer = cluster.introduce(leader, &request).unwrap();
     assert!(matches!(answer.refusal, Some(Refusal::Wait(_))), "{answer:?}");
 }
 
 #[test]
 fn a_removal_that_leaves_no_living_majority_is_refused() {
-    let cluster = &mut calm(1, 3);
+    let cluster = &mut healthy_cluster(1, 3);
     cluster.cut_power(3);
     cluster.run_for(1_500);
     assert_eq!(decide(cluster, &Command::RemoveVoter(key(2))), Err(ErrorCode::InvalidRequest));
@@ -152,7 +152,7 @@ fn a_removal_that_leaves_no_living_majority_is_refused() {
 
 #[test]
 fn a_node_id_stays_with_its_living_owner() {
-    let cluster = &mut calm(1, 3);
+    let cluster = &mut healthy_cluster(1, 3);
     let twin = cluster.newcomer(2, Uuid([9; 16]));
     let mut copy = cluster.introduce(2, &twin).unwrap();
     copy.view.leader = None;
@@ -168,7 +168,7 @@ fn a_node_id_stays_with_its_living_owner() {
 
 #[test]
 fn an_unfit_node_does_not_replace_a_dead_voter() {
-    let cluster = &mut calm(1, 3);
+    let cluster = &mut healthy_cluster(1, 3);
     cluster.cut_power(3);
     cluster.run_for(2_000);
     let mut refusal = |change: fn(&mut Report)| {
@@ -186,7 +186,7 @@ fn an_unfit_node_does_not_replace_a_dead_voter() {
 
 #[test]
 fn the_first_voter_of_a_grown_quorum_does_not_lead_alone_when_its_commit_index_lags() {
-    let mut restored = restored(&calm(1, 3), 1);
+    let mut restored = restored(&healthy_cluster(1, 3), 1);
     assert_eq!(restored.snapshot.voters, [1]);
     restored.hard_state.commit = 0;
     let mut core = Core::<()>::new(first_voter(), restored).unwrap();
@@ -196,7 +196,7 @@ fn the_first_voter_of_a_grown_quorum_does_not_lead_alone_when_its_commit_index_l
 
 #[test]
 fn a_voter_with_a_truncated_log_does_not_start() {
-    let mut restored = restored(&calm(1, 3), 1);
+    let mut restored = restored(&healthy_cluster(1, 3), 1);
     restored.entries.truncate(restored.entries.len() - 3);
     let error = Core::<()>::new(first_voter(), restored).unwrap_err();
     assert!(error.to_string().contains("was committed"), "{error}");
@@ -206,8 +206,8 @@ fn a_voter_with_a_truncated_log_does_not_start() {
 fn a_member_without_its_voter_set_file_is_not_treated_as_a_single_node() {
     // These machines never write the file `voter-set`.
     let open = |nodes| {
-        let disk = calm(1, nodes).machines[&1].disk.crash(|_| Fate::Kept);
-        VoterFolder::open(
+        let disk = healthy_cluster(1, nodes).machines[&1].disk.crash(|_| Fate::Kept);
+        MetadataDir::open(
             Arc::new(disk),
             Path::new("/data"),
             node_of(1),
@@ -220,7 +220,7 @@ fn a_member_without_its_voter_set_file_is_not_treated_as_a_single_node() {
 
 #[test]
 fn a_recovered_node_advances_its_counters_and_ignores_the_old_quorum() {
-    let cluster = &mut calm(3, 3);
+    let cluster = &mut healthy_cluster(3, 3);
     let deleted = cluster.driver(1).image().topics().next().unwrap().id;
     cluster.command(&Command::DeleteTopics(DeleteTopics { topics: vec![TopicRef::Id(deleted)] }));
     cluster.run_for(500);
@@ -235,7 +235,8 @@ fn a_recovered_node_advances_its_counters_and_ignores_the_old_quorum() {
     };
     assert!(open(2).unwrap_err().to_string().contains("does not belong to node 1"));
     open(1).unwrap().carry_out(0).unwrap();
-    let Stage::Committed(set) = FolderRecord::load(&disk, folder).unwrap().unwrap().stage else {
+    let Stage::Committed(set) = MetadataDirRecord::load(&disk, folder).unwrap().unwrap().stage
+    else {
         panic!()
     };
     cluster.first = set;
@@ -253,11 +254,11 @@ fn a_recovered_node_advances_its_counters_and_ignores_the_old_quorum() {
         let (_, partition) = after.topic(topic.id).unwrap().partitions().next().unwrap();
         assert_eq!((partition.leader_epoch.0, partition.partition_epoch), (EPOCH_JUMP, EPOCH_JUMP));
     }
-    let question = cluster.driver(1).question().unwrap();
-    let answer = cluster.introduce(2, &question).unwrap();
-    cluster.with(1, |driver, world| {
+    let request = cluster.driver(1).introduction().unwrap();
+    let answer = cluster.introduce(2, &request).unwrap();
+    cluster.with(1, |driver, env| {
         driver.take_report(answer);
-        let error = driver.work(world).unwrap_err();
+        let error = driver.work(env).unwrap_err();
         assert!(error.to_string().contains("has a working majority"), "{error}");
     });
 }
@@ -265,7 +266,7 @@ fn a_recovered_node_advances_its_counters_and_ignores_the_old_quorum() {
 #[test]
 #[should_panic(expected = "was interrupted; run it again")]
 fn a_survivor_does_not_start_before_its_counters_have_jumped() {
-    let cluster = &mut calm(3, 3);
+    let cluster = &mut healthy_cluster(3, 3);
     cluster.cut_power(1);
     // Simulate a recovery that has written the `voter-set` record but no snapshot.
     cluster.first.voters.truncate(1);
@@ -277,11 +278,11 @@ fn a_survivor_does_not_start_before_its_counters_have_jumped() {
 #[test]
 #[should_panic(expected = "lacks entries that this node has acknowledged")]
 fn a_voter_restored_from_a_backup_stops() {
-    let cluster = &mut calm(1, 3);
+    let cluster = &mut healthy_cluster(1, 3);
     let backup = cluster.machines[&3].disk.crash(|_| Fate::Kept);
     cluster.run_for(2_000);
     // Stop the clients, because with a new entry the leader would find the gap and fill it.
-    cluster.stop_asking();
+    cluster.stop_requests();
     cluster.run_for(500);
     cluster.replace_disk(3, Some((backup, key(3).directory)));
     cluster.run_for(10_000);
@@ -289,7 +290,7 @@ fn a_voter_restored_from_a_backup_stops() {
 
 #[test]
 fn voters_wait_for_a_silent_leader_as_long_as_their_settings_say() {
-    let cluster = &mut Cluster::new(3, 1, CALM);
+    let cluster = &mut Cluster::new(3, 1, NO_FAULTS);
     cluster.timeouts.fetch = Duration::from_secs(10);
     cluster.run_for(900);
     cluster.cut_power(cluster.leader().expect("the first election waits for no timeout"));
@@ -302,7 +303,7 @@ fn voters_wait_for_a_silent_leader_as_long_as_their_settings_say() {
 #[test]
 #[should_panic(expected = "add controller to its process.roles")]
 fn the_only_voter_does_not_start_without_the_controller_role() {
-    let cluster = &mut Cluster::new(1, 1, CALM);
+    let cluster = &mut Cluster::new(1, 1, NO_FAULTS);
     cluster.machines.get_mut(&1).unwrap().profile.vote = Vote::Never;
     cluster.run_for(1);
 }
@@ -310,12 +311,12 @@ fn the_only_voter_does_not_start_without_the_controller_role() {
 #[test]
 fn invalid_snapshots_are_rejected_and_counted() {
     use crate::messages::{RaftMessage, SnapshotChunk, SnapshotMark};
-    let mut cluster = calm(3, 3);
+    let mut cluster = healthy_cluster(3, 3);
     let from = cluster.leader().unwrap();
     let to = from % 3 + 1;
     // The first chunk is longer than its snapshot, and the second is a complete file of garbage.
     for (refused, total_bytes) in [(1, 10), (2, 100)] {
-        cluster.with(to, |driver, world| {
+        cluster.with(to, |driver, env| {
             let term = driver.core.leadership().0;
             let offer = RaftMessage {
                 cluster_id: driver.quorum_name().to_owned(),
@@ -331,12 +332,12 @@ fn invalid_snapshots_are_rejected_and_counted() {
                 }),
                 ..Default::default()
             };
-            driver.receive(offer, world).unwrap();
-            let piece = SnapshotChunk { position: 0, data: vec![7; 100].into(), total_bytes };
-            driver.take_piece(from, piece, world).unwrap();
+            driver.receive(offer, env).unwrap();
+            let chunk = SnapshotChunk { position: 0, data: vec![7; 100].into(), total_bytes };
+            driver.handle_snapshot_chunk(from, chunk, env).unwrap();
         });
         cluster.run_for(1_000);
-        cluster.with(to, |_, world| assert_eq!(world.snapshots_refused, refused));
+        cluster.with(to, |_, env| assert_eq!(env.snapshots_refused, refused));
     }
-    cluster.make_peace();
+    cluster.heal();
 }

@@ -3,10 +3,10 @@
 mod cluster;
 mod crash;
 mod health;
-mod judge;
+mod invariants;
 mod members;
 
-use self::cluster::{CALM, Cluster, Event, FAULTS_MS, Weather, register};
+use self::cluster::{Cluster, Event, FAULTS_MS, FaultRates, NO_FAULTS, register};
 use headwater_metadata::command::Command;
 use headwater_types::{BrokerId, SplitMix64};
 use std::collections::BTreeMap;
@@ -20,21 +20,22 @@ fn seeds(full: u64) -> std::ops::Range<u64> {
 }
 
 /// Runs a cluster with faults. Returns values that must be the same for the same seed.
-fn suffer(nodes: u64, seed: u64) -> (u64, u64, usize) {
+fn run_with_faults(nodes: u64, seed: u64) -> (u64, u64, usize) {
     let mut drawn = SplitMix64::new(seed ^ 0x5eed);
     let mut rate = |most: u64| drawn.draw() % most;
-    let weather = Weather { lost: rate(100), repeated: rate(100), late: rate(50), faults: true };
-    let mut cluster = Cluster::new(nodes, seed, weather);
+    let fault_rates =
+        FaultRates { lost: rate(100), repeated: rate(100), late: rate(50), faults: true };
+    let mut cluster = Cluster::new(nodes, seed, fault_rates);
     cluster.run_for(FAULTS_MS);
-    cluster.make_peace();
-    (cluster.events_count, cluster.judge.fingerprint(), cluster.acknowledged.len())
+    cluster.heal();
+    (cluster.events_count, cluster.checker.fingerprint(), cluster.acknowledged.len())
 }
 
 #[test]
 fn three_voters_agree_despite_faults() {
     for seed in seeds(SEEDS) {
         println!("seed {seed}");
-        suffer(3, seed);
+        run_with_faults(3, seed);
     }
 }
 
@@ -42,18 +43,18 @@ fn three_voters_agree_despite_faults() {
 fn five_voters_agree_despite_faults() {
     for seed in seeds(SEEDS / 2) {
         println!("seed {seed}");
-        suffer(5, seed);
+        run_with_faults(5, seed);
     }
 }
 
 #[test]
 fn the_same_seed_gives_the_same_run() {
-    assert_eq!(suffer(3, 77), suffer(3, 77));
+    assert_eq!(run_with_faults(3, 77), run_with_faults(3, 77));
 }
 
 #[test]
 fn a_disk_that_stalls_for_two_seconds_causes_no_election() {
-    let mut cluster = Cluster::new(3, 5, CALM);
+    let mut cluster = Cluster::new(3, 5, NO_FAULTS);
     cluster.run_for(5_000);
     let leader = cluster.leader().unwrap();
     let epoch =
@@ -78,21 +79,21 @@ fn a_disk_that_stalls_for_two_seconds_causes_no_election() {
 
 #[test]
 fn a_member_that_was_away_fetches_a_snapshot_in_spite_of_losses() {
-    let weather = Weather { lost: 150, repeated: 100, late: 0, faults: false };
-    let mut cluster = Cluster::new(3, 9, weather);
+    let fault_rates = FaultRates { lost: 150, repeated: 100, late: 0, faults: false };
+    let mut cluster = Cluster::new(3, 9, fault_rates);
     cluster.run_for(5_000);
     let away = (1..=3).find(|id| Some(*id) != cluster.leader()).unwrap();
     cluster.cut_power(away);
     cluster.run_for(20_000);
     assert_eq!(cluster.snapshots_fetched, 0);
     cluster.after(0, Event::Start(away));
-    cluster.make_peace();
+    cluster.heal();
     assert!(cluster.snapshots_fetched > 0);
 }
 
 #[test]
 fn partitions_have_leaders_after_a_power_cut_from_which_one_machine_does_not_return() {
-    let mut cluster = Cluster::new(3, 3, CALM);
+    let mut cluster = Cluster::new(3, 3, NO_FAULTS);
     cluster.session_ticks = Some(40);
     cluster.run_for(450);
     while cluster.leader().is_none() {
@@ -138,8 +139,8 @@ fn partitions_have_leaders_after_a_power_cut_from_which_one_machine_does_not_ret
 fn new_disks_take_the_place_of_lost_ones() {
     for seed in seeds(SEEDS) {
         println!("seed {seed}");
-        let weather = Weather { lost: 30, repeated: 30, late: 20, faults: true };
-        let mut cluster = Cluster::new(3, seed, weather);
+        let fault_rates = FaultRates { lost: 30, repeated: 30, late: 20, faults: true };
+        let mut cluster = Cluster::new(3, seed, fault_rates);
         let mut lost = BTreeMap::new();
         for round in 0..6 {
             cluster.run_for(3_000);
@@ -151,7 +152,7 @@ fn new_disks_take_the_place_of_lost_ones() {
             let older = lost.remove(&machine);
             lost.insert(machine, cluster.replace_disk(machine, older));
         }
-        cluster.make_peace();
+        cluster.heal();
         assert!(cluster.all_vote());
     }
 }

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// One member, as the assignors see it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Candidate<'a> {
+pub(crate) struct MemberSpec<'a> {
     /// The member's id.
     pub(crate) id: &'a str,
     /// `group.instance.id` of a static member.
@@ -56,7 +56,7 @@ impl Assignor {
     /// Computes each member's target assignment, in the order of `members`.
     pub(crate) fn assign(
         self,
-        members: &[Candidate<'_>],
+        members: &[MemberSpec<'_>],
         partitions: &PartitionCounts,
     ) -> Vec<BTreeSet<TopicPartition>> {
         match self {

@@ -5,15 +5,15 @@
 //! same size are split alike, regardless of when they were created. The order depends on nothing else, so the
 //! assignment is stable while the members stay the same.
 
-use super::{Candidate, PartitionCounts, partitions_of};
+use super::{MemberSpec, PartitionCounts, partitions_of};
 use headwater_types::{TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) fn assign(
-    members: &[Candidate<'_>],
+    members: &[MemberSpec<'_>],
     partitions: &PartitionCounts,
 ) -> Vec<BTreeSet<TopicPartition>> {
-    let mut row: Vec<(usize, &Candidate<'_>)> = members.iter().enumerate().collect();
+    let mut row: Vec<(usize, &MemberSpec<'_>)> = members.iter().enumerate().collect();
     row.sort_by_key(|(_, member)| (member.instance_id.is_none(), member.instance_id, member.id));
 
     let mut subscribers: BTreeMap<TopicId, Vec<usize>> = BTreeMap::new();

@@ -12,7 +12,7 @@ struct Member {
     id: String,
     instance_id: Option<String>,
     topics: Vec<TopicId>,
-    has: Assignment,
+    assigned: Assignment,
 }
 
 fn topic(number: u8) -> TopicId {
@@ -33,38 +33,38 @@ fn counts(sizes: &[i32]) -> PartitionCounts {
 
 /// Runs the assignor, and returns how many partitions moved away from their previous owners.
 fn assign(assignor: Assignor, members: &mut [Member], sizes: &[i32]) -> usize {
-    let candidates: Vec<Candidate<'_>> = members
+    let specs: Vec<MemberSpec<'_>> = members
         .iter()
-        .map(|member| Candidate {
+        .map(|member| MemberSpec {
             id: &member.id,
             instance_id: member.instance_id.as_deref(),
             topics: &member.topics,
-            previous: &member.has,
+            previous: &member.assigned,
         })
         .collect();
-    let assignments = assignor.assign(&candidates, &counts(sizes));
+    let assignments = assignor.assign(&specs, &counts(sizes));
     assert_eq!(assignments.len(), members.len());
     let mut lost = 0;
     for (member, assignment) in members.iter_mut().zip(assignments) {
-        lost += member.has.difference(&assignment).count();
-        member.has = assignment;
+        lost += member.assigned.difference(&assignment).count();
+        member.assigned = assignment;
     }
     lost
 }
 
 fn indexes(member: &Member, of: u8) -> Vec<i32> {
-    member.has.iter().filter(|p| p.topic == topic(of)).map(|p| p.partition.0).collect()
+    member.assigned.iter().filter(|p| p.topic == topic(of)).map(|p| p.partition.0).collect()
 }
 
 fn sizes_of(members: &[Member]) -> Vec<usize> {
-    members.iter().map(|member| member.has.len()).collect()
+    members.iter().map(|member| member.assigned.len()).collect()
 }
 
 /// Everything that is subscribed to is assigned once, and nothing else.
 fn check_complete(members: &[Member], sizes: &[i32]) {
     let mut seen = BTreeSet::new();
     for member in members {
-        for partition in &member.has {
+        for partition in &member.assigned {
             assert!(
                 member.topics.contains(&partition.topic),
                 "{} gets what it subscribes to",
@@ -173,11 +173,11 @@ proptest! {
         // Some members change their subscriptions, some leave, and some are new. New members may claim partitions that
         // they never had.
         let had: BTreeMap<String, Assignment> =
-            members.iter().map(|member| (member.id.clone(), member.has.clone())).collect();
-        let any = members[0].has.clone();
+            members.iter().map(|member| (member.id.clone(), member.assigned.clone())).collect();
+        let any = members[0].assigned.clone();
         members = after;
         for member in &mut members {
-            member.has = had.get(&member.id).unwrap_or(&any).clone();
+            member.assigned = had.get(&member.id).unwrap_or(&any).clone();
         }
         assign(assignor, &mut members, &grown);
         check_complete(&members, &grown);
@@ -211,9 +211,9 @@ proptest! {
     ) {
         assign(Assignor::Uniform, &mut members, &sizes);
         for giver in &members {
-            for partition in &giver.has {
+            for partition in &giver.assigned {
                 for taker in members.iter().filter(|member| member.topics.contains(&partition.topic)) {
-                    prop_assert!(giver.has.len() <= taker.has.len() + 1);
+                    prop_assert!(giver.assigned.len() <= taker.assigned.len() + 1);
                 }
             }
         }

@@ -4,7 +4,7 @@
 //! partitions move. Otherwise partitions move from the most loaded to the least loaded members, topic by topic, until
 //! the balance stops improving.
 
-use super::{Candidate, PartitionCounts, partitions_of};
+use super::{MemberSpec, PartitionCounts, partitions_of};
 use headwater_types::{PartitionIndex, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -13,14 +13,14 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 const ROUNDS_MAX: usize = 16;
 
 pub(super) fn assign(
-    members: &[Candidate<'_>],
+    members: &[MemberSpec<'_>],
     partitions: &PartitionCounts,
 ) -> Vec<BTreeSet<TopicPartition>> {
     let Some(first) = members.first() else { return Vec::new() };
     let mut plan = Plan { owners: BTreeMap::new(), loads: vec![0; members.len()] };
     if members.iter().all(|member| member.topics == first.topics) {
-        plan.keep(first.topics.iter().copied(), members, partitions);
-        plan.share_evenly();
+        plan.keep_previous(first.topics.iter().copied(), members, partitions);
+        plan.balance_homogeneous();
     } else {
         let mut subscribers: BTreeMap<TopicId, Vec<usize>> = BTreeMap::new();
         for (index, member) in members.iter().enumerate() {
@@ -28,8 +28,8 @@ pub(super) fn assign(
                 subscribers.entry(topic).or_default().push(index);
             }
         }
-        plan.keep(subscribers.keys().copied(), members, partitions);
-        plan.balance(&subscribers);
+        plan.keep_previous(subscribers.keys().copied(), members, partitions);
+        plan.balance_heterogeneous(&subscribers);
     }
     plan.into_assignments()
 }
@@ -44,10 +44,10 @@ struct Plan {
 
 impl Plan {
     /// Starts with each member's previous partitions that are still valid for it.
-    fn keep(
+    fn keep_previous(
         &mut self,
         topics: impl Iterator<Item = TopicId>,
-        members: &[Candidate<'_>],
+        members: &[MemberSpec<'_>],
         partitions: &PartitionCounts,
     ) {
         let all = topics.flat_map(|topic| partitions_of(topic, partitions));
@@ -58,14 +58,14 @@ impl Plan {
                     && let Some(owner @ None) = self.owners.get_mut(owned)
                 {
                     *owner = Some(index);
-                    load(&mut self.loads, index, 1);
+                    add_load(&mut self.loads, index, 1);
                 }
             }
         }
     }
 
     /// Makes the members' partition counts differ by at most one. All members must have the same subscription.
-    fn share_evenly(&mut self) {
+    fn balance_homogeneous(&mut self) {
         let least = self.owners.len() / self.loads.len();
         let longer = self.owners.len() % self.loads.len();
         // Members that are already above the minimum get the larger quotas first, so that no partition moves
@@ -74,7 +74,7 @@ impl Plan {
             (0..self.loads.len()).partition(|&member| self.loads.get(member) > Some(&least));
         let mut room = vec![least; self.loads.len()];
         for member in above.into_iter().chain(others).take(longer) {
-            load(&mut room, member, 1);
+            add_load(&mut room, member, 1);
         }
 
         // Sort by partition index first, so that a member gives up its highest indexes, evenly across topics.
@@ -100,7 +100,7 @@ impl Plan {
     }
 
     /// Balances the assignment when subscriptions differ.
-    fn balance(&mut self, subscribers: &BTreeMap<TopicId, Vec<usize>>) {
+    fn balance_heterogeneous(&mut self, subscribers: &BTreeMap<TopicId, Vec<usize>>) {
         // Assign the topics with the fewest subscribers first, so that the other topics can compensate.
         let mut topics: Vec<(&TopicId, &Vec<usize>)> = subscribers.iter().collect();
         topics.sort_by_key(|(_, subscribers)| subscribers.len());
@@ -112,7 +112,7 @@ impl Plan {
                 *owner = Some(member);
                 by_load.insert((has + 1, member));
             }
-            by_load.into_iter().for_each(|(has, member)| set(&mut self.loads, member, has));
+            by_load.into_iter().for_each(|(has, member)| set_load(&mut self.loads, member, has));
         }
         for _ in 0..ROUNDS_MAX {
             let mut moved = false;
@@ -129,7 +129,7 @@ impl Plan {
     /// balance. Returns whether any moved.
     fn balance_topic(&mut self, topic: TopicId, subscribers: &[usize]) -> bool {
         let mut by_load = by_load(subscribers, &self.loads);
-        if !uneven(&by_load) {
+        if !is_unbalanced(&by_load) {
             return false;
         }
         let mut held: BTreeMap<usize, Vec<&mut Option<usize>>> = BTreeMap::new();
@@ -139,7 +139,7 @@ impl Plan {
             }
         }
         let mut moves = Vec::new();
-        while uneven(&by_load)
+        while is_unbalanced(&by_load)
             && let Some((most, giver)) = by_load.pop_last()
         {
             // Skip a member that has no partition of this topic to give.
@@ -151,8 +151,8 @@ impl Plan {
             by_load.insert((least + 1, taker));
         }
         for &(giver, taker) in &moves {
-            load(&mut self.loads, taker, 1);
-            load(&mut self.loads, giver, -1);
+            add_load(&mut self.loads, taker, 1);
+            add_load(&mut self.loads, giver, -1);
         }
         !moves.is_empty()
     }
@@ -181,14 +181,14 @@ fn by_load(subscribers: &[usize], loads: &[usize]) -> BTreeSet<(usize, usize)> {
 }
 
 /// Whether moving a partition from the most loaded to the least loaded member improves the balance.
-fn uneven(by_load: &BTreeSet<(usize, usize)>) -> bool {
+fn is_unbalanced(by_load: &BTreeSet<(usize, usize)>) -> bool {
     matches!((by_load.first(), by_load.last()), (Some((least, _)), Some((most, _))) if *most > least + 1)
 }
 
-fn load(loads: &mut [usize], member: usize, change: isize) {
+fn add_load(loads: &mut [usize], member: usize, change: isize) {
     loads.get_mut(member).into_iter().for_each(|load| *load = load.saturating_add_signed(change));
 }
 
-fn set(loads: &mut [usize], member: usize, to: usize) {
+fn set_load(loads: &mut [usize], member: usize, to: usize) {
     loads.get_mut(member).into_iter().for_each(|load| *load = to);
 }

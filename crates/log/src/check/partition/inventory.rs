@@ -1,25 +1,27 @@
 //! Lists and classifies the files in a partition directory.
 
-use super::{Check, DAMAGED};
+use super::{DAMAGED, PartitionCheck};
 use crate::check::finding::{Finding, Meaning};
 use crate::disk::{DiskError, read_whole};
-use crate::folder::parse_partition_metadata;
 use crate::log::parts::{Coverage, METADATA, file_path};
 use crate::log::{FileKind, FileName};
+use crate::log_dir::parse_partition_metadata;
 
-impl Check<'_> {
+impl PartitionCheck<'_> {
     pub(super) fn take_inventory(&mut self) -> Result<(), DiskError> {
-        let entries = match self.disk.list(&self.folder) {
+        let entries = match self.disk.list(&self.dir) {
             // Treat a missing directory as empty. Its records are reported as lost if the checkpoint shows that it had
             // any.
-            Err(error) if error.is_not_found() && self.around.recovery_point.is_some() => {
+            Err(error)
+                if error.is_not_found() && self.checkpointed_state.recovery_point.is_some() =>
+            {
                 Vec::new()
             }
             entries => entries?,
         };
-        self.inventory.coverage = Coverage::read(self.disk, &self.folder, &entries)?;
+        self.inventory.coverage = Coverage::read(self.disk, &self.dir, &entries)?;
         for entry in entries.into_iter().filter(|entry| !entry.is_folder) {
-            let path = self.folder.join(&entry.name);
+            let path = self.dir.join(&entry.name);
             match FileName::parse(&entry.name) {
                 FileName::Live { base, kind: FileKind::Log } => {
                     self.inventory.logs.insert(base, entry.length);
@@ -34,12 +36,12 @@ impl Check<'_> {
                 FileName::Leftover if entry.name.ends_with(".deleted") => {}
                 FileName::Leftover => {
                     let problem = "a file that was being written is left";
-                    self.find(Finding::of(path, Meaning::Leftover, problem));
+                    self.add_finding(Finding::of(path, Meaning::Leftover, problem));
                 }
                 FileName::Swap { kind, .. } => {
                     self.inventory.has_swap |= kind == FileKind::Log;
                     let problem = "a rewritten file has not taken its place yet";
-                    self.find(Finding::of(path, Meaning::Leftover, problem));
+                    self.add_finding(Finding::of(path, Meaning::Leftover, problem));
                 }
                 FileName::Other if entry.name.contains(DAMAGED) => {
                     let position =
@@ -48,7 +50,7 @@ impl Check<'_> {
                     let mut finding = Finding::of(path, Meaning::KeptAside, problem);
                     finding.bytes = Some(entry.length);
                     finding.position = position;
-                    self.find(finding);
+                    self.add_finding(finding);
                 }
                 FileName::Other => {}
             }
@@ -56,21 +58,21 @@ impl Check<'_> {
         let orphans: Vec<_> = self.inventory.indexes.iter().copied().collect();
         for (base, kind) in orphans {
             if !self.inventory.logs.contains_key(&base) {
-                let path = file_path(&self.folder, base, kind);
-                self.find(Finding::of(path, Meaning::Leftover, "there is no such segment"));
+                let path = file_path(&self.dir, base, kind);
+                self.add_finding(Finding::of(path, Meaning::Leftover, "there is no such segment"));
             }
         }
         Ok(())
     }
 
     pub(super) fn check_metadata(&mut self) -> Result<(), DiskError> {
-        let path = self.folder.join(METADATA);
+        let path = self.dir.join(METADATA);
         match read_whole(self.disk, &path, 64 * 1024)?.as_deref().map(parse_partition_metadata) {
             Some(Ok(id)) => self.report.topic_id = Some(id),
-            Some(Err(problem)) => self.find(Finding::of(path, Meaning::Damaged, problem)),
+            Some(Err(problem)) => self.add_finding(Finding::of(path, Meaning::Damaged, problem)),
             // This file is written first, so it may be missing only while there are no segments.
             None if self.inventory.logs.is_empty() => {}
-            None => self.find(Finding::of(path, Meaning::Rebuildable, "it is missing")),
+            None => self.add_finding(Finding::of(path, Meaning::Rebuildable, "it is missing")),
         }
         Ok(())
     }

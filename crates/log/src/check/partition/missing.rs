@@ -1,12 +1,12 @@
 //! Finds lost segments, by the rules of [`Coverage`](crate::log::parts::Coverage).
 
-use super::Check;
+use super::PartitionCheck;
 use crate::check::finding::{Finding, Meaning};
 use crate::log::FileKind;
 use crate::log::parts::file_path;
 use headwater_types::EndOffset;
 
-impl Check<'_> {
+impl PartitionCheck<'_> {
     /// Checks for lost records before the segment at `base`. The preceding batches end at `expected`.
     pub(super) fn check_nothing_is_missing(&mut self, base: i64, expected: i64) {
         let Some(coverage) = &self.inventory.coverage else { return };
@@ -24,18 +24,18 @@ impl Check<'_> {
                 expected..base
             }
         };
-        let first = gap.start.max(self.around.log_start.0);
+        let first = gap.start.max(self.checkpointed_state.log_start.0);
         // The journal may still hold newer records, and a compacted segment may not be renamed from `.swap` yet.
         if first >= base || !self.was_durable(first) || self.inventory.has_swap {
             return;
         }
         self.report.end = self.report.end.max(EndOffset(base));
         if !coverage.allows(before.map_or(gap.start, |(before, _)| *before), &gap) {
-            let file = file_path(&self.folder, gap.start, FileKind::Log);
+            let file = file_path(&self.dir, gap.start, FileKind::Log);
             let problem = format!("records up to offset {base} are missing");
             let finding = Finding::of(file, Meaning::Missing, problem).offsets(first, Some(base));
             self.missing.push((gap, finding.clone()));
-            self.find(finding);
+            self.add_finding(finding);
         }
     }
 }

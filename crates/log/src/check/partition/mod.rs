@@ -1,18 +1,20 @@
 //! Checks a partition directory: its segments and all their auxiliary files.
 
-mod beside;
+mod epochs_and_snapshots;
 mod inventory;
 mod missing;
 mod records;
 
+use super::derived_state::DerivedState;
 use super::finding::{Finding, Meaning, Severity};
-use super::folder::{Surroundings, parse_folder_name};
 use super::index_checks::{Completeness, IndexChecks, check_aborted};
-use super::shadow::Shadow;
-use super::walk::{Bounds, Piece, Walker, header_bytes};
+use super::log_dir::{CheckpointedState, parse_dir_name};
+use super::walk::{Bounds, ScanItem, Walker, header_bytes};
 use crate::disk::{Disk, DiskError, OpenMode};
-use crate::log::parts::{Coverage, EpochCache, Head, WINDOW_LOOKUP, file_path};
-use crate::log::{ActiveProducer, FileKind, FileName, Found, Marker, Scanner, SnapshotLine, Step};
+use crate::log::parts::{Coverage, EpochCache, ParsedHeader, WINDOW_LOOKUP, file_path};
+use crate::log::{
+    ActiveProducer, FileKind, FileName, Marker, ScannedBatch, Scanner, SnapshotLine, Step,
+};
 use headwater_types::{EndOffset, LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -72,12 +74,12 @@ pub(super) struct Edit {
     pub position: u64,
     pub end: u64,
     /// The corrected batch header, or `None` to remove the bytes.
-    pub head: Option<Head>,
+    pub head: Option<ParsedHeader>,
 }
 
 /// The results of a check that a repair needs.
 #[derive(Debug)]
-pub(super) struct Examined {
+pub(super) struct CheckOutcome {
     pub report: PartitionReport,
     /// Each segment's length and edits, by base offset.
     pub segments: BTreeMap<i64, (u64, Vec<Edit>)>,
@@ -99,20 +101,20 @@ pub(super) struct Examined {
 /// The directory or a file in it cannot be read.
 pub fn check_partition(
     disk: &dyn Disk,
-    folder: &Path,
-    around: &Surroundings,
+    dir: &Path,
+    checkpointed_state: &CheckpointedState,
     options: CheckOptions,
     progress: &mut dyn FnMut(u64),
 ) -> Result<PartitionReport, DiskError> {
-    examine(disk, folder, around, options, progress).map(|examined| examined.report)
+    run_check(disk, dir, checkpointed_state, options, progress).map(|outcome| outcome.report)
 }
 
 /// The first missing offset between two intact batches or segments of a partition directory.
 ///
 /// # Errors
 /// The directory or a file in it cannot be read.
-pub fn find_first_gap(disk: &dyn Disk, folder: &Path) -> Result<Option<Offset>, DiskError> {
-    Ok(examine(disk, folder, &Surroundings::default(), CheckOptions::default(), &mut |_| {})?
+pub fn find_first_gap(disk: &dyn Disk, dir: &Path) -> Result<Option<Offset>, DiskError> {
+    Ok(run_check(disk, dir, &CheckpointedState::default(), CheckOptions::default(), &mut |_| {})?
         .first_gap)
 }
 
@@ -132,27 +134,28 @@ pub fn check_segment(
         let cause = std::io::Error::other("its name is not that of a segment");
         return Err(DiskError::new("check", file, cause));
     };
-    let folder = file.parent().unwrap_or(Path::new("")).to_owned();
+    let dir = file.parent().unwrap_or(Path::new("")).to_owned();
     let length = disk.open(file, OpenMode::Read)?.length()?;
-    let mut check = Check::new(disk, &folder, Surroundings::default(), options, progress);
+    let mut check =
+        PartitionCheck::new(disk, &dir, CheckpointedState::default(), options, progress);
     check.inventory.logs.insert(base, length);
-    check.is_alone = true;
+    check.is_single_segment = true;
     check.run()?;
-    Ok(check.into_examined().report)
+    Ok(check.into_outcome().report)
 }
 
-pub(super) fn examine(
+pub(super) fn run_check(
     disk: &dyn Disk,
-    folder: &Path,
-    around: &Surroundings,
+    dir: &Path,
+    checkpointed_state: &CheckpointedState,
     options: CheckOptions,
     progress: &mut dyn FnMut(u64),
-) -> Result<Examined, DiskError> {
-    let mut check = Check::new(disk, folder, *around, options, progress);
+) -> Result<CheckOutcome, DiskError> {
+    let mut check = PartitionCheck::new(disk, dir, *checkpointed_state, options, progress);
     check.take_inventory()?;
     check.check_metadata()?;
     check.run()?;
-    Ok(check.into_examined())
+    Ok(check.into_outcome())
 }
 
 #[derive(Debug, Default)]
@@ -166,68 +169,68 @@ struct Inventory {
     has_swap: bool,
 }
 
-struct Check<'a> {
+struct PartitionCheck<'a> {
     disk: &'a dyn Disk,
-    folder: PathBuf,
-    around: Surroundings,
+    dir: PathBuf,
+    checkpointed_state: CheckpointedState,
     options: CheckOptions,
     progress: &'a mut dyn FnMut(u64),
     inventory: Inventory,
     /// Only a single segment is checked, without the rest of its directory.
-    is_alone: bool,
+    is_single_segment: bool,
     report: PartitionReport,
     edits: BTreeMap<i64, (u64, Vec<Edit>)>,
-    shadow: Shadow,
+    derived: DerivedState,
     /// The offset from which the producer state is known.
     known_from: i64,
     /// There is no offset gap since `known_from`.
-    unbroken: bool,
+    is_contiguous: bool,
     first_gap: Option<Offset>,
     missing: Vec<(Range<i64>, Finding)>,
-    snapshots_left: BTreeMap<i64, Vec<SnapshotLine>>,
-    snapshots_right: BTreeSet<i64>,
+    unchecked_snapshots: BTreeMap<i64, Vec<SnapshotLine>>,
+    valid_snapshots: BTreeSet<i64>,
     epochs: Option<EpochCache>,
     epochs_problem: Option<String>,
 }
 
-impl<'a> Check<'a> {
+impl<'a> PartitionCheck<'a> {
     fn new(
         disk: &'a dyn Disk,
-        folder: &Path,
-        around: Surroundings,
+        dir: &Path,
+        checkpointed_state: CheckpointedState,
         options: CheckOptions,
         progress: &'a mut dyn FnMut(u64),
     ) -> Self {
-        let name = folder.file_name().map(|name| name.to_string_lossy().into_owned());
+        let name = dir.file_name().map(|name| name.to_string_lossy().into_owned());
         Self {
             disk,
-            folder: folder.to_owned(),
-            around,
+            dir: dir.to_owned(),
+            checkpointed_state,
             options,
             progress,
             inventory: Inventory::default(),
-            is_alone: false,
+            is_single_segment: false,
             report: PartitionReport {
-                folder: folder.to_owned(),
-                partition: name.as_deref().and_then(parse_folder_name),
+                folder: dir.to_owned(),
+                partition: name.as_deref().and_then(parse_dir_name),
                 topic_id: None,
                 segments: 0,
                 batches: 0,
                 records: options.deep.then_some(0),
                 bytes: 0,
-                first: around.log_start,
-                end: EndOffset(around.log_start.0),
+                first: checkpointed_state.log_start,
+                end: EndOffset(checkpointed_state.log_start.0),
                 epoch: None,
                 last_producer: None,
                 gaps: 0,
                 findings: Vec::new(),
             },
             edits: BTreeMap::new(),
-            shadow: Shadow::new(&[], 4096),
+            derived: DerivedState::new(&[], 4096),
             known_from: 0,
-            unbroken: true,
-            snapshots_left: BTreeMap::new(),
-            snapshots_right: BTreeSet::new(),
+            is_contiguous: true,
+            unchecked_snapshots: BTreeMap::new(),
+            valid_snapshots: BTreeSet::new(),
             first_gap: None,
             missing: Vec::new(),
             epochs: None,
@@ -235,18 +238,18 @@ impl<'a> Check<'a> {
         }
     }
 
-    fn find(&mut self, finding: Finding) {
+    fn add_finding(&mut self, finding: Finding) {
         self.report.findings.push(finding);
     }
 
-    fn note_gap(&mut self, first: i64) {
+    fn record_gap(&mut self, first: i64) {
         self.report.gaps += 1;
-        self.unbroken = false;
+        self.is_contiguous = false;
         self.first_gap.get_or_insert(Offset(first));
     }
 
     fn run(&mut self) -> Result<(), DiskError> {
-        if !self.is_alone {
+        if !self.is_single_segment {
             self.load_epochs()?;
             self.load_snapshots()?;
         }
@@ -260,34 +263,33 @@ impl<'a> Check<'a> {
         for (at, (base, length)) in segments.iter().copied().enumerate() {
             let next_base = segments.get(at + 1).map(|(next, _)| *next);
             if base < expected {
-                let path = file_path(&self.folder, base, FileKind::Log);
+                let path = file_path(&self.dir, base, FileKind::Log);
                 let problem =
                     format!("it begins at offset {base}, the one before ends at {expected}");
-                self.find(
+                self.add_finding(
                     Finding::of(path, Meaning::Damaged, problem).offsets(base, Some(expected)),
                 );
             }
-            (expected, epoch) = self.segment(base, length, next_base, expected, epoch)?;
+            (expected, epoch) = self.scan_segment(base, length, next_base, expected, epoch)?;
         }
         let end = self.report.end.0;
         self.report.epoch = (epoch >= 0).then_some(LeaderEpoch(epoch));
         let already =
             self.report.findings.iter().any(|finding| finding.severity() == Severity::Damage);
-        if let Some(point) = self.around.recovery_point.filter(|point| point.0 > end)
+        if let Some(point) = self.checkpointed_state.recovery_point.filter(|point| point.0 > end)
             && !(already && self.report.findings.iter().any(|one| covers(one, end)))
         {
             let last = segments.last();
-            let file = last.map(|(base, _)| file_path(&self.folder, *base, FileKind::Log));
+            let file = last.map(|(base, _)| file_path(&self.dir, *base, FileKind::Log));
             let problem = format!(
                 "the log ends at {end}, but everything before {point} was on stable storage"
             );
-            let finding =
-                Finding::of(file.unwrap_or(self.folder.clone()), Meaning::Missing, problem);
+            let finding = Finding::of(file.unwrap_or(self.dir.clone()), Meaning::Missing, problem);
             let finding = match last {
                 Some((_, length)) => finding.at(*length, 0),
                 None => finding,
             };
-            self.find(finding.offsets(end, Some(point.0)));
+            self.add_finding(finding.offsets(end, Some(point.0)));
         }
         self.finish_snapshots();
         self.finish_epochs();
@@ -296,10 +298,10 @@ impl<'a> Check<'a> {
 
     /// Whether an offset was on stable storage when a checkpoint was last written.
     fn was_durable(&self, offset: i64) -> bool {
-        self.around.recovery_point.is_some_and(|point| offset < point.0)
+        self.checkpointed_state.recovery_point.is_some_and(|point| offset < point.0)
     }
 
-    fn segment(
+    fn scan_segment(
         &mut self,
         base: i64,
         length: u64,
@@ -307,7 +309,7 @@ impl<'a> Check<'a> {
         expected: i64,
         epoch: i32,
     ) -> Result<(i64, i32), DiskError> {
-        let path = file_path(&self.folder, base, FileKind::Log);
+        let path = file_path(&self.dir, base, FileKind::Log);
         let file = match self.disk.open(&path, OpenMode::Read) {
             Ok(file) => file,
             // Retention has deleted the segment since the listing.
@@ -318,35 +320,36 @@ impl<'a> Check<'a> {
         self.report.bytes += length;
         // No gap can be detected before the first segment, because it has no predecessor.
         if (0..base).contains(&expected) {
-            self.note_gap(expected);
+            self.record_gap(expected);
         }
         self.check_nothing_is_missing(base, expected);
         let mut indexes = IndexChecks::load(self.disk, &path, base)?;
-        let known_end = self.around.recovery_point.filter(|_| self.around.clean_stop);
+        let known_end =
+            self.checkpointed_state.recovery_point.filter(|_| self.checkpointed_state.clean_stop);
         let known_end = known_end.map(|end| end.0);
         let next_epoch = self.next_epoch(next_base)?;
         let epochs = self.epochs.clone();
         let bounds = Bounds { base, next_base, known_end, next_epoch, epochs };
         let mut walker = Walker::new(&*file, length, bounds, expected, epoch);
         let mut edits = Vec::new();
-        self.shadow.begin_segment(base);
+        self.derived.begin_segment(base);
         // A compaction of earlier segments leaves this one's index of aborted transactions as it is.
-        let whole_from = self.known_from.max(self.shadow.compacted_to);
+        let whole_from = self.known_from.max(self.derived.compacted_to);
         let mut reported = 0;
         loop {
             let gone_by = walker.expected();
             let Some(piece) = walker.next()? else { break };
             let (found, end) = match &piece {
-                Piece::Good(found) => (Some(*found), found.end()),
-                Piece::Mendable { found, problem } => {
+                ScanItem::Intact(found) => (Some(*found), found.end()),
+                ScanItem::Repairable { found, problem } => {
                     edits.push(edit(found.position, found.end(), Some(found.head)));
                     let finding = Finding::of(&path, Meaning::WrongHeader, problem.clone())
                         .at(found.position, found.head.size as u64)
                         .offsets(found.head.base, found.head.last.checked_add(1));
-                    self.find(finding);
+                    self.add_finding(finding);
                     (Some(*found), found.end())
                 }
-                Piece::Broken(broken) => {
+                ScanItem::Corrupt(broken) => {
                     edits.push(edit(broken.position, broken.end, None));
                     let is_tail = !broken.followed && next_base.is_none();
                     let meaning = if is_tail && !self.was_durable(broken.first) {
@@ -355,23 +358,23 @@ impl<'a> Check<'a> {
                         Meaning::Damaged
                     };
                     let until = broken.until.or_else(|| {
-                        let point = self.around.recovery_point.map(|point| point.0);
+                        let point = self.checkpointed_state.recovery_point.map(|point| point.0);
                         point.filter(|point| *point > broken.first)
                     });
                     let finding = Finding::of(&path, meaning, broken.problem.clone())
                         .at(broken.position, broken.end - broken.position)
                         .offsets(broken.first, until);
-                    self.find(finding);
+                    self.add_finding(finding);
                     (None, broken.end)
                 }
             };
             if let Some(found) = found {
                 if gone_by < found.head.base {
-                    self.note_gap(gone_by);
+                    self.record_gap(gone_by);
                 }
-                let is_good = matches!(piece, Piece::Good(_));
-                self.batch(&path, &walker, &found, is_good)?;
-                indexes.note(&found, self.shadow.largest_timestamp());
+                let is_good = matches!(piece, ScanItem::Intact(_));
+                self.check_batch(&path, &walker, &found, is_good)?;
+                indexes.check_batch(&found, self.derived.largest_timestamp());
             }
             if end - reported >= PROGRESS_BYTES {
                 (self.progress)(end - reported);
@@ -382,16 +385,19 @@ impl<'a> Check<'a> {
         // Skip the index checks if the segment needs edits, because its indexes are then rebuilt anyway.
         if edits.is_empty() {
             let is_closed = next_base.is_some()
-                || self.around.clean_stop && self.around.recovery_point == Some(self.report.end);
-            let completeness = if is_closed { Completeness::Whole } else { Completeness::SoFar };
-            let largest = self.shadow.largest_timestamp();
+                || self.checkpointed_state.clean_stop
+                    && self.checkpointed_state.recovery_point == Some(self.report.end);
+            let completeness =
+                if is_closed { Completeness::Complete } else { Completeness::Partial };
+            let largest = self.derived.largest_timestamp();
             indexes.finish(completeness, largest, &mut self.report.findings);
             // A compaction indexes only the batches that it reads, and none before the log's start.
             let first = self.inventory.logs.keys().next().copied().unwrap_or(0);
-            let start = first.max(self.around.log_start.0).min(self.shadow.compacted_to);
-            let known = self.unbroken.then_some(whole_from);
-            let known = known.filter(|_| !self.is_alone);
-            let aborted = std::mem::take(&mut self.shadow.aborted);
+            let start =
+                first.max(self.checkpointed_state.log_start.0).min(self.derived.compacted_to);
+            let known = self.is_contiguous.then_some(whole_from);
+            let known = known.filter(|_| !self.is_single_segment);
+            let aborted = std::mem::take(&mut self.derived.aborted);
             let finding = check_aborted(self.disk, &path, &aborted, known, start, completeness)?;
             self.report.findings.extend(finding);
         }
@@ -403,27 +409,27 @@ impl<'a> Check<'a> {
     /// cleanly shut down log, it is the latest checkpointed epoch.
     fn next_epoch(&self, next_base: Option<i64>) -> Result<Option<i32>, DiskError> {
         let Some(base) = next_base else {
-            let epochs = self.epochs.as_ref().filter(|_| self.around.clean_stop);
+            let epochs = self.epochs.as_ref().filter(|_| self.checkpointed_state.clean_stop);
             return Ok(epochs.and_then(EpochCache::latest).map(|epoch| epoch.0));
         };
-        let file =
-            match self.disk.open(&file_path(&self.folder, base, FileKind::Log), OpenMode::Read) {
-                Ok(file) => file,
-                Err(error) if error.is_not_found() => return Ok(None),
-                Err(error) => return Err(error),
-            };
+        let file = match self.disk.open(&file_path(&self.dir, base, FileKind::Log), OpenMode::Read)
+        {
+            Ok(file) => file,
+            Err(error) if error.is_not_found() => return Ok(None),
+            Err(error) => return Err(error),
+        };
         let mut scanner = Scanner::new(&*file, 0, file.length()?, WINDOW_LOOKUP);
         Ok(match scanner.step()? {
             Step::Batch(found) => Some(found.head.epoch).filter(|epoch| *epoch >= 0),
-            Step::End | Step::Broken { .. } => None,
+            Step::End | Step::Corrupt { .. } => None,
         })
     }
 
-    fn batch(
+    fn check_batch(
         &mut self,
         path: &Path,
         walker: &Walker<'_>,
-        found: &Found,
+        found: &ScannedBatch,
         is_good: bool,
     ) -> Result<(), DiskError> {
         let head = &found.head;
@@ -441,7 +447,7 @@ impl<'a> Check<'a> {
             false => None,
         };
         let marker = bytes.as_deref().filter(|_| head.is_control()).and_then(Marker::parse);
-        self.shadow.note(found, marker.as_ref());
+        self.derived.apply(found, marker.as_ref());
         if let Some(bytes) = bytes.filter(|_| self.options.deep) {
             match records::decode(bytes, head) {
                 Ok(records) => *self.report.records.get_or_insert(0) += records,
@@ -449,29 +455,29 @@ impl<'a> Check<'a> {
                     let finding = Finding::of(path, Meaning::Unreadable, problem)
                         .at(found.position, head.size as u64)
                         .offsets(head.base, head.last.checked_add(1));
-                    self.find(finding);
+                    self.add_finding(finding);
                 }
             }
         }
-        self.note_producer(head.producer);
+        self.record_producer(head.producer);
         self.compare_epoch(head);
         self.report.batches += 1;
         self.report.end = EndOffset(head.last.saturating_add(1));
         Ok(())
     }
 
-    fn into_examined(mut self) -> Examined {
+    fn into_outcome(mut self) -> CheckOutcome {
         self.report.findings.sort_by(|a, b| {
             (&a.file, a.position, a.meaning).cmp(&(&b.file, b.position, b.meaning))
         });
-        Examined {
+        CheckOutcome {
             report: self.report,
             first_gap: self.first_gap,
             coverage: self.inventory.coverage,
             missing: self.missing,
             segments: self.edits,
-            snapshots: self.snapshots_right,
-            producers: self.shadow.producers.list(),
+            snapshots: self.valid_snapshots,
+            producers: self.derived.producers.list(),
         }
     }
 }
@@ -479,7 +485,7 @@ impl<'a> Check<'a> {
 /// Bytes between two reports of progress.
 const PROGRESS_BYTES: u64 = 1 << 20;
 
-fn edit(position: u64, end: u64, head: Option<Head>) -> Edit {
+fn edit(position: u64, end: u64, head: Option<ParsedHeader>) -> Edit {
     Edit { position, end, head }
 }
 

@@ -1,11 +1,11 @@
 //! Decodes each record of a batch for a deep check.
 
 use crate::batch::{BatchLimits, DECOMPRESSED_BYTES_MAX, ReceivedBatches};
-use crate::log::parts::Head;
+use crate::log::parts::ParsedHeader;
 use bytes::Bytes;
 
 /// Decodes the records of a batch; the error says what is wrong.
-pub(super) fn decode(bytes: Vec<u8>, head: &Head) -> Result<u64, String> {
+pub(super) fn decode(bytes: Vec<u8>, head: &ParsedHeader) -> Result<u64, String> {
     let mut count = 0u64;
     let received = ReceivedBatches::parse(Bytes::from(bytes), BatchLimits::NONE);
     for batch in received.map_err(|error| error.to_string())? {

@@ -24,7 +24,7 @@ impl MemoryDisk {
     /// Flips a bit of a file, counted from the lowest bit of its first byte. Returns false if there is no such bit.
     pub fn flip_bit(&self, path: &Path, bit: u64) -> bool {
         let mut state = self.state.lock();
-        let Some(Node::File(file)) = state.now.resolve(path) else { return false };
+        let Some(Node::File(file)) = state.current.resolve(path) else { return false };
         let Ok(position) = usize::try_from(bit / 8) else { return false };
         if position >= state.length(file) {
             return false;
@@ -35,11 +35,11 @@ impl MemoryDisk {
 }
 
 impl State {
-    fn files_below(&self, folder: u64, path: &Path, found: &mut Vec<(PathBuf, u64)>) {
-        for (name, node) in self.now.children(folder) {
+    fn files_below(&self, dir: u64, path: &Path, found: &mut Vec<(PathBuf, u64)>) {
+        for (name, node) in self.current.children(dir) {
             let path = path.join(&**name);
             match node {
-                Node::Folder(folder) => self.files_below(folder, &path, found),
+                Node::Folder(dir) => self.files_below(dir, &path, found),
                 Node::File(file) => found.push((path, self.length(file) as u64)),
             }
         }
@@ -59,7 +59,7 @@ impl State {
         }
         let hit = match &misdirect.file {
             None => file,
-            Some(path) => match self.now.resolve(path) {
+            Some(path) => match self.current.resolve(path) {
                 Some(Node::File(hit)) => hit,
                 Some(Node::Folder(_)) | None => return,
             },
@@ -73,7 +73,7 @@ impl State {
 
     /// Changes a byte range in all copies of a file, without extending it. `change` receives each byte's position.
     fn damage(&mut self, file: u64, range: Range<usize>, change: &dyn Fn(usize, &mut u8)) {
-        self.now.alter(file, range.clone(), change);
+        self.current.alter(file, range.clone(), change);
         self.durable.alter(file, range.clone(), change);
         for effect in self.pending.of_file_mut(file) {
             if let PendingEffect::Write { position, bytes, .. } = effect {

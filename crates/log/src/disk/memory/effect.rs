@@ -87,12 +87,12 @@ impl PendingEffect {
     }
 
     /// Syncing any one of these directories makes the effect durable. A directory may be listed twice.
-    pub(super) fn folders(&self) -> impl Iterator<Item = u64> + use<> {
-        let folders = match self {
+    pub(super) fn dirs(&self) -> impl Iterator<Item = u64> + use<> {
+        let dirs = match self {
             Self::Write { .. } | Self::SetLength { .. } => [None, None],
             Self::Link { at, .. } | Self::Unlink { at, .. } => [Some(at.folder), None],
             Self::Rename { source, target, .. } => [Some(source.folder), Some(target.folder)],
         };
-        folders.into_iter().flatten()
+        dirs.into_iter().flatten()
     }
 }

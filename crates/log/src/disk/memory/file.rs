@@ -35,17 +35,17 @@ impl Drop for MemoryFile {
 impl DiskFile for MemoryFile {
     fn read_at(&self, into: &mut [u8], position: u64) -> Result<usize, DiskError> {
         let mut state = self.state.lock();
-        state.count(OperationKind::Read, "read", &self.path)?;
+        state.begin_operation(OperationKind::Read, "read", &self.path)?;
         let position = usize::try_from(position).unwrap_or(usize::MAX);
-        Ok(state.now.content(self.file).map_or(0, |content| content.read(into, position)))
+        Ok(state.current.content(self.file).map_or(0, |content| content.read(into, position)))
     }
 
     fn write_at(&self, pieces: &[&[u8]], position: u64) -> Result<(), DiskError> {
         let mut state = self.state.lock();
-        state.count(OperationKind::Write, "write", &self.path)?;
+        state.begin_operation(OperationKind::Write, "write", &self.path)?;
         let position = usize::try_from(position).unwrap_or(usize::MAX);
         let mut bytes = pieces.concat();
-        let fitting = state.fitting(self.file, position, bytes.len());
+        let fitting = state.writable_bytes(self.file, position, bytes.len());
         let full = fitting < bytes.len();
         bytes.truncate(fitting);
         if !(full && fitting == 0) {
@@ -63,13 +63,13 @@ impl DiskFile for MemoryFile {
 
     fn sync(&self) -> Result<(), DiskError> {
         let mut state = self.state.lock();
-        state.count(OperationKind::Sync, "sync", &self.path)?;
+        state.begin_operation(OperationKind::Sync, "sync", &self.path)?;
         state.sync_file(self.file, &self.path)
     }
 
     fn set_length(&self, length: u64) -> Result<(), DiskError> {
         let mut state = self.state.lock();
-        state.count(OperationKind::SetLength, "cut", &self.path)?;
+        state.begin_operation(OperationKind::SetLength, "cut", &self.path)?;
         let length = usize::try_from(length).unwrap_or(usize::MAX);
         state.change(PendingEffect::SetLength { file: self.file, length });
         Ok(())
@@ -79,7 +79,7 @@ impl DiskFile for MemoryFile {
         let state = self.state.lock();
         // This only checks for free space. Other files may still use that space.
         let missing = length.saturating_sub(state.length(self.file) as u64);
-        match missing > state.room_bytes() {
+        match missing > state.free_bytes() {
             true => Err(DiskError::new("reserve", &self.path, io::ErrorKind::StorageFull)),
             false => Ok(()),
         }

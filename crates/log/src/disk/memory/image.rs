@@ -27,7 +27,7 @@ type Names = BTreeMap<Arc<str>, Node>;
 /// The directory tree and the file contents.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Image {
-    folders: BTreeMap<u64, Arc<Names>>,
+    dirs: BTreeMap<u64, Arc<Names>>,
     files: BTreeMap<u64, Arc<Content>>,
     /// The total length of all files.
     used_bytes: u64,
@@ -39,16 +39,16 @@ impl Image {
         let mut at = Node::Folder(ROOT);
         for component in path.components() {
             let Component::Normal(name) = component else { continue };
-            let Node::Folder(folder) = at else { return None };
-            at = *self.folders.get(&folder)?.get(&*name.to_string_lossy())?;
+            let Node::Folder(dir) = at else { return None };
+            at = *self.dirs.get(&dir)?.get(&*name.to_string_lossy())?;
         }
         Some(at)
     }
 
     /// The directory at a path.
-    pub fn folder(&self, path: &Path) -> Option<u64> {
+    pub fn dir(&self, path: &Path) -> Option<u64> {
         match self.resolve(path)? {
-            Node::Folder(folder) => Some(folder),
+            Node::Folder(dir) => Some(dir),
             Node::File(_) => None,
         }
     }
@@ -56,18 +56,18 @@ impl Image {
     /// The directory entry for a path's last component, if the parent directory exists.
     pub fn entry(&self, path: &Path) -> Option<Entry> {
         let name = path.file_name()?.to_string_lossy();
-        let folder = self.folder(path.parent()?)?;
-        Some(Entry { folder, name: Arc::from(name) })
+        let dir = self.dir(path.parent()?)?;
+        Some(Entry { folder: dir, name: Arc::from(name) })
     }
 
     /// The target of a directory entry.
     pub fn node(&self, at: &Entry) -> Option<Node> {
-        self.folders.get(&at.folder)?.get(&at.name).copied()
+        self.dirs.get(&at.folder)?.get(&at.name).copied()
     }
 
     /// A directory's entries, sorted by name.
-    pub fn children(&self, folder: u64) -> impl DoubleEndedIterator<Item = (&Arc<str>, Node)> {
-        let names = self.folders.get(&folder).map(|names| names.iter());
+    pub fn children(&self, dir: u64) -> impl DoubleEndedIterator<Item = (&Arc<str>, Node)> {
+        let names = self.dirs.get(&dir).map(|names| names.iter());
         names.into_iter().flatten().map(|(name, node)| (name, *node))
     }
 
@@ -88,14 +88,14 @@ impl Image {
 
     /// Keeps only the files and directories that `is_wanted` accepts.
     pub fn retain(&mut self, is_wanted: impl Fn(Node) -> bool) {
-        self.folders.retain(|folder, _| *folder == ROOT || is_wanted(Node::Folder(*folder)));
+        self.dirs.retain(|dir, _| *dir == ROOT || is_wanted(Node::Folder(*dir)));
         self.files.retain(|file, _| is_wanted(Node::File(*file)));
         self.used_bytes = self.files.values().map(|content| content.length as u64).sum();
     }
 
     /// The number of stored files and directories, including unreachable ones.
     pub fn node_count(&self) -> usize {
-        self.files.len() + self.folders.len()
+        self.files.len() + self.dirs.len()
     }
 
     fn change_content(&mut self, file: u64, change: impl FnOnce(&mut Content)) {
@@ -105,8 +105,8 @@ impl Image {
         self.used_bytes = self.used_bytes.saturating_add(content.length as u64);
     }
 
-    fn names_mut(&mut self, folder: u64) -> &mut Names {
-        Arc::make_mut(self.folders.entry(folder).or_default())
+    fn names_mut(&mut self, dir: u64) -> &mut Names {
+        Arc::make_mut(self.dirs.entry(dir).or_default())
     }
 
     /// Changes a byte range of a file, without extending it. `change` receives each byte's position.
@@ -151,11 +151,11 @@ impl Image {
         self.fingerprint_of(ROOT)
     }
 
-    fn fingerprint_of(&self, folder: u64) -> u64 {
+    fn fingerprint_of(&self, dir: u64) -> u64 {
         let mut mixed = 1;
-        for (name, node) in self.children(folder) {
+        for (name, node) in self.children(dir) {
             let below = match node {
-                Node::Folder(folder) => self.fingerprint_of(folder),
+                Node::Folder(dir) => self.fingerprint_of(dir),
                 Node::File(file) => self.content(file).map_or(0, Content::fingerprint),
             };
             mixed = mix(mixed ^ hash(name.as_bytes()), below);
@@ -197,7 +197,7 @@ impl Content {
         let wanted = into.len().min(self.length.saturating_sub(position));
         let mut done = 0;
         while done < wanted {
-            let (chunk, skip) = place(position + done);
+            let (chunk, skip) = chunk_position(position + done);
             let end = (skip + (wanted - done)).min(CHUNK_BYTES);
             let Some(target) = into.get_mut(done..done + (end - skip)) else { break };
             match self.chunks.get(chunk).and_then(Option::as_ref) {
@@ -236,7 +236,7 @@ impl Content {
 
     fn alter(&mut self, range: Range<usize>, change: &dyn Fn(usize, &mut u8)) {
         for at in range.start..range.end.min(self.length) {
-            let (chunk, skip) = place(at);
+            let (chunk, skip) = chunk_position(at);
             if let Some(byte) = self.chunk_mut(chunk).get_mut(skip) {
                 change(at, byte);
             }
@@ -247,7 +247,7 @@ impl Content {
         let mut at = position;
         let mut rest = bytes;
         while !rest.is_empty() {
-            let (chunk, skip) = place(at);
+            let (chunk, skip) = chunk_position(at);
             let size = (CHUNK_BYTES - skip).min(rest.len());
             let (piece, behind) = rest.split_at(size);
             if let Some(target) = self.chunk_mut(chunk).get_mut(skip..skip + size) {
@@ -269,7 +269,7 @@ impl Content {
     fn set_length(&mut self, length: usize) {
         if length < self.length {
             self.chunks.truncate(length.div_ceil(CHUNK_BYTES));
-            let (chunk, skip) = place(length);
+            let (chunk, skip) = chunk_position(length);
             if skip > 0 && self.chunks.get(chunk).is_some_and(Option::is_some) {
                 self.chunk_mut(chunk).iter_mut().skip(skip).for_each(|byte| *byte = 0);
             }
@@ -303,7 +303,7 @@ impl Content {
     }
 }
 
-fn place(position: usize) -> (usize, usize) {
+fn chunk_position(position: usize) -> (usize, usize) {
     (position / CHUNK_BYTES, position % CHUNK_BYTES)
 }
 

@@ -7,10 +7,10 @@
 mod damage;
 mod effect;
 mod file;
+mod gc;
 mod image;
 mod pending;
 mod plan;
-mod reach;
 mod state;
 mod trace;
 
@@ -20,7 +20,7 @@ pub use plan::{FailurePlan, Misdirect, OperationKind};
 pub use trace::{Moment, Trace, TraceStep};
 
 use super::{
-    Completion, Disk, DiskError, DiskFile, DiskTask, FolderEntry, LockError, LockGuard, OpenMode,
+    Completion, DirEntry, Disk, DiskError, DiskFile, DiskTask, LockError, LockGuard, OpenMode,
     QueueFull, Space,
 };
 use file::MemoryFile;
@@ -90,7 +90,7 @@ impl MemoryDisk {
         for effect in state.pending.in_order() {
             image.apply(effect, fate(effect));
         }
-        MemoryDisk::holding(image, state.next_id)
+        MemoryDisk::from_image(image, state.next_id)
     }
 
     /// The disk that the next process sees after this process is killed. All writes are visible, but unsynced ones stay
@@ -99,7 +99,7 @@ impl MemoryDisk {
     #[must_use]
     pub fn kill(&self) -> MemoryDisk {
         let mut state = self.state.lock();
-        let left = state.without_process();
+        let left = state.after_kill();
         let never_run = std::mem::take(&mut state.submitted);
         // Unlock before dropping the tasks, because closing their files locks the disk.
         drop(state);
@@ -130,8 +130,8 @@ impl MemoryDisk {
 impl Disk for MemoryDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn DiskFile>, DiskError> {
         let mut state = self.state.lock();
-        state.count(OperationKind::Open, "open", path)?;
-        let file = match state.now.resolve(path) {
+        state.begin_operation(OperationKind::Open, "open", path)?;
+        let file = match state.current.resolve(path) {
             Some(Node::File(file)) => file,
             Some(Node::Folder(_)) => {
                 return Err(DiskError::new("open", path, io::ErrorKind::IsADirectory));
@@ -155,36 +155,36 @@ impl Disk for MemoryDisk {
 
     fn forget_shared(&self, _path: &Path) {}
 
-    fn list(&self, folder: &Path) -> Result<Vec<FolderEntry>, DiskError> {
+    fn list(&self, dir: &Path) -> Result<Vec<DirEntry>, DiskError> {
         let mut state = self.state.lock();
-        state.count(OperationKind::Open, "list", folder)?;
-        let Some(id) = state.now.folder(folder) else {
-            return Err(DiskError::new("list", folder, io::ErrorKind::NotFound));
+        state.begin_operation(OperationKind::Open, "list", dir)?;
+        let Some(id) = state.current.dir(dir) else {
+            return Err(DiskError::new("list", dir, io::ErrorKind::NotFound));
         };
         let entry = |(name, node): (&Arc<str>, Node)| {
             let (is_folder, length) = match node {
                 Node::File(file) => (false, state.length(file) as u64),
                 Node::Folder(_) => (true, 0),
             };
-            FolderEntry { name: name.to_string(), is_folder, length, modified_ms: None }
+            DirEntry { name: name.to_string(), is_folder, length, modified_ms: None }
         };
-        Ok(state.now.children(id).map(entry).collect())
+        Ok(state.current.children(id).map(entry).collect())
     }
 
-    fn create_folder(&self, folder: &Path) -> Result<(), DiskError> {
+    fn create_folder(&self, dir: &Path) -> Result<(), DiskError> {
         let mut state = self.state.lock();
-        state.count(OperationKind::Open, "create", folder)?;
-        let mut above: Vec<_> = folder.ancestors().collect();
+        state.begin_operation(OperationKind::Open, "create", dir)?;
+        let mut above: Vec<_> = dir.ancestors().collect();
         above.reverse();
-        for folder in above {
-            match state.now.resolve(folder) {
+        for dir in above {
+            match state.current.resolve(dir) {
                 Some(Node::Folder(_)) => {}
                 Some(Node::File(_)) => {
-                    return Err(DiskError::new("create", folder, io::ErrorKind::AlreadyExists));
+                    return Err(DiskError::new("create", dir, io::ErrorKind::AlreadyExists));
                 }
                 None => {
                     let id = state.take_id();
-                    state.link(folder, Node::Folder(id))?;
+                    state.link(dir, Node::Folder(id))?;
                 }
             }
         }
@@ -193,11 +193,11 @@ impl Disk for MemoryDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> Result<(), DiskError> {
         let mut state = self.state.lock();
-        state.count(OperationKind::Rename, "rename", from)?;
+        state.begin_operation(OperationKind::Rename, "rename", from)?;
         let missing = |path| DiskError::new("rename", path, io::ErrorKind::NotFound);
-        let node = state.now.resolve(from).ok_or_else(|| missing(from))?;
-        let source = state.now.entry(from).ok_or_else(|| missing(from))?;
-        let target = state.now.entry(to).ok_or_else(|| missing(to))?;
+        let node = state.current.resolve(from).ok_or_else(|| missing(from))?;
+        let source = state.current.entry(from).ok_or_else(|| missing(from))?;
+        let target = state.current.entry(to).ok_or_else(|| missing(to))?;
         state.check_replaces(to, &target, node)?;
         let (from, to) = (from.to_owned(), to.to_owned());
         state.change(PendingEffect::Rename { from, to, source, target, node });
@@ -206,35 +206,35 @@ impl Disk for MemoryDisk {
 
     fn run(&self, task: &DiskTask) -> Result<(), DiskError> {
         match task {
-            DiskTask::Sync { files, folders } => {
+            DiskTask::Sync { files, folders: dirs } => {
                 files.iter().try_for_each(|file| file.sync())?;
-                folders.iter().try_for_each(|folder| self.sync_folder(folder))
+                dirs.iter().try_for_each(|dir| self.sync_dir(dir))
             }
-            DiskTask::SyncFolder(folder) => self.sync_folder(folder),
+            DiskTask::SyncFolder(dir) => self.sync_dir(dir),
             DiskTask::Rename { from, to } => self.rename(from, to),
             DiskTask::Unlink(path) => {
                 let mut state = self.state.lock();
-                state.count(OperationKind::Remove, "remove", path)?;
-                if state.now.resolve(path).is_some() {
+                state.begin_operation(OperationKind::Remove, "remove", path)?;
+                if state.current.resolve(path).is_some() {
                     state.unlink(path.clone());
                 }
                 Ok(())
             }
-            DiskTask::RemoveFolder(folder) => {
+            DiskTask::RemoveFolder(dir) => {
                 let mut state = self.state.lock();
-                state.count(OperationKind::Remove, "remove", folder)?;
-                state.unlink_folder(folder);
+                state.begin_operation(OperationKind::Remove, "remove", dir)?;
+                state.unlink_dir(dir);
                 Ok(())
             }
             DiskTask::Reserve { file, length } => file.reserve(*length),
             DiskTask::SetLength { file, length } => file.set_length(*length),
             DiskTask::Commit(commit) => commit.run(),
             DiskTask::Reclaim(reclaim) => reclaim.run(),
-            DiskTask::SyncFileSystem(folder) => {
+            DiskTask::SyncFileSystem(dir) => {
                 let mut state = self.state.lock();
                 match state.syncs_file_system {
-                    true => state.sync_below(folder),
-                    false => Err(DiskError::new("sync", folder, io::ErrorKind::Unsupported)),
+                    true => state.sync_tree(dir),
+                    false => Err(DiskError::new("sync", dir, io::ErrorKind::Unsupported)),
                 }
             }
         }
@@ -248,7 +248,10 @@ impl Disk for MemoryDisk {
     fn space(&self, _path: &Path) -> Result<Space, DiskError> {
         let state = self.state.lock();
         let total_bytes = state.failures.capacity_bytes.unwrap_or(1 << 40);
-        Ok(Space { total_bytes, usable_bytes: total_bytes.saturating_sub(state.now.used_bytes()) })
+        Ok(Space {
+            total_bytes,
+            usable_bytes: total_bytes.saturating_sub(state.current.used_bytes()),
+        })
     }
 
     fn lock(&self, path: &Path) -> Result<Box<dyn LockGuard>, LockError> {
@@ -261,13 +264,13 @@ impl Disk for MemoryDisk {
 }
 
 impl MemoryDisk {
-    fn sync_folder(&self, folder: &Path) -> Result<(), DiskError> {
+    fn sync_dir(&self, dir: &Path) -> Result<(), DiskError> {
         let mut state = self.state.lock();
-        state.count(OperationKind::SyncFolder, "sync", folder)?;
-        let Some(id) = state.now.folder(folder) else {
-            return Err(DiskError::new("sync", folder, io::ErrorKind::NotFound));
+        state.begin_operation(OperationKind::SyncFolder, "sync", dir)?;
+        let Some(id) = state.current.dir(dir) else {
+            return Err(DiskError::new("sync", dir, io::ErrorKind::NotFound));
         };
-        state.sync_folder(id, folder)
+        state.sync_dir(id, dir)
     }
 }
 

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 #[derive(Debug)]
 pub(super) struct State {
-    pub now: Image,
+    pub current: Image,
     pub durable: Image,
     pub pending: PendingEffects,
     /// The id of the next file or directory.
@@ -31,16 +31,16 @@ pub(super) struct State {
     /// How many handles a file has.
     handles: BTreeMap<u64, usize>,
     /// The number of names removed since the last garbage collection.
-    pub names_taken_away: usize,
+    pub removed_names: usize,
     /// Unlinked files that are still open.
-    nameless: BTreeSet<u64>,
+    unlinked: BTreeSet<u64>,
     pub locks: BTreeSet<PathBuf>,
 }
 
 impl Default for State {
     fn default() -> Self {
         Self {
-            now: Image::default(),
+            current: Image::default(),
             durable: Image::default(),
             pending: PendingEffects::default(),
             next_id: ROOT + 1,
@@ -53,8 +53,8 @@ impl Default for State {
             failures: FailurePlan::default(),
             submitted: VecDeque::new(),
             handles: BTreeMap::new(),
-            names_taken_away: 0,
-            nameless: BTreeSet::new(),
+            removed_names: 0,
+            unlinked: BTreeSet::new(),
             locks: BTreeSet::new(),
         }
     }
@@ -62,12 +62,12 @@ impl Default for State {
 
 impl State {
     /// A disk on which everything is durable.
-    pub fn holding(image: Image, next_id: u64) -> Self {
-        Self { now: image.clone(), durable: image, next_id, ..Self::default() }
+    pub fn from_image(image: Image, next_id: u64) -> Self {
+        Self { current: image.clone(), durable: image, next_id, ..Self::default() }
     }
 
     /// Counts an operation, and returns its planned failure, if any.
-    pub fn count(
+    pub fn begin_operation(
         &mut self,
         kind: OperationKind,
         name: &'static str,
@@ -89,18 +89,18 @@ impl State {
     /// Applies an effect, and keeps it pending so that a crash may undo it.
     pub fn change(&mut self, effect: PendingEffect) {
         let nameless = match &effect {
-            PendingEffect::Unlink { at, .. } => self.now.node(at),
+            PendingEffect::Unlink { at, .. } => self.current.node(at),
             PendingEffect::Rename { target, node, .. } => {
-                self.now.node(target).filter(|replaced| replaced != node)
+                self.current.node(target).filter(|replaced| replaced != node)
             }
             _ => None,
         };
-        self.now.apply(&effect, Fate::Kept);
+        self.current.apply(&effect, Fate::Kept);
         if let Some(Node::File(file)) = nameless {
             if self.handles.contains_key(&file) {
-                self.nameless.insert(file);
+                self.unlinked.insert(file);
             } else {
-                self.now.remove_file(file);
+                self.current.remove_file(file);
             }
         }
         if let Some(trace) = &mut self.trace {
@@ -108,7 +108,7 @@ impl State {
         }
         self.pending.push(effect);
         if nameless.is_some() {
-            self.name_taken_away();
+            self.count_removed_name();
         }
     }
 
@@ -121,8 +121,8 @@ impl State {
         *handles -= 1;
         if *handles == 0 {
             self.handles.remove(&file);
-            if self.nameless.remove(&file) {
-                self.now.remove_file(file);
+            if self.unlinked.remove(&file) {
+                self.current.remove_file(file);
             }
         }
     }
@@ -132,11 +132,11 @@ impl State {
     }
 
     /// The state that remains after the process is killed.
-    pub fn without_process(&self) -> Self {
-        let mut now = self.now.clone();
-        self.nameless.iter().for_each(|file| now.remove_file(*file));
+    pub fn after_kill(&self) -> Self {
+        let mut now = self.current.clone();
+        self.unlinked.iter().for_each(|file| now.remove_file(*file));
         Self {
-            now,
+            current: now,
             durable: self.durable.clone(),
             pending: self.pending.clone(),
             next_id: self.next_id,
@@ -145,20 +145,20 @@ impl State {
     }
 
     /// The free space.
-    pub fn room_bytes(&self) -> u64 {
+    pub fn free_bytes(&self) -> u64 {
         let capacity = self.failures.capacity_bytes.unwrap_or(u64::MAX);
-        capacity.saturating_sub(self.now.used_bytes())
+        capacity.saturating_sub(self.current.used_bytes())
     }
 
     /// How much of a write fits: overwriting takes no room.
-    pub fn fitting(&self, file: u64, position: usize, bytes: usize) -> usize {
-        let room = usize::try_from(self.room_bytes()).unwrap_or(usize::MAX);
+    pub fn writable_bytes(&self, file: u64, position: usize, bytes: usize) -> usize {
+        let room = usize::try_from(self.free_bytes()).unwrap_or(usize::MAX);
         let end_max = self.length(file).saturating_add(room);
         end_max.saturating_sub(position).min(bytes)
     }
 
     pub fn length(&self, file: u64) -> usize {
-        self.now.content(file).map_or(0, Content::length)
+        self.current.content(file).map_or(0, Content::length)
     }
 
     pub fn write(&mut self, file: u64, position: usize, bytes: Bytes) {
@@ -199,29 +199,29 @@ impl State {
         Ok(())
     }
 
-    pub fn sync_folder(&mut self, folder: u64, path: &Path) -> Result<(), DiskError> {
+    pub fn sync_dir(&mut self, dir: u64, path: &Path) -> Result<(), DiskError> {
         let lost = self.loses_sync();
-        let settled = self.pending.take_of_folder(folder);
+        let settled = self.pending.take_of_dir(dir);
         if lost {
             return Err(DiskError::new("sync", path, io::ErrorKind::Other));
         }
         settled.iter().for_each(|effect| self.durable.apply(effect, Fate::Kept));
         if let Some(trace) = &mut self.trace {
-            trace.steps.push(TraceStep::FolderSynced(folder));
+            trace.steps.push(TraceStep::FolderSynced(dir));
         }
         Ok(())
     }
 
     /// Syncs a directory tree. That counts as one sync.
-    pub fn sync_below(&mut self, folder: &Path) -> Result<(), DiskError> {
+    pub fn sync_tree(&mut self, dir: &Path) -> Result<(), DiskError> {
         let before = self.syncs;
-        let mut left: Vec<Node> = self.now.resolve(folder).into_iter().collect();
+        let mut left: Vec<Node> = self.current.resolve(dir).into_iter().collect();
         while let Some(node) = left.pop() {
             match node {
-                Node::File(file) => self.sync_file(file, folder)?,
+                Node::File(file) => self.sync_file(file, dir)?,
                 Node::Folder(id) => {
-                    left.extend(self.now.children(id).map(|(_, child)| child));
-                    self.sync_folder(id, folder)?;
+                    left.extend(self.current.children(id).map(|(_, child)| child));
+                    self.sync_dir(id, dir)?;
                 }
             }
         }
@@ -231,10 +231,10 @@ impl State {
 
     /// Adds the directory entry for a new file or directory.
     pub fn link(&mut self, path: &Path, node: Node) -> Result<(), DiskError> {
-        let Some(at) = self.now.entry(path) else {
+        let Some(at) = self.current.entry(path) else {
             return Err(DiskError::new("create", path, io::ErrorKind::NotFound));
         };
-        if self.room_bytes() == 0 {
+        if self.free_bytes() == 0 {
             return Err(DiskError::new("create", path, io::ErrorKind::StorageFull));
         }
         self.change(PendingEffect::Link { path: path.to_owned(), at, node });
@@ -243,39 +243,37 @@ impl State {
 
     /// Checks that a rename may replace the existing entry at `at` with `by`.
     pub fn check_replaces(&self, path: &Path, at: &Entry, by: Node) -> Result<(), DiskError> {
-        let refusal = match (self.now.node(at), by) {
+        let refusal = match (self.current.node(at), by) {
             (Some(there), by) if there == by => return Ok(()),
             (None, _) | (Some(Node::File(_)), Node::File(_)) => return Ok(()),
             (Some(Node::File(_)), Node::Folder(_)) => io::ErrorKind::NotADirectory,
             (Some(Node::Folder(_)), Node::File(_)) => io::ErrorKind::IsADirectory,
-            (Some(Node::Folder(folder)), Node::Folder(_)) => {
-                match self.now.children(folder).next() {
-                    Some(_) => io::ErrorKind::DirectoryNotEmpty,
-                    None => return Ok(()),
-                }
-            }
+            (Some(Node::Folder(dir)), Node::Folder(_)) => match self.current.children(dir).next() {
+                Some(_) => io::ErrorKind::DirectoryNotEmpty,
+                None => return Ok(()),
+            },
         };
         Err(DiskError::new("rename", path, refusal))
     }
 
     pub fn unlink(&mut self, path: PathBuf) {
-        if let Some(at) = self.now.entry(&path) {
+        if let Some(at) = self.current.entry(&path) {
             self.change(PendingEffect::Unlink { path, at });
         }
     }
 
     /// Removes a directory tree from the bottom up.
-    pub fn unlink_folder(&mut self, path: &Path) {
-        let Some(folder) = self.now.folder(path) else { return };
+    pub fn unlink_dir(&mut self, path: &Path) {
+        let Some(dir) = self.current.dir(path) else { return };
         let children: Vec<_> = self
-            .now
-            .children(folder)
+            .current
+            .children(dir)
             .rev()
             .map(|(name, node)| (path.join(&**name), node))
             .collect();
         for (path, node) in children {
             match node {
-                Node::Folder(_) => self.unlink_folder(&path),
+                Node::Folder(_) => self.unlink_dir(&path),
                 Node::File(_) => self.unlink(path),
             }
         }

@@ -2,13 +2,13 @@
 
 use super::*;
 
-fn disk_with_folder() -> (MemoryDisk, PathBuf) {
+fn disk_with_dir() -> (MemoryDisk, PathBuf) {
     let disk = MemoryDisk::new();
-    let folder = PathBuf::from("/data");
-    disk.create_folder(&folder).unwrap();
+    let dir = PathBuf::from("/data");
+    disk.create_folder(&dir).unwrap();
     disk.run(&DiskTask::SyncFolder("/".into())).unwrap();
     let disk = disk.crash(|_| Fate::Kept);
-    (disk, folder)
+    (disk, dir)
 }
 
 fn content(disk: &MemoryDisk, path: &Path) -> Option<Vec<u8>> {
@@ -17,13 +17,13 @@ fn content(disk: &MemoryDisk, path: &Path) -> Option<Vec<u8>> {
 
 #[test]
 fn only_synced_changes_are_sure_to_survive_a_crash() {
-    let (disk, folder) = disk_with_folder();
-    let path = folder.join("f");
+    let (disk, dir) = disk_with_dir();
+    let path = dir.join("f");
     let file = disk.open(&path, OpenMode::Create).unwrap();
     file.write_at(&[b"one"], 0).unwrap();
     file.sync().unwrap();
     assert_eq!(content(&disk.crash(|_| Fate::Lost), &path), None, "its name was not synced");
-    disk.run(&DiskTask::SyncFolder(folder)).unwrap();
+    disk.run(&DiskTask::SyncFolder(dir)).unwrap();
     file.write_at(&[b"two"], 3).unwrap();
     assert_eq!(content(&disk.crash(|_| Fate::Lost), &path).unwrap(), b"one");
     assert_eq!(content(&disk.crash(|_| Fate::Kept), &path).unwrap(), b"onetwo");
@@ -32,8 +32,8 @@ fn only_synced_changes_are_sure_to_survive_a_crash() {
 
 #[test]
 fn an_operation_fails_by_its_ordinal() {
-    let (disk, folder) = disk_with_folder();
-    let file = disk.open(&folder.join("f"), OpenMode::Create).unwrap();
+    let (disk, dir) = disk_with_dir();
+    let file = disk.open(&dir.join("f"), OpenMode::Create).unwrap();
     let next = disk.operations();
     disk.plan_failures(|plan| {
         plan.by_ordinal.insert(next + 1, io::ErrorKind::Other);
@@ -45,10 +45,10 @@ fn an_operation_fails_by_its_ordinal() {
 
 #[test]
 fn lost_power_is_set_once_an_operation_fails_from_it() {
-    let (disk, folder) = disk_with_folder();
+    let (disk, dir) = disk_with_dir();
     let next = disk.operations();
     disk.plan_failures(|plan| plan.all_from = Some(next + 1));
-    let file = disk.open(&folder.join("f"), OpenMode::Create).unwrap();
+    let file = disk.open(&dir.join("f"), OpenMode::Create).unwrap();
     assert!(!disk.lost_power());
     assert!(file.write_at(&[b"x"], 0).is_err());
     assert!(disk.lost_power());
@@ -57,8 +57,8 @@ fn lost_power_is_set_once_an_operation_fails_from_it() {
 
 #[test]
 fn a_kill_keeps_unsynced_writes_pending() {
-    let (disk, folder) = disk_with_folder();
-    let path = folder.join("f");
+    let (disk, dir) = disk_with_dir();
+    let path = dir.join("f");
     let file = disk.open(&path, OpenMode::Create).unwrap();
     file.write_at(&[b"one"], 0).unwrap();
     file.sync().unwrap();
@@ -69,15 +69,15 @@ fn a_kill_keeps_unsynced_writes_pending() {
     assert_eq!(content(&left.crash(|_| Fate::Lost), &path), None);
     // The next process syncs what the first one wrote.
     left.open(&path, OpenMode::ReadWrite).unwrap().sync().unwrap();
-    left.run(&DiskTask::SyncFolder(folder)).unwrap();
+    left.run(&DiskTask::SyncFolder(dir)).unwrap();
     assert_eq!(content(&left.crash(|_| Fate::Lost), &path).unwrap(), b"onetwo");
     assert_eq!(content(&disk.crash(|_| Fate::Lost), &path), None, "the first disk stays");
 }
 
 #[test]
 fn handles_of_a_killed_process_do_not_affect_the_new_disk() {
-    let (disk, folder) = disk_with_folder();
-    let (path, lock) = (folder.join("f"), folder.join(".lock"));
+    let (disk, dir) = disk_with_dir();
+    let (path, lock) = (dir.join("f"), dir.join(".lock"));
     let file = disk.open(&path, OpenMode::Create).unwrap();
     file.write_at(&[b"one"], 0).unwrap();
     let guard = disk.lock(&lock).unwrap();
@@ -100,11 +100,11 @@ fn handles_of_a_killed_process_do_not_affect_the_new_disk() {
 
 #[test]
 fn submitted_tasks_are_taken_in_order_and_run_only_on_request() {
-    let (disk, folder) = disk_with_folder();
-    let path = folder.join("f");
+    let (disk, dir) = disk_with_dir();
+    let path = dir.join("f");
     let file = disk.open(&path, OpenMode::Create).unwrap();
     disk.submit(1, DiskTask::Sync { files: vec![file], folders: vec![] }).unwrap();
-    disk.submit(2, DiskTask::SyncFolder(folder)).unwrap();
+    disk.submit(2, DiskTask::SyncFolder(dir)).unwrap();
     let (first, _) = disk.take_submitted().unwrap();
     let (second, sync_folder) = disk.take_submitted().unwrap();
     assert_eq!([first, second], [1, 2]);
@@ -116,22 +116,22 @@ fn submitted_tasks_are_taken_in_order_and_run_only_on_request() {
 
 #[test]
 fn a_write_to_a_full_disk_is_partial() {
-    let (disk, folder) = disk_with_folder();
+    let (disk, dir) = disk_with_dir();
     disk.plan_failures(|plan| plan.capacity_bytes = Some(4));
-    let file = disk.open(&folder.join("f"), OpenMode::Create).unwrap();
+    let file = disk.open(&dir.join("f"), OpenMode::Create).unwrap();
     assert!(file.write_at(&[b"abc"], 0).is_ok());
     assert!(file.write_at(&[b"def"], 3).unwrap_err().is_full());
-    assert_eq!(content(&disk, &folder.join("f")).unwrap(), b"abcd");
+    assert_eq!(content(&disk, &dir.join("f")).unwrap(), b"abcd");
 }
 
 #[test]
 fn a_torn_write_persists_its_length_and_sectors_independently() {
-    let (disk, folder) = disk_with_folder();
-    let path = folder.join("f");
+    let (disk, dir) = disk_with_dir();
+    let path = dir.join("f");
     let file = disk.open(&path, OpenMode::Create).unwrap();
     file.write_at(&[&[1; 600]], 0).unwrap();
     file.sync().unwrap();
-    disk.run(&DiskTask::SyncFolder(folder)).unwrap();
+    disk.run(&DiskTask::SyncFolder(dir)).unwrap();
     // Three sectors are touched, the first and the last of them in part.
     file.write_at(&[&[2; 1000]], 500).unwrap();
     let found = |sectors| content(&disk.crash(|_| Fate::Sectors(sectors)), &path).unwrap();
@@ -145,9 +145,9 @@ fn a_torn_write_persists_its_length_and_sectors_independently() {
 
 #[test]
 fn a_trace_gives_the_crashes_of_every_moment() {
-    let (disk, folder) = disk_with_folder();
+    let (disk, dir) = disk_with_dir();
     disk.record();
-    let path = folder.join("f");
+    let path = dir.join("f");
     let mut expected = Vec::new();
     let mut note = |disk: &MemoryDisk| {
         let every_other = |kept: usize| {
@@ -166,9 +166,9 @@ fn a_trace_gives_the_crashes_of_every_moment() {
     note(&disk);
     file.sync().unwrap();
     note(&disk);
-    disk.rename(&path, &folder.join("g")).unwrap();
+    disk.rename(&path, &dir.join("g")).unwrap();
     note(&disk);
-    disk.run(&DiskTask::SyncFolder(folder)).unwrap();
+    disk.run(&DiskTask::SyncFolder(dir)).unwrap();
     note(&disk);
     let trace = disk.take_trace();
     let mut moment = trace.start();
@@ -186,14 +186,14 @@ fn a_trace_gives_the_crashes_of_every_moment() {
 
 #[test]
 fn a_renamed_directory_keeps_its_files() {
-    let (disk, folder) = disk_with_folder();
-    let (old, new) = (folder.join("old"), folder.join("new"));
+    let (disk, dir) = disk_with_dir();
+    let (old, new) = (dir.join("old"), dir.join("new"));
     disk.create_folder(&old).unwrap();
     disk.open(&old.join("f"), OpenMode::Create).unwrap();
-    disk.run(&DiskTask::SyncFolder(folder.clone())).unwrap();
+    disk.run(&DiskTask::SyncFolder(dir.clone())).unwrap();
     disk.rename(&old, &new).unwrap();
     disk.create_folder(&old).unwrap();
-    let holding = |disk: &MemoryDisk, folder: &Path| disk.list(folder).map(|all| all.len());
+    let holding = |disk: &MemoryDisk, dir: &Path| disk.list(dir).map(|all| all.len());
     assert_eq!(holding(&disk, &new).unwrap(), 1);
     assert_eq!(holding(&disk, &old).unwrap(), 0);
     disk.run(&DiskTask::SyncFolder(new.clone())).unwrap();
@@ -206,9 +206,9 @@ fn a_renamed_directory_keeps_its_files() {
 
 #[test]
 fn files_come_in_the_order_of_paths() {
-    let (disk, folder) = disk_with_folder();
+    let (disk, dir) = disk_with_dir();
     for name in ["b", "a.x", "a/z", "a/y/x"] {
-        let path = folder.join(name);
+        let path = dir.join(name);
         disk.create_folder(path.parent().unwrap()).unwrap();
         disk.open(&path, OpenMode::Create).unwrap().write_at(&[name.as_bytes()], 0).unwrap();
     }
@@ -219,12 +219,12 @@ fn files_come_in_the_order_of_paths() {
 
 #[test]
 fn a_flipped_bit_survives_every_crash_outcome() {
-    let (disk, folder) = disk_with_folder();
-    let path = folder.join("f");
+    let (disk, dir) = disk_with_dir();
+    let path = dir.join("f");
     let file = disk.open(&path, OpenMode::Create).unwrap();
     file.write_at(&[&[0; 600]], 0).unwrap();
     file.sync().unwrap();
-    disk.run(&DiskTask::SyncFolder(folder.clone())).unwrap();
+    disk.run(&DiskTask::SyncFolder(dir.clone())).unwrap();
     file.write_at(&[&[0xf0; 4]], 510).unwrap();
     let pending = disk.pending().len();
     assert!(disk.flip_bit(&path, 8 * 511 + 2));
@@ -238,20 +238,20 @@ fn a_flipped_bit_survives_every_crash_outcome() {
     let lost = disk.crash(|_| Fate::Lost);
     assert_eq!([at(&lost, 510), at(&lost, 511), at(&lost, 599)], [0xf0, 0xf4, 0x80]);
     assert!(!disk.flip_bit(&path, 8 * 600), "the file ends there");
-    assert!(!disk.flip_bit(&folder, 0), "a folder");
-    assert!(!disk.flip_bit(&folder.join("g"), 0), "no such file");
+    assert!(!disk.flip_bit(&dir, 0), "a folder");
+    assert!(!disk.flip_bit(&dir.join("g"), 0), "no such file");
 }
 
 /// A disk with two synced files of ones and of twos, 1024 bytes each.
 fn disk_with_two_files() -> (MemoryDisk, [PathBuf; 2]) {
-    let (disk, folder) = disk_with_folder();
-    let paths = [folder.join("f"), folder.join("g")];
+    let (disk, dir) = disk_with_dir();
+    let paths = [dir.join("f"), dir.join("g")];
     for (path, byte) in paths.iter().zip([1, 2]) {
         let file = disk.open(path, OpenMode::Create).unwrap();
         file.write_at(&[&[byte; 1024]], 0).unwrap();
         file.sync().unwrap();
     }
-    disk.run(&DiskTask::SyncFolder(folder)).unwrap();
+    disk.run(&DiskTask::SyncFolder(dir)).unwrap();
     (disk, paths)
 }
 
@@ -295,9 +295,9 @@ fn a_misdirected_write_hits_another_file_without_extending_it() {
 
 #[test]
 fn a_disk_and_its_trace_agree_on_the_pending_effects() {
-    let (disk, folder) = disk_with_folder();
-    let folders = ["x", "y", "z"].map(|name| folder.join(name));
-    folders.iter().for_each(|folder| disk.create_folder(folder).unwrap());
+    let (disk, dir) = disk_with_dir();
+    let dirs = ["x", "y", "z"].map(|name| dir.join(name));
+    dirs.iter().for_each(|dir| disk.create_folder(dir).unwrap());
     disk.record();
     let mut drawn = 1u64;
     let mut below = |bound: u64| {
@@ -308,9 +308,9 @@ fn a_disk_and_its_trace_agree_on_the_pending_effects() {
     let mut lost = Vec::new();
     for _ in 0..800 {
         let kind = below(8);
-        let mut name = || folders[below(3) as usize].join(format!("f{}", below(4)));
+        let mut name = || dirs[below(3) as usize].join(format!("f{}", below(4)));
         let (path, other) = (name(), name());
-        let folder = path.parent().unwrap();
+        let dir = path.parent().unwrap();
         match kind {
             0..=3 => {
                 let file = disk.open(&path, OpenMode::Create).unwrap();
@@ -322,7 +322,7 @@ fn a_disk_and_its_trace_agree_on_the_pending_effects() {
             }
             4 => disk.run(&DiskTask::Unlink(path)).unwrap(),
             5 | 6 => drop(disk.rename(&path, &other)),
-            _ => disk.run(&DiskTask::SyncFolder(folder.to_owned())).unwrap(),
+            _ => disk.run(&DiskTask::SyncFolder(dir.to_owned())).unwrap(),
         }
         disk.mark(0);
         expected.push(disk.pending());
@@ -345,8 +345,8 @@ fn a_disk_and_its_trace_agree_on_the_pending_effects() {
 
 #[test]
 fn a_full_disk_creates_nothing_but_overwrites_renames_and_removes() {
-    let (disk, folder) = disk_with_folder();
-    let paths = ["f", "g", "h"].map(|name| folder.join(name));
+    let (disk, dir) = disk_with_dir();
+    let paths = ["f", "g", "h"].map(|name| dir.join(name));
     let file = disk.open(&paths[0], OpenMode::Create).unwrap();
     disk.plan_failures(|plan| plan.capacity_bytes = Some(8));
     assert!(file.reserve(8).is_ok());
@@ -364,15 +364,15 @@ fn a_full_disk_creates_nothing_but_overwrites_renames_and_removes() {
     assert_eq!(content(&disk, &paths[1]).unwrap(), b"aBCdefgH");
     file.set_length(7).unwrap();
     disk.open(&paths[2], OpenMode::Create).unwrap();
-    assert_eq!(disk.space(&folder).unwrap().usable_bytes, 1);
+    assert_eq!(disk.space(&dir).unwrap().usable_bytes, 1);
 }
 
 #[test]
 fn a_removed_file_takes_room_until_it_is_closed() {
-    let (disk, folder) = disk_with_folder();
-    let (path, other) = (folder.join("f"), folder.join("g"));
+    let (disk, dir) = disk_with_dir();
+    let (path, other) = (dir.join("f"), dir.join("g"));
     disk.plan_failures(|plan| plan.capacity_bytes = Some(100));
-    let usable = |disk: &MemoryDisk| disk.space(&folder).unwrap().usable_bytes;
+    let usable = |disk: &MemoryDisk| disk.space(&dir).unwrap().usable_bytes;
     let file = disk.open(&path, OpenMode::Create).unwrap();
     file.write_at(&[&[1; 60]], 0).unwrap();
     disk.run(&DiskTask::Unlink(path.clone())).unwrap();
@@ -392,14 +392,14 @@ fn a_removed_file_takes_room_until_it_is_closed() {
     assert_eq!(usable(&disk), 70);
     disk.rename(&other, &other).unwrap();
     assert_eq!(content(&disk, &other).unwrap(), [2; 30]);
-    disk.run(&DiskTask::RemoveFolder(folder.clone())).unwrap();
+    disk.run(&DiskTask::RemoveFolder(dir.clone())).unwrap();
     assert_eq!(usable(&disk), 100);
 }
 
 #[test]
 fn a_rename_replaces_only_an_entry_of_the_same_kind() {
-    let (disk, folder) = disk_with_folder();
-    let [file, empty, holding] = ["f", "e", "h"].map(|name| folder.join(name));
+    let (disk, dir) = disk_with_dir();
+    let [file, empty, holding] = ["f", "e", "h"].map(|name| dir.join(name));
     disk.open(&file, OpenMode::Create).unwrap();
     disk.create_folder(&empty).unwrap();
     disk.create_folder(&holding.join("below")).unwrap();
@@ -413,12 +413,12 @@ fn a_rename_replaces_only_an_entry_of_the_same_kind() {
 
 #[test]
 fn unreachable_files_are_garbage_collected() {
-    let (disk, folder) = disk_with_folder();
-    let kept = folder.join("kept");
+    let (disk, dir) = disk_with_dir();
+    let kept = dir.join("kept");
     disk.open(&kept, OpenMode::Create).unwrap().write_at(&[b"kept"], 0).unwrap();
     let mut most = 0;
     for n in 0..500 {
-        let (below, renamed) = (folder.join(format!("d{n}")), folder.join(format!("r{n}")));
+        let (below, renamed) = (dir.join(format!("d{n}")), dir.join(format!("r{n}")));
         disk.create_folder(&below).unwrap();
         let file = disk.open(&below.join("f"), OpenMode::Create).unwrap();
         file.write_at(&[&[1; 100]], 0).unwrap();
@@ -428,7 +428,7 @@ fn unreachable_files_are_garbage_collected() {
         }
         drop(file);
         disk.rename(&below, &renamed).unwrap();
-        disk.run(&DiskTask::SyncFolder(folder.clone())).unwrap();
+        disk.run(&DiskTask::SyncFolder(dir.clone())).unwrap();
         disk.run(&DiskTask::RemoveFolder(renamed)).unwrap();
         let state = disk.state.lock();
         most = most.max(state.pending.in_order().len() + state.durable.node_count());
@@ -436,15 +436,15 @@ fn unreachable_files_are_garbage_collected() {
     assert!(most < 250, "{most}");
     assert_eq!(content(&disk.crash(|_| Fate::Kept), &kept).unwrap(), b"kept");
     let lost = disk.crash(|_| Fate::Lost);
-    let last = folder.join("r499");
-    assert_eq!(lost.list(&folder).unwrap().len(), 2, "its removal was not synced");
+    let last = dir.join("r499");
+    assert_eq!(lost.list(&dir).unwrap().len(), 2, "its removal was not synced");
     assert_eq!(lost.list(&last).unwrap().len(), 0);
 }
 
 #[test]
 fn garbage_collection_does_not_change_crash_outcomes() {
-    let (disk, folder) = disk_with_folder();
-    let (remembering, _) = disk_with_folder();
+    let (disk, dir) = disk_with_dir();
+    let (remembering, _) = disk_with_dir();
     remembering.record();
     let mut drawn = 7u64;
     let mut below = |bound: u64| {
@@ -462,7 +462,7 @@ fn garbage_collection_does_not_change_crash_outcomes() {
     };
     for step in 0..700 {
         let kind = below(9);
-        let mut name = || folder.join(format!("d{}", below(3)));
+        let mut name = || dir.join(format!("d{}", below(3)));
         let (path, other) = (name(), name());
         let (path, other) = match kind {
             5..=7 => (path, other),
@@ -483,7 +483,7 @@ fn garbage_collection_does_not_change_crash_outcomes() {
                 4 | 5 => drop(disk.rename(&path, &other)),
                 6 => disk.run(&DiskTask::RemoveFolder(path.clone())).unwrap(),
                 _ => {
-                    let synced = if above { folder.clone() } else { path.clone() };
+                    let synced = if above { dir.clone() } else { path.clone() };
                     drop(disk.run(&DiskTask::SyncFolder(synced)));
                 }
             }

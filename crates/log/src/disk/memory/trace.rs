@@ -69,11 +69,13 @@ impl Moment {
         match step {
             TraceStep::Effect(effect) => self.pending.push(effect.clone()),
             TraceStep::FileSynced(file) => {
-                settle(&mut self.pending, &mut self.durable, |effect| effect.file() == Some(*file));
+                make_durable(&mut self.pending, &mut self.durable, |effect| {
+                    effect.file() == Some(*file)
+                });
             }
-            TraceStep::FolderSynced(folder) => {
-                settle(&mut self.pending, &mut self.durable, |effect| {
-                    effect.folders().any(|of| of == *folder)
+            TraceStep::FolderSynced(dir) => {
+                make_durable(&mut self.pending, &mut self.durable, |effect| {
+                    effect.dirs().any(|of| of == *dir)
                 });
             }
             TraceStep::Mark(_) => {}
@@ -92,7 +94,7 @@ impl Moment {
         for (effect, fate) in self.pending.iter().zip(fates) {
             image.apply(effect, *fate);
         }
-        MemoryDisk::holding(image, self.next_id)
+        MemoryDisk::from_image(image, self.next_id)
     }
 
     /// The disk as the next process would find it after a kill now. A later crash may still undo the pending effects.
@@ -100,7 +102,7 @@ impl Moment {
         let disk = self.crash(&[]);
         let mut state = disk.state.lock();
         for effect in &self.pending {
-            state.now.apply(effect, Fate::Kept);
+            state.current.apply(effect, Fate::Kept);
             state.pending.push(effect.clone());
         }
         drop(state);
@@ -109,7 +111,7 @@ impl Moment {
 }
 
 /// Makes the pending effects that `concerns` names durable, in their order.
-fn settle(
+fn make_durable(
     pending: &mut Vec<PendingEffect>,
     durable: &mut Image,
     concerns: impl Fn(&PendingEffect) -> bool,
@@ -145,10 +147,10 @@ impl MemoryDisk {
 
     /// A hash of all names and contents on the disk.
     pub fn fingerprint(&self) -> u64 {
-        self.state.lock().now.fingerprint()
+        self.state.lock().current.fingerprint()
     }
 
-    pub(super) fn holding(image: Image, next_id: u64) -> Self {
-        Self { state: Arc::new(Mutex::new(State::holding(image, next_id))) }
+    pub(super) fn from_image(image: Image, next_id: u64) -> Self {
+        Self { state: Arc::new(Mutex::new(State::from_image(image, next_id))) }
     }
 }

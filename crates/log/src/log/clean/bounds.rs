@@ -1,7 +1,7 @@
 //! Determines the cleanable range of a log.
 
-use super::{Cleaning, Original, Place, Transactions};
-use crate::disk::Pace;
+use super::{Cleaning, LogLocation, SourceSegment, Transactions};
+use crate::disk::IoThrottle;
 use crate::error::ReadError;
 use crate::log::Log;
 use headwater_types::{EndOffset, Offset};
@@ -47,7 +47,8 @@ impl Log {
     }
 
     /// Whether a compaction or a segment removal is working on the log's files in the background.
-    pub fn has_work_beside(&self) -> bool {
+    #[doc(alias = "has_work_beside")]
+    pub fn has_background_work(&self) -> bool {
         self.cleaning.strong_count() > 0 || self.is_removing()
     }
 
@@ -82,7 +83,7 @@ impl Log {
 
     /// Whether a log may lack records at an offset: Kafka's compaction leaves gaps, and they stay when a
     /// topic is not compacted any more.
-    pub(in crate::log) fn may_lack(&self, offset: i64) -> bool {
+    pub(in crate::log) fn may_have_gap_at(&self, offset: i64) -> bool {
         self.config.cleanup_compact && !self.quarantine.has_lost_frames
             || offset < self.cleaned_to.0
     }
@@ -101,7 +102,7 @@ impl Log {
             if segment_end.0 <= first_dirty {
                 continue;
             }
-            if segment_end > limit || self.is_young(base, now_ms)? {
+            if segment_end > limit || self.is_within_min_compaction_lag(base, now_ms)? {
                 break;
             }
             end = segment_end.0;
@@ -109,7 +110,7 @@ impl Log {
         Ok((first_dirty, end))
     }
 
-    fn is_young(&self, base: i64, now_ms: i64) -> Result<bool, ReadError> {
+    fn is_within_min_compaction_lag(&self, base: i64, now_ms: i64) -> Result<bool, ReadError> {
         let lag_ms = self.config.min_compaction_lag_ms;
         Ok(lag_ms > 0 && self.largest_timestamp(base)? > now_ms.saturating_sub_unsigned(lag_ms))
     }
@@ -163,10 +164,10 @@ impl Log {
         }
         // Finish a swap that the previous compaction left incomplete.
         self.end_swap()?;
-        let originals = self
+        let sources = self
             .sealed
             .range(..first_uncleanable)
-            .map(|(base, segment)| Original {
+            .map(|(base, segment)| SourceSegment {
                 base: *base,
                 end: self.segment_end(*base).0,
                 size: segment.size,
@@ -174,14 +175,14 @@ impl Log {
             })
             // Skip segments before the log start offset, which are about to be removed.
             .filter(|segment| segment.end > self.log_start.0);
-        let place = Place {
+        let location = LogLocation {
             disk: Arc::clone(&self.disk),
-            folder: self.folder.clone(),
+            dir: self.dir.clone(),
             identity: Arc::clone(&self.identity),
             journal: self.journal.clone(),
-            pace: Pace::default(),
+            throttle: IoThrottle::default(),
         };
-        let mut cleaning = Cleaning::new(place, Arc::clone(&self.config), originals.collect());
+        let mut cleaning = Cleaning::new(location, Arc::clone(&self.config), sources.collect());
         cleaning.dirty = first_dirty..first_uncleanable;
         cleaning.producers = self.producers.last_batches();
         cleaning.epochs = Arc::new(self.epochs.clone());
@@ -192,7 +193,7 @@ impl Log {
         }
         cleaning.transactions = Transactions::new(aborted);
         cleaning.removals = Arc::clone(&self.removals);
-        cleaning.note_current();
+        cleaning.mark_up_to_date();
         self.cleaning = Arc::downgrade(&cleaning.token);
         Ok(Some(cleaning))
     }

@@ -45,7 +45,7 @@ pub struct KeyMap {
     hasher: SipHasher13,
     load_factor: f64,
     /// The number of home slots, which are at the front; `<= slots.len()`.
-    places: usize,
+    home_slots: usize,
     keys: usize,
     keys_max: usize,
     /// The first offset that may be put in.
@@ -53,7 +53,7 @@ pub struct KeyMap {
     /// One bit per offset starting at `from`, set if a newer record has the same key.
     superseded: Vec<u64>,
     /// The compaction that it serves.
-    serves: Weak<()>,
+    owner: Weak<()>,
 }
 
 impl std::fmt::Debug for KeyMap {
@@ -73,12 +73,12 @@ impl KeyMap {
             slots_max: (bytes.min(BYTES_MAX) / SLOT_BYTES).max(SLOTS_MIN),
             hasher: SipHasher13::new_with_keys(first, second),
             load_factor: load_factor.clamp(0.01, 0.95),
-            places: 0,
+            home_slots: 0,
             keys: 0,
             keys_max: 0,
             from: 0,
             superseded: Vec::new(),
-            serves: Weak::new(),
+            owner: Weak::new(),
         }
     }
 
@@ -93,13 +93,13 @@ impl KeyMap {
     }
 
     /// Whether the last call of `begin` was for this compaction.
-    pub(super) fn serves(&self, compaction: &Arc<()>) -> bool {
-        std::ptr::eq(self.serves.as_ptr(), Arc::as_ptr(compaction))
+    pub(super) fn is_owned_by(&self, compaction: &Arc<()>) -> bool {
+        std::ptr::eq(self.owner.as_ptr(), Arc::as_ptr(compaction))
     }
 
     /// Clears the map for a compaction of `offsets`, and sizes it for that range, so that few keys stay close together.
     pub(super) fn begin(&mut self, offsets: &Range<i64>, compaction: &Arc<()>) {
-        self.serves = Arc::downgrade(compaction);
+        self.owner = Arc::downgrade(compaction);
         self.from = offsets.start;
         self.superseded.clear();
         let keys_max = offsets.end.saturating_sub(offsets.start).unsigned_abs();
@@ -111,9 +111,9 @@ impl KeyMap {
             slots /= 2;
         }
         self.slots.resize(slots, 0);
-        self.places = wanted.clamp(1, slots - OVERFLOW_MAX.min(slots / 4));
+        self.home_slots = wanted.clamp(1, slots - OVERFLOW_MAX.min(slots / 4));
         self.keys = 0;
-        self.keys_max = ((self.places as f64 * self.load_factor) as usize).max(1);
+        self.keys_max = ((self.home_slots as f64 * self.load_factor) as usize).max(1);
     }
 
     /// Records a key's offset, which must exceed all earlier ones. Returns false, without any change, if there is no
@@ -123,15 +123,15 @@ impl KeyMap {
         if distance > OFFSET_MASK {
             return false;
         }
-        let from = self.place(hash);
+        let from = self.home_slot(hash);
         let Some(slots) = self.slots.get_mut(from..) else { return false };
         let Some(at) = slots.iter().position(|slot| ends_search(*slot, hash)) else { return false };
         let Some(slots) = slots.get_mut(at..) else { return false };
         if let Some(slot) = slots.first_mut()
-            && is_of(*slot, hash)
+            && holds_hash(*slot, hash)
         {
             let before = std::mem::replace(slot, hash | distance);
-            self.note_superseded(self.offset(before));
+            self.mark_superseded(self.offset(before));
             return true;
         }
         let free = slots.iter().position(|slot| *slot == 0);
@@ -149,9 +149,9 @@ impl KeyMap {
 
     /// The newest offset of a key.
     pub(super) fn get(&self, hash: KeyHash) -> Option<i64> {
-        let slots = self.slots.get(self.place(hash)..)?;
+        let slots = self.slots.get(self.home_slot(hash)..)?;
         let slot = *slots.iter().find(|slot| ends_search(**slot, hash))?;
-        is_of(slot, hash).then(|| self.offset(slot))
+        holds_hash(slot, hash).then(|| self.offset(slot))
     }
 
     /// The offset that a slot holds.
@@ -165,7 +165,7 @@ impl KeyMap {
         Some(self.superseded.get(word).is_some_and(|word| word & bit != 0))
     }
 
-    fn note_superseded(&mut self, offset: i64) {
+    fn mark_superseded(&mut self, offset: i64) {
         let Some((word, bit)) = self.superseded_bit(offset) else { return };
         if self.superseded.len() <= word {
             self.superseded.resize(word + 1, 0);
@@ -181,8 +181,8 @@ impl KeyMap {
     }
 
     /// Prefetches the slots of many keys, so that their cache misses overlap and the following lookups are fast.
-    pub(super) fn touch(&self, hashes: impl Iterator<Item = KeyHash>) {
-        let slots = hashes.filter_map(|hash| self.slots.get(self.place(hash)));
+    pub(super) fn prefetch(&self, hashes: impl Iterator<Item = KeyHash>) {
+        let slots = hashes.filter_map(|hash| self.slots.get(self.home_slot(hash)));
         std::hint::black_box(slots.fold(0, |seen, slot| seen ^ slot));
     }
 
@@ -193,8 +193,8 @@ impl KeyMap {
     }
 
     /// The home slot of a hash. It never decreases as the hash grows.
-    fn place(&self, hash: KeyHash) -> usize {
-        (((hash >> 64) * self.places as u128) >> 64) as usize
+    fn home_slot(&self, hash: KeyHash) -> usize {
+        (((hash >> 64) * self.home_slots as u128) >> 64) as usize
     }
 }
 
@@ -204,7 +204,7 @@ fn ends_search(slot: Slot, hash: KeyHash) -> bool {
 }
 
 /// Whether a slot that ended the search is that of the hash.
-fn is_of(slot: Slot, hash: KeyHash) -> bool {
+fn holds_hash(slot: Slot, hash: KeyHash) -> bool {
     slot != 0 && slot & !OFFSET_MASK == hash
 }
 

@@ -2,17 +2,17 @@
 //!
 //! A [`Cleaning`] is one compaction of one log. It is created under the log's lock ([`Log::begin_cleaning`]), and then
 //! runs independently in steps. It first records the newest offset of each key in the dirty range ([`key_map`]). Then
-//! it rewrites the segments from the start with the retained records ([`rules`], [`output`]), merging small ones. After
+//! it rewrites the segments from the start with the retained records ([`validator`], [`output`]), merging small ones. After
 //! each group of segments, [`Log::take_cleaned`] swaps the result in ([`swap`]). If the keys do not fit into the map,
 //! the next compaction handles the rest.
 //!
 //! The steps hold no lock on the log, and the caller sets their pace. In addition, a step pauses now and then while
-//! other threads sync files on the same disk, until [`Cleaning::hurry`] is called. A compaction never changes data that
+//! other threads sync files on the same disk, until [`Cleaning::disable_throttle`] is called. A compaction never changes data that
 //! it cannot read.
 
 mod bounds;
 mod key_map;
-mod old_formats;
+mod legacy;
 mod output;
 mod reader;
 mod rules;
@@ -23,7 +23,7 @@ pub use bounds::Cleanable;
 use key_map::KeyHash;
 pub use key_map::KeyMap;
 pub(in crate::log) use swap::Swap;
-use swap::Swapping;
+use swap::SwapHandle;
 pub use swap::Taken;
 pub(crate) use swap::finish_swaps;
 
@@ -34,12 +34,12 @@ use super::marker::Marker;
 use super::types::LogIdentity;
 use crate::batch::DECOMPRESSED_BYTES_MAX;
 use crate::config::LogConfig;
-use crate::disk::{Disk, DiskError, Pace, Space};
+use crate::disk::{Disk, DiskError, IoThrottle, Space};
 use crate::journal::Journal;
 use headwater_types::Offset;
-use output::{Cleaned, Output, Part};
+use output::{CleanedGroup, CleanedSegment, SegmentWriter};
 use reader::{CHUNK_BYTES, ReadBatch, Reader};
-use rules::{Left, Rules, Scratch};
+use rules::{BatchRetention, RecordFilter, Scratch};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::ops::Range;
@@ -48,8 +48,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use transactions::Transactions;
 
-/// A compaction leaves 1/`ROOM_LEFT` of the disk free.
-const ROOM_LEFT: u64 = 1000;
+/// A compaction leaves 1/`FREE_SPACE_DIVISOR` of the disk free.
+const FREE_SPACE_DIVISOR: u64 = 1000;
 
 /// A compaction failed. The log is unchanged.
 #[derive(Debug, thiserror::Error)]
@@ -113,20 +113,22 @@ pub enum CleaningStep {
 
 /// The location of a log's files, and the journal that must learn of changes to them.
 #[derive(Debug)]
-struct Place {
+struct LogLocation {
     disk: Arc<dyn Disk>,
-    folder: PathBuf,
+    dir: PathBuf,
     identity: Arc<LogIdentity>,
     journal: Option<Arc<Journal>>,
-    pace: Pace,
+    throttle: IoThrottle,
 }
 
-impl Place {
+impl LogLocation {
     /// Fails if the disk is nearly full. The remaining space is left for appends, which would otherwise be rejected.
-    fn check_room(&self) -> Result<(), DiskError> {
-        match self.disk.space(&self.folder) {
-            Ok(Space { total_bytes, usable_bytes }) if usable_bytes < total_bytes / ROOM_LEFT => {
-                Err(DiskError::new("compact", &self.folder, io::ErrorKind::StorageFull))
+    fn check_free_space(&self) -> Result<(), DiskError> {
+        match self.disk.space(&self.dir) {
+            Ok(Space { total_bytes, usable_bytes })
+                if usable_bytes < total_bytes / FREE_SPACE_DIVISOR =>
+            {
+                Err(DiskError::new("compact", &self.dir, io::ErrorKind::StorageFull))
             }
             // If the free space is unknown, the writes will report a full disk.
             _ => Ok(()),
@@ -136,7 +138,7 @@ impl Place {
 
 /// A closed segment as it was when the compaction began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Original {
+struct SourceSegment {
     base: i64,
     /// Its end offset.
     end: i64,
@@ -147,10 +149,10 @@ struct Original {
 /// A compaction in progress. Dropping it aborts it, but segments that were already swapped in stay.
 #[derive(Debug)]
 pub struct Cleaning {
-    place: Arc<Place>,
+    location: Arc<LogLocation>,
     config: Arc<LogConfig>,
     /// The segments that are not rewritten yet, oldest first.
-    originals: VecDeque<Original>,
+    sources: VecDeque<SourceSegment>,
     /// The offsets to scan for keys.
     dirty: Range<i64>,
     /// The map knows the keys before it; `<= dirty.end`.
@@ -184,32 +186,36 @@ enum Phase {
         reader: Option<Reader>,
     },
     /// Between two groups of segments.
-    Choosing,
-    Copying(Box<Copying>),
+    Grouping,
+    Copying(Box<GroupCopy>),
     /// A group is rewritten, and waits for the log to take it.
-    Cleaned(Box<Cleaned>),
+    Cleaned(Box<CleanedGroup>),
     /// A group is being swapped into the log.
-    Swapping(Swapping),
+    Swapping(SwapHandle),
     /// The log has taken all groups.
     Done,
 }
 
 /// A group of segments that is being merged into one.
 #[derive(Debug)]
-struct Copying {
-    group: Vec<Original>,
+struct GroupCopy {
+    group: Vec<SourceSegment>,
     reader: Option<Reader>,
     /// The finished outputs before the current one. A segment is split if its offsets are too far apart for one index.
-    parts: Vec<Part>,
-    output: Output,
+    parts: Vec<CleanedSegment>,
+    output: SegmentWriter,
 }
 
 impl Cleaning {
-    fn new(place: Place, config: Arc<LogConfig>, originals: VecDeque<Original>) -> Self {
+    fn new(
+        location: LogLocation,
+        config: Arc<LogConfig>,
+        sources: VecDeque<SourceSegment>,
+    ) -> Self {
         Self {
-            place: Arc::new(place),
+            location: Arc::new(location),
             config,
-            originals,
+            sources,
             dirty: 0..0,
             mapped_to: 0,
             producers: BTreeMap::new(),
@@ -234,8 +240,9 @@ impl Cleaning {
     }
 
     /// Disables throttling. By default the compaction leaves the disk to concurrent syncs most of the time.
-    pub fn hurry(&self) {
-        self.place.pace.hurry();
+    #[doc(alias = "hurry")]
+    pub fn disable_throttle(&self) {
+        self.location.throttle.disable();
     }
 
     /// Lets expired tombstones and transaction markers stay, because another replica has yet to copy them.
@@ -268,7 +275,7 @@ impl Cleaning {
             |stats: &CleaningStats| stats.map_bytes_read + stats.bytes_read + stats.bytes_written;
         let before = moved(&self.stats);
         if let Phase::Swapping(swapping) = &self.phase {
-            swapping.go_on();
+            swapping.advance();
             return Ok(CleaningStep::Ready { bytes: 0 });
         }
         loop {
@@ -281,7 +288,7 @@ impl Cleaning {
             }
             if let Err(error) = self.advance(map, now_ms) {
                 let was_outdated = self.is_outdated();
-                self.give_up();
+                self.abort();
                 // Ignore the error if the segments have changed meanwhile. The log notices that when it takes the
                 // result.
                 if !was_outdated {
@@ -292,39 +299,39 @@ impl Cleaning {
     }
 
     fn advance(&mut self, map: &mut KeyMap, now_ms: i64) -> Result<(), CleanError> {
-        if !matches!(self.phase, Phase::Begun) && !map.serves(&self.token) {
+        if !matches!(self.phase, Phase::Begun) && !map.is_owned_by(&self.token) {
             return Err(CleanError::OtherMap);
         }
-        match std::mem::replace(&mut self.phase, Phase::Choosing) {
+        match std::mem::replace(&mut self.phase, Phase::Grouping) {
             Phase::Begun => {
-                self.place.check_room()?;
+                self.location.check_free_space()?;
                 map.begin(&self.dirty, &self.token);
                 self.mapped_to = self.dirty.start;
-                let segment = self.originals.partition_point(|one| one.end <= self.dirty.start);
+                let segment = self.sources.partition_point(|one| one.end <= self.dirty.start);
                 self.phase = Phase::Mapping { segment, reader: None };
             }
-            Phase::Mapping { segment, reader } => self.map_on(map, segment, reader)?,
-            Phase::Choosing => self.begin_group()?,
-            Phase::Copying(copying) => self.copy_on(copying, map, now_ms)?,
+            Phase::Mapping { segment, reader } => self.map_next_chunk(map, segment, reader)?,
+            Phase::Grouping => self.begin_group()?,
+            Phase::Copying(copying) => self.copy_next_chunk(copying, map, now_ms)?,
             phase @ (Phase::Cleaned(_) | Phase::Swapping(_) | Phase::Done) => self.phase = phase,
         }
         Ok(())
     }
 
     /// Adds the keys of the next chunk to the map.
-    fn map_on(
+    fn map_next_chunk(
         &mut self,
         map: &mut KeyMap,
         segment: usize,
         reader: Option<Reader>,
     ) -> Result<(), CleanError> {
-        let Some(original) = self.originals.get(segment) else {
+        let Some(original) = self.sources.get(segment) else {
             self.end_mapping(map);
             return Ok(());
         };
         let mut reader = match reader {
             Some(reader) => reader,
-            None => Reader::open(&self.place, original, self.chunk_bytes)?,
+            None => Reader::open(&self.location, original, self.chunk_bytes)?,
         };
         if reader.is_at_end() {
             // Advance to the segment's end even if its last offsets have no batch.
@@ -335,24 +342,24 @@ impl Cleaning {
         for ReadBatch { head, position, batch, .. } in reader.read()? {
             self.stats.map_bytes_read += head.size as u64;
             if let Some(last) = self.producers.get_mut(&head.producer) {
-                last.note(&head);
+                last.record(&head);
             }
             let is_known = head.last < self.dirty.start;
-            if is_known || head.is_control() || self.transactions.aborts(&head) {
+            if is_known || head.is_control() || self.transactions.is_aborted(&head) {
                 self.mapped_to = self.mapped_to.max(head.last.saturating_add(1));
                 continue;
             }
             self.keys.clear();
-            let walked = batch.records(DECOMPRESSED_BYTES_MAX).and_then(|records| {
+            let scan_state = batch.records(DECOMPRESSED_BYTES_MAX).and_then(|records| {
                 records.walk(|record, _| {
                     let key = record.key.filter(|_| record.offset.0 >= self.dirty.start);
                     self.keys.extend(key.map(|key| (map.hash(key), record.offset.0)));
                     true
                 })
             });
-            walked.map_err(|error| reader.error(position, error))?;
+            scan_state.map_err(|error| reader.error(position, error))?;
             self.stats.map_records_read += u64::from(head.count.unsigned_abs());
-            map.touch(self.keys.iter().map(|(hash, _)| *hash));
+            map.prefetch(self.keys.iter().map(|(hash, _)| *hash));
             let full_at = self.keys.iter().find(|(hash, offset)| !map.put(*hash, *offset));
             if let Some((_, offset)) = full_at {
                 self.mapped_to = *offset;
@@ -369,29 +376,29 @@ impl Cleaning {
         self.stats.keys = map.keys();
         self.stats.map_slots = map.slots();
         // Skip the segments after the mapped range, because they cannot lose any records.
-        self.originals.retain(|original| original.base < self.mapped_to);
-        self.phase = Phase::Choosing;
+        self.sources.retain(|original| original.base < self.mapped_to);
+        self.phase = Phase::Grouping;
     }
 
     /// Starts the output segment for the next group.
     fn begin_group(&mut self) -> Result<(), CleanError> {
-        let Some(first) = self.originals.front() else {
+        let Some(first) = self.sources.front() else {
             self.phase = Phase::Done;
             return Ok(());
         };
-        let output = Output::create(&self.place, first.base, &self.config, &self.epochs)?;
-        let copying = Copying { group: Vec::new(), reader: None, parts: Vec::new(), output };
+        let output = SegmentWriter::create(&self.location, first.base, &self.config, &self.epochs)?;
+        let copying = GroupCopy { group: Vec::new(), reader: None, parts: Vec::new(), output };
         self.phase = Phase::Copying(Box::new(copying));
         Ok(())
     }
 
     /// Takes the next segment, if all of it fits into the current output.
-    fn next_of_group(&mut self, copying: &Copying) -> Option<Original> {
-        let next = self.originals.front()?;
+    fn next_of_group(&mut self, copying: &GroupCopy) -> Option<SourceSegment> {
+        let next = self.sources.front()?;
         let fits = copying.group.first().is_none_or(|first| {
             self.fits(copying.output.size() + next.size, next.end - first.base)
         });
-        if fits { self.originals.pop_front() } else { None }
+        if fits { self.sources.pop_front() } else { None }
     }
 
     /// Whether a segment and its indexes can hold this many bytes and offsets.
@@ -405,28 +412,28 @@ impl Cleaning {
     }
 
     /// Writes the retained records of the next chunk.
-    fn copy_on(
+    fn copy_next_chunk(
         &mut self,
-        mut copying: Box<Copying>,
+        mut copying: Box<GroupCopy>,
         map: &KeyMap,
         now_ms: i64,
     ) -> Result<(), CleanError> {
         let Some(mut reader) = copying.reader.take_if(|reader| !reader.is_at_end()) else {
             let Some(next) = self.next_of_group(&copying) else {
-                let Copying { group, parts, output, .. } = *copying;
+                let GroupCopy { group, parts, output, .. } = *copying;
                 let cleaned = output.finish_all(parts, &group)?;
                 self.phase =
-                    cleaned.map_or(Phase::Choosing, |cleaned| Phase::Cleaned(Box::new(cleaned)));
+                    cleaned.map_or(Phase::Grouping, |cleaned| Phase::Cleaned(Box::new(cleaned)));
                 return Ok(());
             };
             copying.group.push(next);
-            let reader = Reader::open(&self.place, &next, self.chunk_bytes)?;
-            copying.reader = Some(reader.behind(copying.reader.as_ref()));
+            let reader = Reader::open(&self.location, &next, self.chunk_bytes)?;
+            copying.reader = Some(reader.continuing_from(copying.reader.as_ref()));
             self.phase = Phase::Copying(copying);
             return Ok(());
         };
-        self.place.check_room()?;
-        let rules = Rules {
+        self.location.check_free_space()?;
+        let rules = RecordFilter {
             map,
             mapped_to: self.mapped_to,
             producers: &self.producers,
@@ -434,13 +441,14 @@ impl Cleaning {
             expired_ms: if self.keeps_markers { i64::MIN } else { now_ms },
             delete_retention_ms: self.config.delete_retention_ms,
         };
-        let Copying { parts, output, .. } = &mut *copying;
+        let GroupCopy { parts, output, .. } = &mut *copying;
         let transactions = &mut self.transactions;
         let mut size_before = output.size();
-        for ReadBatch { head, position, batch, is_new } in reader.read()? {
-            if !output.reaches(head.last) {
+        for ReadBatch { head, position, batch, is_converted: is_new } in reader.read()? {
+            if !output.can_index(head.last) {
                 self.stats.bytes_written += output.size() - size_before;
-                let next = Output::create(&self.place, head.base, &self.config, &self.epochs)?;
+                let next =
+                    SegmentWriter::create(&self.location, head.base, &self.config, &self.epochs)?;
                 parts.push(std::mem::replace(output, next).finish(head.base)?);
                 size_before = 0;
             }
@@ -451,30 +459,30 @@ impl Cleaning {
                 .decide(&head, &batch, marker.as_ref(), transactions, &mut self.scratch)
                 .map_err(|error| reader.error(position, error))?;
             let has_expired = head.delete_horizon_ms().is_some_and(|at| at <= rules.expired_ms);
-            if has_expired && head.count > 0 && !matches!(left, Left::Whole) {
+            if has_expired && head.count > 0 && !matches!(left, BatchRetention::Retain) {
                 self.last_removed_marker = Some(Offset(head.last));
             }
             let records = match left {
-                Left::Nothing => {
-                    output.leave_out(&head)?;
+                BatchRetention::Delete => {
+                    output.discard(&head)?;
                     continue;
                 }
-                Left::Whole if is_new => {
+                BatchRetention::Retain if is_new => {
                     output.replace(&head, &batch)?;
                     head.count
                 }
-                Left::Whole => {
+                BatchRetention::Retain => {
                     output.copy(&head, &batch)?;
                     head.count
                 }
-                Left::Changed(changed) => {
+                BatchRetention::Rewrite(changed) => {
                     let records = changed.header().records_count;
                     output.replace(&head, &changed)?;
                     records
                 }
             };
             self.stats.records_written += records.unsigned_abs() as u64;
-            output.note_aborted(transactions.note_written(&head, marker.as_ref()));
+            output.add_aborted(transactions.on_batch_written(&head, marker.as_ref()));
         }
         self.stats.bytes_written += output.size() - size_before;
         copying.reader = Some(reader);
@@ -488,12 +496,12 @@ impl Cleaning {
     }
 
     /// Aborts the compaction, so that the log takes no further results.
-    fn give_up(&mut self) {
+    fn abort(&mut self) {
         self.removals_seen = u64::MAX;
         self.phase = Phase::Done;
     }
 
-    fn note_current(&mut self) {
+    fn mark_up_to_date(&mut self) {
         self.removals_seen = self.removals.load(Ordering::SeqCst);
     }
 }

@@ -3,11 +3,11 @@
 //! Unreadable data must never be treated as absent. A compaction that finds damage, or records that do not match their
 //! header, changes nothing.
 
-use super::old_formats::OldMessages;
-use super::{CleanError, Original, Place};
+use super::legacy::LegacyMessages;
+use super::{CleanError, LogLocation, SourceSegment};
 use crate::batch::{BatchError, ReceivedBatch, ValidBatch};
 use crate::disk::{BulkReader, DiskError, OpenMode};
-use crate::log::head::Head;
+use crate::log::head::ParsedHeader;
 use crate::log::names::{FileKind, file_path};
 use crate::log::scan::{Scanner, Step, WINDOW_WHOLE};
 use headwater_types::Offset;
@@ -15,16 +15,16 @@ use headwater_types::Offset;
 /// The default read size, as in Kafka.
 pub(super) const CHUNK_BYTES: usize = 512 * 1024;
 /// A batch length above this is trusted only after the checksum is verified.
-const BELIEVED_BYTES_MAX: usize = 4 << 20;
+const TRUSTED_LENGTH_MAX: usize = 4 << 20;
 
 /// A validated batch and its file position.
 #[derive(Debug)]
 pub(super) struct ReadBatch {
-    pub head: Head,
+    pub head: ParsedHeader,
     pub position: u64,
     pub batch: ValidBatch,
-    /// The batch was converted from an old format, see [`OldMessages`].
-    pub is_new: bool,
+    /// The batch was converted from an old format, see [`LegacyMessages`].
+    pub is_converted: bool,
 }
 
 /// The read state of one segment.
@@ -40,18 +40,22 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    pub fn open(place: &Place, segment: &Original, chunk_bytes: usize) -> Result<Self, DiskError> {
-        let Original { base, end, size, .. } = *segment;
+    pub fn open(
+        location: &LogLocation,
+        segment: &SourceSegment,
+        chunk_bytes: usize,
+    ) -> Result<Self, DiskError> {
+        let SourceSegment { base, end, size, .. } = *segment;
         // Do not use a shared handle. Renames do not wait for the cleaner, so it could leave a stale handle in the
         // cache for the next reader.
-        let path = file_path(&place.folder, base, FileKind::Log);
-        let file = place.disk.open(&path, OpenMode::Read)?;
-        let file = BulkReader::new(file, size, chunk_bytes, place.pace.clone());
+        let path = file_path(&location.dir, base, FileKind::Log);
+        let file = location.disk.open(&path, OpenMode::Read)?;
+        let file = BulkReader::new(file, size, chunk_bytes, location.throttle.clone());
         Ok(Self { file, size, next: base, end, epoch: -1 })
     }
 
     /// Continues the leader epoch check from the previous segment's reader.
-    pub fn behind(self, before: Option<&Self>) -> Self {
+    pub fn continuing_from(self, before: Option<&Self>) -> Self {
         Self { epoch: before.map_or(self.epoch, |before| before.epoch), ..self }
     }
 
@@ -62,18 +66,18 @@ impl Reader {
     /// Reads the batches of the next chunk.
     pub fn read(&mut self) -> Result<Vec<ReadBatch>, CleanError> {
         let mut chunk = self.file.read(0)?;
-        if let Some(size) = Head::parse(&chunk).map(|head| head.size)
+        if let Some(size) = ParsedHeader::parse(&chunk).map(|head| head.size)
             && size > chunk.len()
         {
-            if size > BELIEVED_BYTES_MAX {
-                self.prove_large()?;
+            if size > TRUSTED_LENGTH_MAX {
+                self.verify_large_batch()?;
             }
             drop(chunk);
             chunk = self.file.read(size)?;
         }
         let mut batches = Vec::new();
-        let mut old = OldMessages::default();
-        while let Some(head) = Head::parse(&chunk).filter(|head| head.size <= chunk.len()) {
+        let mut old = LegacyMessages::default();
+        while let Some(head) = ParsedHeader::parse(&chunk).filter(|head| head.size <= chunk.len()) {
             let position = self.file.position();
             let bytes = chunk.split_to(head.size);
             let received = ReceivedBatch::from_bytes(bytes);
@@ -81,49 +85,50 @@ impl Reader {
                 0 | 1 => old.add(&head, position, &received).map(|before| [before, None]),
                 _ => {
                     let batch = received.validate()?;
-                    let read = ReadBatch { head, position, batch, is_new: false };
+                    let read = ReadBatch { head, position, batch, is_converted: false };
                     Ok([old.finish()?, Some(read)])
                 }
             });
             let read = read.map_err(|error| self.error(position, error))?;
             for read in read.into_iter().flatten() {
-                self.check_place(&read.head)?;
+                self.check_offsets_and_epoch(&read.head)?;
                 batches.push(read);
             }
-            self.file.take(head.size);
+            self.file.consume(head.size);
         }
         if let Some(read) = old.finish().map_err(|error| self.error(self.file.position(), error))? {
-            self.check_place(&read.head)?;
+            self.check_offsets_and_epoch(&read.head)?;
             batches.push(read);
         }
         match batches.is_empty() {
-            true => Err(self.broken(self.file.position(), "there is no whole batch")),
+            true => Err(self.corruption_error(self.file.position(), "there is no whole batch")),
             false => Ok(batches),
         }
     }
 
     /// Verifies a large batch's checksum piece by piece, before its length is trusted.
-    fn prove_large(&self) -> Result<(), CleanError> {
+    fn verify_large_batch(&self) -> Result<(), CleanError> {
         let mut scanner =
             Scanner::new(self.file.file(), self.file.position(), self.size, WINDOW_WHOLE);
         let proven = match scanner.step()? {
-            Step::Batch(found) => scanner.checksum_is_right(&found)?,
+            Step::Batch(found) => scanner.has_valid_checksum(&found)?,
             _ => false,
         };
         match proven {
             true => Ok(()),
-            false => Err(self.broken(self.file.position(), "its checksum is wrong")),
+            false => Err(self.corruption_error(self.file.position(), "its checksum is wrong")),
         }
     }
 
     /// Checks the fields outside the checksum against the neighbouring batches.
-    fn check_place(&mut self, head: &Head) -> Result<(), CleanError> {
+    fn check_offsets_and_epoch(&mut self, head: &ParsedHeader) -> Result<(), CleanError> {
         if head.base < self.next || head.last >= self.end {
-            return Err(self.broken(self.file.position(), "its offsets are those of other batches"));
+            return Err(self
+                .corruption_error(self.file.position(), "its offsets are those of other batches"));
         }
         if head.epoch < self.epoch {
             let problem = "its leader epoch is older than that of the batch before";
-            return Err(self.broken(self.file.position(), problem));
+            return Err(self.corruption_error(self.file.position(), problem));
         }
         self.next = head.last.saturating_add(1);
         self.epoch = head.epoch;
@@ -137,10 +142,10 @@ impl Reader {
             BatchError::Compression { codec, source } => format!("{codec}: {source}"),
             error => error.to_string(),
         };
-        self.broken(position, &problem)
+        self.corruption_error(position, &problem)
     }
 
-    fn broken(&self, position: u64, problem: &str) -> CleanError {
+    fn corruption_error(&self, position: u64, problem: &str) -> CleanError {
         CleanError::Unreadable {
             file: self.file.file().path().to_owned(),
             position,

@@ -11,7 +11,7 @@
 use super::key_map::{KeyHash, KeyMap};
 use super::transactions::Transactions;
 use crate::batch::{BatchError, DECOMPRESSED_BYTES_MAX, Selection, ValidBatch};
-use crate::log::head::Head;
+use crate::log::head::ParsedHeader;
 use crate::log::marker::Marker;
 use crate::log::producer_state::BATCHES_MAX;
 use std::collections::BTreeMap;
@@ -37,7 +37,7 @@ pub(crate) enum LastBatches {
 
 impl LastBatches {
     /// Records a batch of this producer while the key map is built.
-    pub(super) fn note(&mut self, head: &Head) {
+    pub(super) fn record(&mut self, head: &ParsedHeader) {
         if let Self::Records { seen, .. } = self
             && !head.is_control()
         {
@@ -47,7 +47,7 @@ impl LastBatches {
         }
     }
 
-    fn contain(&self, head: &Head) -> bool {
+    fn contain(&self, head: &ParsedHeader) -> bool {
         match *self {
             Self::Records { epoch, newest, oldest, seen: [seen, ..] } => {
                 // Compaction sees only completed transactions, whose batches are not retried.
@@ -61,7 +61,7 @@ impl LastBatches {
 
 /// The inputs of the rules.
 #[derive(Debug)]
-pub(super) struct Rules<'a> {
+pub(super) struct RecordFilter<'a> {
     pub map: &'a KeyMap,
     /// The map knows all keys before it.
     pub mapped_to: i64,
@@ -83,7 +83,7 @@ pub(super) struct Scratch {
 /// A record that may stay.
 #[derive(Clone, Debug)]
 struct Candidate {
-    place: Range<usize>,
+    span: Range<usize>,
     offset: i64,
     timestamp: i64,
     /// The key hash to look up; `None` if the record is known to be the newest.
@@ -93,68 +93,68 @@ struct Candidate {
 
 /// The outcome of compacting a batch.
 #[derive(Debug)]
-pub(super) enum Left {
+pub(super) enum BatchRetention {
     /// The batch is kept byte for byte.
-    Whole,
+    Retain,
     /// A rewritten batch replaces it.
-    Changed(ValidBatch),
-    Nothing,
+    Rewrite(ValidBatch),
+    Delete,
 }
 
-impl Rules<'_> {
+impl RecordFilter<'_> {
     /// Applies the rules to a batch. Call it in log order.
     pub fn decide(
         &self,
-        head: &Head,
+        head: &ParsedHeader,
         batch: &ValidBatch,
         marker: Option<&Marker>,
         transactions: &mut Transactions,
         scratch: &mut Scratch,
-    ) -> Result<Left, BatchError> {
+    ) -> Result<BatchRetention, BatchError> {
         let all_go = if head.is_control() {
-            let ends_nothing = transactions.end(head, marker);
+            let ends_nothing = transactions.on_control_batch_read(head, marker);
             match (ends_nothing, head.delete_horizon_ms()) {
                 (true, None) if head.count > 0 => {
                     let records = batch.records(DECOMPRESSED_BYTES_MAX)?;
                     let kept = &mut scratch.kept;
                     kept.clear();
-                    records.walk(|record, place| {
-                        kept.add(place, record.timestamp);
+                    records.walk(|record, span| {
+                        kept.add(span, record.timestamp);
                         true
                     })?;
-                    let horizon = Some(self.new_horizon());
-                    return batch.retained(&records, kept, horizon).map(Left::Changed);
+                    let horizon = Some(self.new_delete_horizon());
+                    return batch.retained(&records, kept, horizon).map(BatchRetention::Rewrite);
                 }
                 (ends_nothing, horizon) => {
                     ends_nothing && horizon.is_none_or(|horizon| horizon <= self.expired_ms)
                 }
             }
         } else {
-            transactions.note_read(head);
-            transactions.aborts(head)
+            transactions.on_batch_read(head);
+            transactions.is_aborted(head)
         };
         if all_go {
-            return self.left_for_producer(head, batch);
+            return self.retain_for_producer(head, batch);
         }
         if head.is_control() {
-            return Ok(Left::Whole);
+            return Ok(BatchRetention::Retain);
         }
         self.filter(head, batch, scratch)
     }
 
     fn filter(
         &self,
-        head: &Head,
+        head: &ParsedHeader,
         batch: &ValidBatch,
         scratch: &mut Scratch,
-    ) -> Result<Left, BatchError> {
+    ) -> Result<BatchRetention, BatchError> {
         let Scratch { records: candidates, kept } = scratch;
         candidates.clear();
         kept.clear();
         let horizon = head.delete_horizon_ms();
         let tombstones_stay = horizon.is_none_or(|horizon| self.expired_ms < horizon);
         let records = batch.records(DECOMPRESSED_BYTES_MAX)?;
-        records.walk(|record, place| {
+        records.walk(|record, span| {
             let is_tombstone = record.value.is_none();
             let offset = record.offset.0;
             let is_new = offset >= self.mapped_to;
@@ -169,39 +169,43 @@ impl Rules<'_> {
                 None => Some(self.map.hash(record.key.unwrap_or_default())),
             };
             let timestamp = record.timestamp;
-            candidates.push(Candidate { place, offset, timestamp, key, is_tombstone });
+            candidates.push(Candidate { span, offset, timestamp, key, is_tombstone });
             true
         })?;
-        self.map.touch(candidates.iter().filter_map(|record| record.key));
+        self.map.prefetch(candidates.iter().filter_map(|record| record.key));
         let mut has_tombstone = false;
         for record in candidates.drain(..) {
             let newest = record.key.and_then(|key| self.map.get(key));
             if newest.is_none_or(|newest| newest <= record.offset) {
                 has_tombstone |= record.is_tombstone;
-                kept.add(record.place, record.timestamp);
+                kept.add(record.span, record.timestamp);
             }
         }
-        let new_horizon = (has_tombstone && horizon.is_none()).then(|| self.new_horizon());
+        let new_horizon = (has_tombstone && horizon.is_none()).then(|| self.new_delete_horizon());
         if kept.records_count() == 0 {
-            return self.left_for_producer(head, batch);
+            return self.retain_for_producer(head, batch);
         }
         if kept.records_count() == head.count && new_horizon.is_none() {
-            return Ok(Left::Whole);
+            return Ok(BatchRetention::Retain);
         }
-        batch.retained(&records, kept, new_horizon).map(Left::Changed)
+        batch.retained(&records, kept, new_horizon).map(BatchRetention::Rewrite)
     }
 
     /// Decides what to keep, for the producer's state, of a batch that loses all its records.
-    fn left_for_producer(&self, head: &Head, batch: &ValidBatch) -> Result<Left, BatchError> {
+    fn retain_for_producer(
+        &self,
+        head: &ParsedHeader,
+        batch: &ValidBatch,
+    ) -> Result<BatchRetention, BatchError> {
         match self.producers.get(&head.producer).is_some_and(|last| last.contain(head)) {
             // Keep a marker whole, because without its record it would not set the producer's epoch.
-            true if head.count == 0 || head.is_control() => Ok(Left::Whole),
-            true => batch.emptied().map(Left::Changed),
-            false => Ok(Left::Nothing),
+            true if head.count == 0 || head.is_control() => Ok(BatchRetention::Retain),
+            true => batch.emptied().map(BatchRetention::Rewrite),
+            false => Ok(BatchRetention::Delete),
         }
     }
 
-    fn new_horizon(&self) -> i64 {
+    fn new_delete_horizon(&self) -> i64 {
         self.now_ms.saturating_add_unsigned(self.delete_retention_ms)
     }
 }

@@ -19,15 +19,15 @@
 //! Readers of an old file can continue, because it exists as long as it is open. From step 4 on, the log uses the new
 //! segment under its current name.
 
-use super::output::Cleaned;
-use super::{Cleaning, Phase, Place};
-use crate::disk::{Disk, DiskError, DiskTask, FolderEntry};
+use super::output::CleanedGroup;
+use super::{Cleaning, LogLocation, Phase};
+use crate::disk::{DirEntry, Disk, DiskError, DiskTask};
 use crate::error::ChangeError;
 use crate::log::Log;
 use crate::log::names::{FileKind, Name, cleaned_path, deleted_path, file_path, swap_path};
 use crate::log::scan::{Scanner, Step, WINDOW_WHOLE};
 use crate::log::segment::{Segment, relative};
-use crate::log::verified::Verified;
+use crate::log::verified::VerifiedRanges;
 use headwater_types::Offset;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -51,12 +51,12 @@ const INDEXES: [FileKind; 4] =
     [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TxnIndex, FileKind::TxnChecksum];
 
 /// A compacted segment that is being swapped into the log. The cleaner does the syncs without the log's lock
-/// ([`Swap::go_on`]), and the holder of the lock only renames files. Any other operation that changes or removes
+/// ([`Swap::advance`]), and the holder of the lock only renames files. Any other operation that changes or removes
 /// segments must first end the swap ([`Log::end_swap`]).
 #[derive(Debug)]
 pub(in crate::log) struct Swap {
-    place: Arc<Place>,
-    cleaned: Cleaned,
+    location: Arc<LogLocation>,
+    cleaned: CleanedGroup,
     /// Held while the files are changed. Lock order: the log's lock first, then this one.
     stage: Mutex<Stage>,
 }
@@ -66,56 +66,56 @@ enum Stage {
     /// Nothing was done.
     Begun,
     /// Recovery would use the new segment, but the log still uses the old ones.
-    Announced,
+    Committed,
     /// The log uses the new segment, under its `.swap` name.
-    Placed,
+    Installed,
     /// All renames are durable, except the new segment's final one.
-    Settled,
+    Synced,
     /// The new segment has its final name, or the swap was rolled back.
-    Over,
+    Done,
     Failed(DiskError),
 }
 
 /// The compaction's handle to a swap. Dropping it before the log uses the new segment rolls the swap back.
 #[derive(Debug)]
-pub(super) struct Swapping(Arc<Swap>);
+pub(super) struct SwapHandle(Arc<Swap>);
 
-impl Drop for Swapping {
+impl Drop for SwapHandle {
     fn drop(&mut self) {
         let mut stage = self.0.stage.lock();
         let is_over = match *stage {
             Stage::Begun => true,
             // If the rollback fails, the log retries it, or recovery uses the new segment after a crash.
-            Stage::Announced => self.0.withdraw().is_ok(),
+            Stage::Committed => self.0.roll_back().is_ok(),
             _ => false,
         };
         if is_over {
-            *stage = Stage::Over;
+            *stage = Stage::Done;
         }
     }
 }
 
-impl Swapping {
+impl SwapHandle {
     /// Runs the next step that does not need the log's lock.
-    pub fn go_on(&self) {
-        self.0.go_on();
+    pub fn advance(&self) {
+        self.0.advance();
     }
 }
 
 impl Swap {
-    fn go_on(&self) {
+    fn advance(&self) {
         let mut stage = self.stage.lock();
         let (done, next) = match &*stage {
-            Stage::Begun => (self.announce(), Stage::Announced),
-            Stage::Placed => (self.sync_names(), Stage::Settled),
+            Stage::Begun => (self.commit(), Stage::Committed),
+            Stage::Installed => (self.sync_dir(), Stage::Synced),
             _ => return,
         };
         // The log sees a failure in its next `take_cleaned`.
         *stage = done.map_or_else(Stage::Failed, |()| next);
     }
 
-    fn sync_names(&self) -> Result<(), DiskError> {
-        self.place.disk.run(&DiskTask::SyncFolder(self.place.folder.clone()))
+    fn sync_dir(&self) -> Result<(), DiskError> {
+        self.location.disk.run(&DiskTask::SyncFolder(self.location.dir.clone()))
     }
 
     /// Bases of the new segments.
@@ -125,30 +125,30 @@ impl Swap {
 
     /// Durably commits the new segment by renaming it to `.swap`. If the disk is too full for that, the new segment is
     /// discarded.
-    fn announce(&self) -> Result<(), DiskError> {
-        let Place { folder, identity, journal, .. } = &*self.place;
+    fn commit(&self) -> Result<(), DiskError> {
+        let LogLocation { dir, identity, journal, .. } = &*self.location;
         if let (Some(journal), Some(base)) = (journal, self.bases().next()) {
-            journal.replace_segments(identity, folder, base..self.cleaned.end)?;
+            journal.replace_segments(identity, dir, base..self.cleaned.end)?;
         }
         let mut bases = self.bases().rev().peekable();
         while let Some(base) = bases.next() {
-            if let Err(error) = self.announce_part(base) {
-                self.withdraw()?;
+            if let Err(error) = self.commit_segment(base) {
+                self.roll_back()?;
                 return Err(error);
             }
             // Commit the first part last. Until then the old segment overlaps the other parts, which makes them
             // invalid.
             if bases.peek().is_some() {
-                self.sync_names()?;
+                self.sync_dir()?;
             }
         }
-        self.sync_names()
+        self.sync_dir()
     }
 
-    fn announce_part(&self, base: i64) -> Result<(), DiskError> {
-        let Place { disk, folder, .. } = &*self.place;
+    fn commit_segment(&self, base: i64) -> Result<(), DiskError> {
+        let LogLocation { disk, dir, .. } = &*self.location;
         for kind in INDEXES {
-            let live = file_path(folder, base, kind);
+            let live = file_path(dir, base, kind);
             match disk.rename(&cleaned_path(&live), &swap_path(&live)) {
                 // Remove any `.swap` index left by an earlier compaction, which would be mistaken for this segment's.
                 Err(error) if error.is_not_found() => {
@@ -157,31 +157,31 @@ impl Swap {
                 renamed => renamed?,
             }
         }
-        let live = file_path(folder, base, FileKind::Log);
+        let live = file_path(dir, base, FileKind::Log);
         disk.rename(&cleaned_path(&live), &swap_path(&live))
     }
 
     /// Durably rolls back to the old segments.
-    fn withdraw(&self) -> Result<(), DiskError> {
-        let Place { disk, folder, .. } = &*self.place;
-        for (place, base) in self.bases().enumerate() {
-            remove_swapped(&**disk, folder, base)?;
+    fn roll_back(&self) -> Result<(), DiskError> {
+        let LogLocation { disk, dir, .. } = &*self.location;
+        for (location, base) in self.bases().enumerate() {
+            remove_swapped(&**disk, dir, base)?;
             // Durably remove the first part first. The others are part of the log while it exists, and invalid without
             // it.
-            if place == 0 {
-                self.sync_names()?;
+            if location == 0 {
+                self.sync_dir()?;
             }
         }
         // Sync these removals too, because after a truncation the old segment would no longer overlap the other parts.
-        if self.cleaned.parts.len() > 1 { self.sync_names() } else { Ok(()) }
+        if self.cleaned.parts.len() > 1 { self.sync_dir() } else { Ok(()) }
     }
 }
 
 /// Removes the `.swap` files of an uncommitted compacted segment.
-fn remove_swapped(disk: &dyn Disk, folder: &Path, base: i64) -> Result<(), DiskError> {
+fn remove_swapped(disk: &dyn Disk, dir: &Path, base: i64) -> Result<(), DiskError> {
     let kinds = [FileKind::Log].into_iter().chain(INDEXES);
     kinds
-        .map(|kind| swap_path(&file_path(folder, base, kind)))
+        .map(|kind| swap_path(&file_path(dir, base, kind)))
         .try_for_each(|path| disk.run(&DiskTask::Unlink(path)))
 }
 
@@ -199,16 +199,16 @@ impl Log {
         if let Some(failure) = &self.failure {
             return Err(ChangeError::Offline(failure.clone()));
         }
-        self.check_sound().map_err(ChangeError::Damaged)?;
+        self.check_intact().map_err(ChangeError::Damaged)?;
         if cleaning.is_outdated() || !self.config.cleanup_compact || self.is_removing() {
             return Ok(Taken::Outdated);
         }
-        match std::mem::replace(&mut cleaning.phase, Phase::Choosing) {
+        match std::mem::replace(&mut cleaning.phase, Phase::Grouping) {
             Phase::Cleaned(cleaned) => {
-                let (place, stage) = (Arc::clone(&cleaning.place), Mutex::new(Stage::Begun));
-                let swap = Arc::new(Swap { place, cleaned: *cleaned, stage });
+                let (location, stage) = (Arc::clone(&cleaning.location), Mutex::new(Stage::Begun));
+                let swap = Arc::new(Swap { location, cleaned: *cleaned, stage });
                 self.swap = Some(Arc::clone(&swap));
-                cleaning.phase = Phase::Swapping(Swapping(swap));
+                cleaning.phase = Phase::Swapping(SwapHandle(swap));
                 Ok(Taken::More)
             }
             Phase::Swapping(swapping) => {
@@ -220,7 +220,7 @@ impl Log {
                 if self.swap.is_some() {
                     cleaning.phase = Phase::Swapping(swapping);
                 }
-                cleaning.note_current();
+                cleaning.mark_up_to_date();
                 Ok(Taken::More)
             }
             Phase::Done => {
@@ -240,20 +240,22 @@ impl Log {
         let Some(swap) = self.swap.clone() else { return Ok(()) };
         let mut stage = swap.stage.lock();
         let done = match &*stage {
-            Stage::Announced => self.put_in_place(&swap.cleaned, now_ms).map(|()| Stage::Placed),
-            Stage::Settled => self.name_swapped(&swap).map(|()| Stage::Over),
+            Stage::Committed => {
+                self.install_cleaned(&swap.cleaned, now_ms).map(|()| Stage::Installed)
+            }
+            Stage::Synced => self.remove_swap_suffix(&swap).map(|()| Stage::Done),
             // If the disk was full, the old segments remain valid.
-            Stage::Failed(error) if error.lacks_only_room() => {
+            Stage::Failed(error) if error.is_retriable_full() => {
                 let error = error.clone();
                 self.swap = None;
                 return Err(error);
             }
             Stage::Failed(error) => Err(error.clone()),
-            Stage::Begun | Stage::Placed | Stage::Over => return Ok(()),
+            Stage::Begun | Stage::Installed | Stage::Done => return Ok(()),
         };
         match done {
-            Ok(Stage::Over) => {
-                *stage = Stage::Over;
+            Ok(Stage::Done) => {
+                *stage = Stage::Done;
                 self.swap = None;
             }
             Ok(next) => *stage = next,
@@ -274,30 +276,30 @@ impl Log {
         let Some(swap) = self.swap.take() else { return Ok(()) };
         let mut stage = swap.stage.lock();
         let ended = match &*stage {
-            Stage::Begun | Stage::Over => Ok(()),
-            Stage::Failed(error) if error.lacks_only_room() => Ok(()),
+            Stage::Begun | Stage::Done => Ok(()),
+            Stage::Failed(error) if error.is_retriable_full() => Ok(()),
             Stage::Failed(error) => Err(error.clone()),
-            Stage::Announced => swap.withdraw(),
-            Stage::Placed => swap.sync_names().and_then(|()| self.name_swapped(&swap)),
-            Stage::Settled => self.name_swapped(&swap),
+            Stage::Committed => swap.roll_back(),
+            Stage::Installed => swap.sync_dir().and_then(|()| self.remove_swap_suffix(&swap)),
+            Stage::Synced => self.remove_swap_suffix(&swap),
         };
-        *stage = Stage::Over;
+        *stage = Stage::Done;
         ended.map_err(|error| self.fail(error))
     }
 
     /// Switches the log to the new segment, and renames the old ones to `.deleted`.
-    fn put_in_place(&mut self, cleaned: &Cleaned, now_ms: i64) -> Result<(), DiskError> {
+    fn install_cleaned(&mut self, cleaned: &CleanedGroup, now_ms: i64) -> Result<(), DiskError> {
         let first = cleaned.parts.first().map(|part| part.files.base);
         let delay_ms = i64::try_from(self.config.file_delete_delay_ms).unwrap_or(i64::MAX);
         for old in &cleaned.replaces {
             // Keep the first segment's producer snapshot, because its base offset is still the start of a segment.
             let snapshot = (Some(*old) != first).then_some(FileKind::Snapshot);
             let kinds = FileKind::OF_SEGMENT.into_iter().chain(snapshot);
-            self.put_aside(*old, kinds, now_ms.saturating_add(delay_ms))?;
+            self.rename_deleted(*old, kinds, now_ms.saturating_add(delay_ms))?;
         }
         for (part, kind) in cleaned.parts.iter().flat_map(|part| INDEXES.map(|kind| (part, kind))) {
             let live = self.path(part.files.base, kind);
-            rename_if_there(&*self.disk, &swap_path(&live), &live)?;
+            rename_if_exists(&*self.disk, &swap_path(&live), &live)?;
         }
         // Invalidate any other compaction of this log, which refers to the old segments.
         self.removals.fetch_add(1, Ordering::SeqCst);
@@ -315,7 +317,7 @@ impl Log {
                 first_timestamp: OnceLock::from(part.first_timestamp),
                 aborted: Default::default(),
                 // All of it was checked and written by this process.
-                verified: Verified::default(),
+                verified: VerifiedRanges::default(),
             };
             self.sealed.insert(part.files.base, segment);
             self.under_swap_name.push(part.files.base);
@@ -324,7 +326,7 @@ impl Log {
     }
 
     /// Gives the new segment its final name.
-    fn name_swapped(&mut self, swap: &Swap) -> Result<(), DiskError> {
+    fn remove_swap_suffix(&mut self, swap: &Swap) -> Result<(), DiskError> {
         for base in swap.bases() {
             let live = self.path(base, FileKind::Log);
             self.disk.rename(&swap_path(&live), &live)?;
@@ -332,7 +334,7 @@ impl Log {
         }
         // The next removal must first make this rename durable.
         self.removal_unsynced = true;
-        self.sync.folders.insert(self.folder.clone());
+        self.sync.dirs.insert(self.dir.clone());
         Ok(())
     }
 
@@ -343,7 +345,7 @@ impl Log {
     }
 }
 
-fn rename_if_there(disk: &dyn Disk, from: &Path, to: &Path) -> Result<(), DiskError> {
+fn rename_if_exists(disk: &dyn Disk, from: &Path, to: &Path) -> Result<(), DiskError> {
     match disk.rename(from, to) {
         Err(error) if !error.is_not_found() => Err(error),
         _ => Ok(()),
@@ -356,55 +358,56 @@ fn rename_if_there(disk: &dyn Disk, from: &Path, to: &Path) -> Result<(), DiskEr
 /// When a file cannot be read or renamed. It can be tried again.
 pub(crate) fn finish_swaps(
     disk: &dyn Disk,
-    folder: &Path,
-    entries: &[FolderEntry],
+    dir: &Path,
+    entries: &[DirEntry],
 ) -> Result<bool, DiskError> {
-    let Swapped { counting, void } = swapped_segments(disk, folder, entries)?;
+    let SwapFiles { committed: counting, uncommitted: void } =
+        swapped_segments(disk, dir, entries)?;
     let any = !counting.is_empty() || !void.is_empty();
     if any {
-        void.into_iter().try_for_each(|base| remove_swapped(disk, folder, base))?;
+        void.into_iter().try_for_each(|base| remove_swapped(disk, dir, base))?;
         // After a kill, a committed segment's `.swap` name may not be durable yet.
-        disk.run(&DiskTask::SyncFolder(folder.to_owned()))?;
+        disk.run(&DiskTask::SyncFolder(dir.to_owned()))?;
     }
     for (base, size) in counting {
-        let live = |kind| file_path(folder, base, kind);
+        let live = |kind| file_path(dir, base, kind);
         let end = end_of(disk, &swap_path(&live(FileKind::Log)), base, size)?;
         for entry in entries {
             if let Name::Live { base: old, kind } = Name::parse(&entry.name)
                 && (base + 1..end).contains(&old)
             {
-                let path = file_path(folder, old, kind);
-                rename_if_there(disk, &path, &deleted_path(&path))?;
+                let path = file_path(dir, old, kind);
+                rename_if_exists(disk, &path, &deleted_path(&path))?;
             }
         }
         for kind in INDEXES {
-            rename_if_there(disk, &swap_path(&live(kind)), &live(kind))?;
+            rename_if_exists(disk, &swap_path(&live(kind)), &live(kind))?;
             // The index may still be `.cleaned` if the crash came between the renames of one step.
-            rename_if_there(disk, &cleaned_path(&live(kind)), &live(kind))?;
+            rename_if_exists(disk, &cleaned_path(&live(kind)), &live(kind))?;
         }
-        disk.run(&DiskTask::SyncFolder(folder.to_owned()))?;
+        disk.run(&DiskTask::SyncFolder(dir.to_owned()))?;
         disk.rename(&swap_path(&live(FileKind::Log)), &live(FileKind::Log))?;
-        disk.run(&DiskTask::SyncFolder(folder.to_owned()))?;
+        disk.run(&DiskTask::SyncFolder(dir.to_owned()))?;
     }
     Ok(any)
 }
 
 /// Compacted segments that still have their `.swap` names.
 #[derive(Default)]
-struct Swapped {
+struct SwapFiles {
     /// The base offsets and sizes of the committed ones.
-    counting: Vec<(i64, u64)>,
+    committed: Vec<(i64, u64)>,
     /// The base offsets of the uncommitted ones.
-    void: Vec<i64>,
+    uncommitted: Vec<i64>,
 }
 
 /// Decides which `.swap` segments are committed. The later parts of a split segment are uncommitted while the preceding
 /// segment overlaps them, because that is still the old, overlong segment.
 fn swapped_segments(
     disk: &dyn Disk,
-    folder: &Path,
-    entries: &[FolderEntry],
-) -> Result<Swapped, DiskError> {
+    dir: &Path,
+    entries: &[DirEntry],
+) -> Result<SwapFiles, DiskError> {
     let mut logs = BTreeMap::new();
     for entry in entries {
         match Name::parse(&entry.name) {
@@ -417,10 +420,10 @@ fn swapped_segments(
             _ => {}
         }
     }
-    let mut swapped = Swapped::default();
+    let mut swapped = SwapFiles::default();
     let mut before: Option<(PathBuf, i64, u64)> = None;
     for (base, (live_size, swap_size)) in logs {
-        let live = file_path(folder, base, FileKind::Log);
+        let live = file_path(dir, base, FileKind::Log);
         let Some(size) = swap_size else {
             before = live_size.map(|size| (live, base, size));
             continue;
@@ -433,9 +436,9 @@ fn swapped_segments(
             _ => false,
         };
         if is_void {
-            swapped.void.push(base);
+            swapped.uncommitted.push(base);
         } else {
-            swapped.counting.push((base, size));
+            swapped.committed.push((base, size));
             before = Some((swap_path(&live), base, size));
         }
     }

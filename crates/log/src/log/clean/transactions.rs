@@ -4,7 +4,7 @@
 //! its transaction exists, and then for another `delete.retention.ms`, because a consumer may have read the records but
 //! not the marker.
 
-use crate::log::head::Head;
+use crate::log::head::ParsedHeader;
 use crate::log::marker::Marker;
 use crate::log::types::AbortedTransaction;
 use headwater_types::{EndOffset, Offset, ProducerId};
@@ -17,14 +17,14 @@ pub(super) struct Transactions {
     aborted: BTreeMap<(i64, i64), i64>,
     /// Producers of which a batch was read since their last marker.
     with_batches: BTreeSet<i64>,
-    written: Written,
+    written: OutputTransactions,
 }
 
 /// The open transactions in the output, from which the new transaction index is built, just as recovery would build it
 /// from the remaining batches. The old index must not be copied: it may list a transaction whose marker was removed,
 /// and a consumer would then skip all later records of that producer.
 #[derive(Debug, Default)]
-struct Written {
+struct OutputTransactions {
     /// First offset of each producer's open transaction, and the other way round.
     first: BTreeMap<i64, i64>,
     producer: BTreeMap<i64, i64>,
@@ -37,7 +37,7 @@ impl Transactions {
     }
 
     /// Whether the records of a batch were aborted.
-    pub fn aborts(&self, head: &Head) -> bool {
+    pub fn is_aborted(&self, head: &ParsedHeader) -> bool {
         let from = (head.producer, head.last);
         head.is_transactional()
             && self.aborted.range(from..=(head.producer, i64::MAX)).next().is_some_and(
@@ -47,7 +47,7 @@ impl Transactions {
     }
 
     /// A batch with records was read.
-    pub fn note_read(&mut self, head: &Head) {
+    pub fn on_batch_read(&mut self, head: &ParsedHeader) {
         if head.is_transactional() {
             self.with_batches.insert(head.producer);
         }
@@ -55,7 +55,7 @@ impl Transactions {
 
     /// Processes a control batch. Returns whether it may be removed, because no batch of its transaction remains. An
     /// already emptied control batch, kept only for producer state, may be removed too.
-    pub fn end(&mut self, head: &Head, marker: Option<&Marker>) -> bool {
+    pub fn on_control_batch_read(&mut self, head: &ParsedHeader, marker: Option<&Marker>) -> bool {
         match marker {
             Some(marker) if marker.ends_transaction().is_none() => false,
             Some(_) => !self.with_batches.remove(&head.producer),
@@ -64,12 +64,12 @@ impl Transactions {
     }
 
     /// Records a retained batch. For an abort marker, returns the transaction's index entry.
-    pub fn note_written(
+    pub fn on_batch_written(
         &mut self,
-        head: &Head,
+        head: &ParsedHeader,
         marker: Option<&Marker>,
     ) -> Option<AbortedTransaction> {
-        let Written { first, producer } = &mut self.written;
+        let OutputTransactions { first, producer } = &mut self.written;
         if !head.is_control() {
             if head.is_transactional() && !first.contains_key(&head.producer) {
                 first.insert(head.producer, head.base);

@@ -1,6 +1,6 @@
 //! A log's state for one producer.
 
-use crate::log::head::Head;
+use crate::log::head::ParsedHeader;
 use headwater_types::Offset;
 
 /// The number of batches kept per producer: as many as it may have in flight.
@@ -8,7 +8,7 @@ pub(crate) const BATCHES_MAX: usize = 5;
 
 /// A batch that a producer appended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct KnownBatch {
+pub(crate) struct BatchMetadata {
     pub first_sequence: i32,
     pub last_sequence: i32,
     pub first: Offset,
@@ -16,8 +16,8 @@ pub(crate) struct KnownBatch {
     pub timestamp: i64,
 }
 
-impl KnownBatch {
-    pub fn of(head: &Head) -> Self {
+impl BatchMetadata {
+    pub fn of(head: &ParsedHeader) -> Self {
         Self {
             first_sequence: head.base_sequence,
             last_sequence: head.last_sequence(),
@@ -30,23 +30,23 @@ impl KnownBatch {
 
 /// At most [`BATCHES_MAX`] batches, oldest first, without an allocation of their own.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct KnownBatches {
+pub(crate) struct RecentBatches {
     /// The newest batch is last, and unused slots are at the front.
-    places: [KnownBatch; BATCHES_MAX],
+    slots: [BatchMetadata; BATCHES_MAX],
     /// `<= BATCHES_MAX`.
     count: usize,
 }
 
-impl KnownBatches {
-    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &KnownBatch> {
-        self.places.iter().skip(BATCHES_MAX - self.count)
+impl RecentBatches {
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &BatchMetadata> {
+        self.slots.iter().skip(BATCHES_MAX - self.count)
     }
 
-    pub fn newest(&self) -> Option<&KnownBatch> {
+    pub fn newest(&self) -> Option<&BatchMetadata> {
         self.iter().next_back()
     }
 
-    pub fn oldest(&self) -> Option<&KnownBatch> {
+    pub fn oldest(&self) -> Option<&BatchMetadata> {
         self.iter().next()
     }
 
@@ -59,18 +59,18 @@ impl KnownBatches {
     }
 
     /// Adds a newer batch; the oldest makes room for it.
-    pub fn push(&mut self, batch: KnownBatch) {
-        self.places.rotate_left(1);
-        if let Some(last) = self.places.last_mut() {
+    pub fn push(&mut self, batch: BatchMetadata) {
+        self.slots.rotate_left(1);
+        if let Some(last) = self.slots.last_mut() {
             *last = batch;
         }
         self.count = (self.count + 1).min(BATCHES_MAX);
     }
 
     /// Adds an older batch, if there is room.
-    pub fn push_oldest(&mut self, batch: KnownBatch) {
+    pub fn push_oldest(&mut self, batch: BatchMetadata) {
         let place = BATCHES_MAX.checked_sub(self.count + 1);
-        if let Some(place) = place.and_then(|place| self.places.get_mut(place)) {
+        if let Some(place) = place.and_then(|place| self.slots.get_mut(place)) {
             *place = batch;
             self.count += 1;
         }
@@ -86,7 +86,7 @@ impl KnownBatches {
 pub(crate) struct ProducerEntry {
     /// Latest epoch; -1 before the first.
     pub epoch: i16,
-    pub batches: KnownBatches,
+    pub batches: RecentBatches,
     /// The coordinator epoch of the last transaction marker, or -1.
     pub coordinator_epoch: i32,
     /// The timestamp of the last batch or marker, or -1.
@@ -98,19 +98,19 @@ pub(crate) struct ProducerEntry {
     pub history_unknown: bool,
     /// Offset of the last marker that this log has appended as the leader without raising the epoch, or -1. No snapshot
     /// holds it.
-    pub ended_at: i64,
+    pub last_marker_offset: i64,
 }
 
 impl Default for ProducerEntry {
     fn default() -> Self {
         Self {
             epoch: -1,
-            batches: KnownBatches::default(),
+            batches: RecentBatches::default(),
             coordinator_epoch: -1,
             last_timestamp: -1,
             transaction_first: None,
             history_unknown: false,
-            ended_at: -1,
+            last_marker_offset: -1,
         }
     }
 }
@@ -121,7 +121,7 @@ impl ProducerEntry {
     }
 
     /// Takes a new epoch, with which the batches of the old one are forgotten.
-    pub fn enter_epoch(&mut self, epoch: i16) {
+    pub fn update_epoch(&mut self, epoch: i16) {
         if self.epoch != epoch {
             self.epoch = epoch;
             self.batches.clear();
@@ -129,7 +129,7 @@ impl ProducerEntry {
         }
     }
 
-    pub fn add(&mut self, batch: KnownBatch) {
+    pub fn add(&mut self, batch: BatchMetadata) {
         self.batches.push(batch);
         self.last_timestamp = batch.timestamp;
         if self.batches.is_full() {
@@ -138,19 +138,19 @@ impl ProducerEntry {
     }
 
     /// The batch that has exactly these sequences.
-    pub fn duplicate_of(&self, head: &Head) -> Option<KnownBatch> {
+    pub fn duplicate_of(&self, head: &ParsedHeader) -> Option<BatchMetadata> {
         if self.epoch != head.producer_epoch {
             return None;
         }
         let last = head.last_sequence();
-        let same = |batch: &&KnownBatch| {
+        let same = |batch: &&BatchMetadata| {
             batch.first_sequence == head.base_sequence && batch.last_sequence == last
         };
         self.batches.iter().find(same).copied()
     }
 
     /// Checks that a batch has the next expected sequence number. `Err` holds the last known one.
-    pub fn check_sequence(&self, head: &Head) -> Result<(), i32> {
+    pub fn check_sequence(&self, head: &ParsedHeader) -> Result<(), i32> {
         let last = self.last_sequence();
         let follows = if self.epoch == -1 {
             // Accept any sequence, because retention may have removed all of the producer's batches.

@@ -1,16 +1,16 @@
 //! The state of a log's idempotent and transactional producers.
 //!
-//! A set of batches is checked against a [`Staged`] copy of the affected producers. The changes are applied only after
+//! A set of batches is checked against a [`StagedUpdates`] copy of the affected producers. The changes are applied only after
 //! the batches are written.
 
 mod entry;
 mod snapshot;
 
-pub(crate) use entry::{BATCHES_MAX, KnownBatch, ProducerEntry};
+pub(crate) use entry::{BATCHES_MAX, BatchMetadata, ProducerEntry};
 pub(crate) use snapshot::{Line, first_sequence, parse as parse_snapshot};
 
 use super::clean::LastBatches;
-use super::head::Head;
+use super::head::ParsedHeader;
 use super::marker::Marker;
 use super::types::{AbortedTransaction, ActiveProducer, Origin};
 use crate::error::AppendError;
@@ -20,23 +20,23 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 /// All producers of a log.
 #[derive(Debug, Default)]
-pub(crate) struct Producers {
+pub(crate) struct ProducerStateManager {
     by_id: BTreeMap<i64, ProducerEntry>,
     /// Open transactions: first offset to producer.
     ongoing: BTreeMap<i64, i64>,
     /// Ended transactions whose marker may not be committed yet: first offset to the marker's.
-    ended: BTreeMap<i64, i64>,
+    unreplicated: BTreeMap<i64, i64>,
     /// The highest high watermark seen so far.
     committed: AtomicI64,
     /// The transactions in `ended` that begin before it have their markers before `committed`.
     committed_front: AtomicI64,
-    /// The arguments of the last [`Producers::forget_before`]: the offset, and the end of the ids.
+    /// The arguments of the last [`ProducerStateManager::forget_before`]: the offset, and the end of the ids.
     forgotten: (i64, i64),
 }
 
 /// A transaction that a marker ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Ended {
+pub(crate) struct CompletedTxn {
     pub producer: i64,
     pub first: i64,
     /// The marker's offset.
@@ -46,11 +46,11 @@ pub(crate) struct Ended {
 
 /// The changes of a set of batches.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Staged {
+pub(crate) struct StagedUpdates {
     /// Sorted by producer id. Usually there is only one.
     changed: Vec<(i64, ProducerEntry)>,
     /// In the order of their markers.
-    ended: Vec<Ended>,
+    completed: Vec<CompletedTxn>,
 }
 
 /// Whether a batch is new for its producer.
@@ -59,16 +59,16 @@ pub(crate) enum Verdict {
     /// New: append it.
     New,
     /// A duplicate of one of the producer's last five batches.
-    Duplicate(KnownBatch),
+    Duplicate(BatchMetadata),
 }
 
-impl Producers {
+impl ProducerStateManager {
     /// A copy with the same producer state.
     pub fn copy(&self) -> Self {
         Self {
             by_id: self.by_id.clone(),
             ongoing: self.ongoing.clone(),
-            ended: self.ended.clone(),
+            unreplicated: self.unreplicated.clone(),
             committed: AtomicI64::new(self.committed.load(Ordering::Relaxed)),
             committed_front: AtomicI64::default(),
             forgotten: self.forgotten,
@@ -76,7 +76,7 @@ impl Producers {
     }
 
     /// Producers from a snapshot's lines.
-    pub fn from_lines(lines: &[Line]) -> Self {
+    pub fn from_snapshot(lines: &[Line]) -> Self {
         let by_id: BTreeMap<_, _> =
             lines.iter().map(|line| (line.producer, line.entry())).collect();
         let ongoing = by_id
@@ -110,18 +110,18 @@ impl Producers {
         self.by_id.get(&producer)
     }
 
-    /// See [`ProducerEntry::ended_at`].
-    pub fn note_end(&mut self, producer: i64, offset: i64) {
+    /// See [`ProducerEntry::last_marker_offset`].
+    pub fn set_last_marker_offset(&mut self, producer: i64, offset: i64) {
         if let Some(entry) = self.by_id.get_mut(&producer) {
-            entry.ended_at = offset;
+            entry.last_marker_offset = offset;
         }
     }
 
     /// Puts batches found in the log in front of what a snapshot knew of a producer.
-    pub fn set_history(&mut self, producer: i64, older: Vec<KnownBatch>) {
+    pub fn set_history(&mut self, producer: i64, older: Vec<BatchMetadata>) {
         let Some(entry) = self.by_id.get_mut(&producer) else { return };
         let (offset, ids_end) = self.forgotten;
-        let counts = |batch: &KnownBatch| producer >= ids_end || batch.first.0 >= offset;
+        let counts = |batch: &BatchMetadata| producer >= ids_end || batch.first.0 >= offset;
         for batch in older.into_iter().rev().filter(counts) {
             entry.batches.push_oldest(batch);
         }
@@ -129,14 +129,18 @@ impl Producers {
     }
 
     /// Applies a batch from the log without validation. Returns the transaction that it aborts, if any.
-    pub fn replay(&mut self, head: &Head, marker: Option<&Marker>) -> Option<AbortedTransaction> {
+    pub fn replay(
+        &mut self,
+        head: &ParsedHeader,
+        marker: Option<&Marker>,
+    ) -> Option<AbortedTransaction> {
         if head.producer < 0 {
             return None;
         }
         let entry = self.by_id.entry(head.producer).or_default();
         if head.is_control() {
             let ended = end_transaction(entry, head, marker?, None).ok().flatten()?;
-            return self.end(ended);
+            return self.complete_txn(ended);
         }
         let was_open = entry.transaction_first;
         // Without an origin there is no error.
@@ -151,8 +155,8 @@ impl Producers {
     /// control batch. If `origin` is `None` (replication), nothing is rejected.
     pub fn stage(
         &self,
-        staged: &mut Staged,
-        head: &Head,
+        staged: &mut StagedUpdates,
+        head: &ParsedHeader,
         marker: Option<&Marker>,
         origin: Option<Origin>,
     ) -> Result<Verdict, AppendError> {
@@ -181,7 +185,7 @@ impl Producers {
             // An emptied control batch (of a compacted log) ends nothing.
             let Some(marker) = marker else { return Ok(Verdict::New) };
             if let Some(ended) = end_transaction(&mut entry, head, marker, origin)? {
-                staged.ended.push(ended);
+                staged.completed.push(ended);
             }
         } else {
             add_batch(&mut entry, head, origin)?;
@@ -198,7 +202,7 @@ impl Producers {
     }
 
     /// Applies the staged changes after the batches are written. Returns the aborted transactions for the index.
-    pub fn commit(&mut self, staged: Staged) -> Vec<AbortedTransaction> {
+    pub fn commit(&mut self, staged: StagedUpdates) -> Vec<AbortedTransaction> {
         for (producer, entry) in staged.changed {
             if let Some(first) = entry.transaction_first {
                 self.ongoing.insert(first, producer);
@@ -206,19 +210,20 @@ impl Producers {
             self.by_id.insert(producer, entry);
         }
         // A follower's append may hold whole transactions. Each must count as open at the markers before its own.
-        self.ongoing.extend(staged.ended.iter().map(|ended| (ended.first, ended.producer)));
-        staged.ended.into_iter().filter_map(|ended| self.end(ended)).collect()
+        self.ongoing.extend(staged.completed.iter().map(|ended| (ended.first, ended.producer)));
+        staged.completed.into_iter().filter_map(|ended| self.complete_txn(ended)).collect()
     }
 
     /// Completes a transaction. Returns its index entry if it was aborted.
-    fn end(&mut self, ended: Ended) -> Option<AbortedTransaction> {
+    fn complete_txn(&mut self, ended: CompletedTxn) -> Option<AbortedTransaction> {
         self.ongoing.remove(&ended.first);
         let committed = self.committed.load(Ordering::Relaxed);
-        while let Some(oldest) = self.ended.first_entry().filter(|oldest| *oldest.get() < committed)
+        while let Some(oldest) =
+            self.unreplicated.first_entry().filter(|oldest| *oldest.get() < committed)
         {
             oldest.remove();
         }
-        self.ended.insert(ended.first, ended.last);
+        self.unreplicated.insert(ended.first, ended.last);
         self.committed_front.fetch_min(ended.first, Ordering::Relaxed);
         let oldest_open = self.ongoing.range(..ended.last).next();
         let stable = oldest_open.map_or(ended.last + 1, |(first, _)| *first);
@@ -231,13 +236,13 @@ impl Producers {
     }
 
     /// The next marker may forget the transactions that have ended before this high watermark.
-    pub fn note_committed(&self, high_watermark: EndOffset) {
+    pub fn update_high_watermark(&self, high_watermark: EndOffset) {
         self.committed.fetch_max(high_watermark.0, Ordering::Relaxed);
     }
 
     /// The last stable offset under a high watermark.
     pub fn last_stable(&self, high_watermark: EndOffset) -> EndOffset {
-        self.note_committed(high_watermark);
+        self.update_high_watermark(high_watermark);
         let ongoing = self.ongoing.keys().next().copied();
         let uncommitted = self
             .maybe_uncommitted(high_watermark)
@@ -252,12 +257,12 @@ impl Producers {
     fn maybe_uncommitted(&self, high_watermark: EndOffset) -> impl Iterator<Item = (&i64, &i64)> {
         let front = self.committed_front.load(Ordering::Acquire);
         let is_latest = high_watermark.0 >= self.committed.load(Ordering::Relaxed);
-        self.ended.range(if is_latest { front } else { i64::MIN }..)
+        self.unreplicated.range(if is_latest { front } else { i64::MIN }..)
     }
 
     /// Forgets ended transactions whose marker is committed.
     pub fn forget_committed(&mut self, high_watermark: EndOffset) {
-        self.ended.retain(|_, marker| *marker >= high_watermark.0);
+        self.unreplicated.retain(|_, marker| *marker >= high_watermark.0);
     }
 
     /// Expires producers that have been idle too long and have no open transaction. If a producer's last batch has no
@@ -341,7 +346,7 @@ fn describe((producer, entry): (&i64, &ProducerEntry)) -> ActiveProducer {
 
 fn add_batch(
     entry: &mut ProducerEntry,
-    head: &Head,
+    head: &ParsedHeader,
     origin: Option<Origin>,
 ) -> Result<(), AppendError> {
     if origin == Some(Origin::Client) {
@@ -351,8 +356,8 @@ fn add_batch(
             last_sequence,
         })?;
     }
-    entry.enter_epoch(head.producer_epoch);
-    entry.add(KnownBatch::of(head));
+    entry.update_epoch(head.producer_epoch);
+    entry.add(BatchMetadata::of(head));
     match (entry.transaction_first, head.is_transactional()) {
         (Some(_), false) if origin.is_some() => Err(AppendError::InvalidTxnState {
             message: format!(
@@ -370,10 +375,10 @@ fn add_batch(
 
 fn end_transaction(
     entry: &mut ProducerEntry,
-    head: &Head,
+    head: &ParsedHeader,
     marker: &Marker,
     origin: Option<Origin>,
-) -> Result<Option<Ended>, AppendError> {
+) -> Result<Option<CompletedTxn>, AppendError> {
     let Some(aborted) = marker.ends_transaction() else { return Ok(None) };
     if origin.is_some() && marker.coordinator_epoch < entry.coordinator_epoch {
         return Err(AppendError::CoordinatorFenced {
@@ -381,13 +386,13 @@ fn end_transaction(
             latest: entry.coordinator_epoch,
         });
     }
-    let ended = entry.transaction_first.map(|first| Ended {
+    let ended = entry.transaction_first.map(|first| CompletedTxn {
         producer: head.producer,
         first,
         last: head.base,
         aborted,
     });
-    entry.enter_epoch(head.producer_epoch);
+    entry.update_epoch(head.producer_epoch);
     entry.coordinator_epoch = marker.coordinator_epoch;
     entry.last_timestamp = head.max_timestamp;
     entry.transaction_first = None;
@@ -400,16 +405,16 @@ mod tests {
 
     #[test]
     fn only_the_first_fetch_scans_the_replayed_transactions() {
-        let mut producers = Producers::default();
-        let ended = |first, last| Ended { producer: 1, first, last, aborted: false };
+        let mut producers = ProducerStateManager::default();
+        let ended = |first, last| CompletedTxn { producer: 1, first, last, aborted: false };
         for n in 1..1000 {
-            producers.end(ended(2 * n, 2 * n + 1));
+            producers.complete_txn(ended(2 * n, 2 * n + 1));
         }
         for (high_watermark, stable, left) in [(1999, 1998, 1), (2000, 2000, 0), (5, 4, 999)] {
             assert_eq!(producers.last_stable(EndOffset(high_watermark)), EndOffset(stable));
             assert_eq!(producers.maybe_uncommitted(EndOffset(high_watermark)).count(), left);
         }
-        producers.end(ended(0, 2000));
+        producers.complete_txn(ended(0, 2000));
         assert_eq!(producers.last_stable(EndOffset(2000)), EndOffset(0));
     }
 }

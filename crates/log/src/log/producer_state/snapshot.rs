@@ -3,7 +3,7 @@
 //! Version 1, CRC-32C of what follows, count, and 46 bytes a producer. Of a producer's batches it
 //! holds only the newest.
 
-use super::entry::{KnownBatch, KnownBatches, ProducerEntry};
+use super::entry::{BatchMetadata, ProducerEntry, RecentBatches};
 use crate::log::head::{crc32c, i16_at, i32_at, i64_at};
 use headwater_types::Offset;
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ const VERSION: i16 = 1;
 /// Version, CRC and count.
 const HEADER_BYTES: usize = 10;
 /// What the CRC covers begins here.
-const CHECKED_FROM: usize = 6;
+const CRC_COVERS_FROM: usize = 6;
 /// The size of one producer's entry.
 pub(crate) const ENTRY_BYTES: usize = 46;
 
@@ -37,11 +37,11 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<Line>, &'static str> {
     }
     let crc = i32_at(bytes, 2).ok_or(short)? as u32;
     let (header, lines) = bytes.split_at_checked(HEADER_BYTES).ok_or(short)?;
-    if crc32c(bytes.get(CHECKED_FROM..).unwrap_or_default()) != crc {
+    if crc32c(bytes.get(CRC_COVERS_FROM..).unwrap_or_default()) != crc {
         return Err("its checksum is wrong");
     }
     let (lines, rest) = lines.as_chunks::<ENTRY_BYTES>();
-    let count = i32_at(header, CHECKED_FROM).ok_or(short)?;
+    let count = i32_at(header, CRC_COVERS_FROM).ok_or(short)?;
     if usize::try_from(count) != Ok(lines.len()) || !rest.is_empty() {
         return Err("its length does not fit its count");
     }
@@ -64,10 +64,10 @@ fn parse_line(bytes: &[u8]) -> Option<Line> {
 impl Line {
     /// Converts the entry to producer state.
     pub fn entry(&self) -> ProducerEntry {
-        let mut batches = KnownBatches::default();
+        let mut batches = RecentBatches::default();
         // A producer may have only a transaction marker, and no batch yet.
         if self.last_offset >= 0 {
-            batches.push(KnownBatch {
+            batches.push(BatchMetadata {
                 first_sequence: first_sequence(self.last_sequence, self.offset_delta),
                 last_sequence: self.last_sequence,
                 first: Offset(self.last_offset.saturating_sub(i64::from(self.offset_delta))),
@@ -82,7 +82,7 @@ impl Line {
             coordinator_epoch: self.coordinator_epoch,
             last_timestamp: self.timestamp,
             transaction_first: (self.transaction_first >= 0).then_some(self.transaction_first),
-            ended_at: -1,
+            last_marker_offset: -1,
         }
     }
 }
@@ -112,7 +112,7 @@ pub(crate) fn to_bytes(producers: &BTreeMap<i64, ProducerEntry>) -> Vec<u8> {
         checked.extend(entry.coordinator_epoch.to_be_bytes());
         checked.extend(entry.transaction_first.unwrap_or(-1).to_be_bytes());
     }
-    let mut bytes = Vec::with_capacity(CHECKED_FROM + checked.len());
+    let mut bytes = Vec::with_capacity(CRC_COVERS_FROM + checked.len());
     bytes.extend(VERSION.to_be_bytes());
     bytes.extend(crc32c(&checked).to_be_bytes());
     bytes.extend(checked);
@@ -125,7 +125,7 @@ mod tests {
 
     fn producers() -> BTreeMap<i64, ProducerEntry> {
         let mut entry = ProducerEntry { epoch: 3, coordinator_epoch: 4, ..Default::default() };
-        entry.add(KnownBatch {
+        entry.add(BatchMetadata {
             first_sequence: i32::MAX,
             last_sequence: 1,
             first: Offset(10),

@@ -4,14 +4,14 @@ use super::*;
 
 #[test]
 fn no_sync_begins_during_the_closing_sync() {
-    let mut world = World::new(2, FolderOptions::JOURNAL_BYTES);
+    let mut world = World::new(2, LogDirOptions::JOURNAL_BYTES);
     world.append_to_all();
     let under_way: Vec<_> = world.logs.iter_mut().map(|log| log.begin_sync().unwrap()).collect();
     world.append_to_all();
     for log in &mut world.logs {
         log.begin_close().unwrap().expect("there is something to sync");
     }
-    let result = world.disk.run(&world.folder.commit_task(&under_way));
+    let result = world.disk.run(&world.log_dir.commit_task(&under_way));
     for (log, plan) in world.logs.iter_mut().zip(under_way) {
         assert_eq!(log.complete_sync(plan, result.clone()).unwrap(), EndOffset(1));
         assert!(!log.is_dirty() && log.begin_sync().is_none());
@@ -29,15 +29,15 @@ fn a_clean_stop_syncs_all_journaled_files_at_once() {
     const LOGS: usize = 100;
     let place = tempfile::tempdir().unwrap();
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::start(DiskOptions::default()).unwrap());
-    let options = FolderOptions::new(BrokerId(1), None, Uuid([9; 16]));
-    let folder = LogFolder::open(Arc::clone(&disk), place.path(), options).unwrap();
-    let open = |partition| folder.open_log(of(partition), Arc::new(small()), T0).unwrap();
+    let options = LogDirOptions::new(BrokerId(1), None, Uuid([9; 16]));
+    let log_dir = LogDir::open(Arc::clone(&disk), place.path(), options).unwrap();
+    let open = |partition| log_dir.open_log(identity_of(partition), Arc::new(small()), T0).unwrap();
     let mut logs: Vec<Log> = (0..LOGS as i32).map(open).collect();
     for log in &mut logs {
         append(log, &records(1, 100)).unwrap();
     }
     let plans: Vec<_> = logs.iter_mut().map(|log| log.begin_sync().unwrap()).collect();
-    let result = disk.run(&folder.commit_task(&plans));
+    let result = disk.run(&log_dir.commit_task(&plans));
     for (log, plan) in logs.iter_mut().zip(plans) {
         log.complete_sync(plan, result.clone()).unwrap();
     }
@@ -46,8 +46,8 @@ fn a_clean_stop_syncs_all_journaled_files_at_once() {
     // The files of the other half have yet to be synced when the journal is closed.
     let half = &mut logs[..LOGS / 2];
     let plans: Vec<_> = half.iter_mut().map(|log| log.begin_close().unwrap().unwrap()).collect();
-    disk.run(&folder.closing_task(&plans)).unwrap();
-    folder.close_clean(&[], 7).unwrap();
+    disk.run(&log_dir.closing_task(&plans)).unwrap();
+    log_dir.close_clean(&[], 7).unwrap();
     let syncs = counts.syncs_count() - before;
     assert!(syncs < LOGS as u64 / 2, "{syncs} syncs of single files");
 }
@@ -65,7 +65,7 @@ fn logs_that_were_synced_one_by_one_share_the_syncs_of_a_clean_stop() {
     let before = world.disk.syncs();
     for step in [Log::prepare_close, Log::begin_close] {
         let plans: Vec<_> = world.logs.iter_mut().map(|log| step(log).unwrap().unwrap()).collect();
-        let synced = world.disk.run(&world.folder.closing_task(&plans));
+        let synced = world.disk.run(&world.log_dir.closing_task(&plans));
         for (log, plan) in world.logs.iter_mut().zip(plans) {
             log.end_close(Some(plan), synced.clone()).unwrap();
         }

@@ -13,19 +13,19 @@ use std::sync::Arc;
 /// A log directory with open logs.
 struct World {
     disk: MemoryDisk,
-    folder: LogFolder,
+    log_dir: LogDir,
     logs: Vec<Log>,
     journal_bytes: u64,
 }
 
-fn of(partition: i32) -> LogIdentity {
+fn identity_of(partition: i32) -> LogIdentity {
     LogIdentity { partition: PartitionIndex(partition), ..identity() }
 }
 
-fn open_folder(disk: &MemoryDisk, journal_bytes: u64) -> LogFolder {
-    let options = FolderOptions::new(BrokerId(1), None, Uuid([9; 16]));
-    let options = FolderOptions { journal_bytes, ..options };
-    LogFolder::open(Arc::new(disk.clone()), Path::new("/data"), options).unwrap()
+fn open_log_dir(disk: &MemoryDisk, journal_bytes: u64) -> LogDir {
+    let options = LogDirOptions::new(BrokerId(1), None, Uuid([9; 16]));
+    let options = LogDirOptions { journal_bytes, ..options };
+    LogDir::open(Arc::new(disk.clone()), Path::new("/data"), options).unwrap()
 }
 
 impl World {
@@ -34,11 +34,12 @@ impl World {
     }
 
     fn on(disk: MemoryDisk, logs: i32, journal_bytes: u64) -> Self {
-        let folder = open_folder(&disk, journal_bytes);
+        let log_dir = open_log_dir(&disk, journal_bytes);
         let config = Arc::new(LogConfig { segment_bytes: 1 << 30, ..small() });
-        let open = |partition| folder.open_log(of(partition), Arc::clone(&config), T0).unwrap();
+        let open =
+            |partition| log_dir.open_log(identity_of(partition), Arc::clone(&config), T0).unwrap();
         let logs = (0..logs).map(open).collect();
-        Self { disk, folder, logs, journal_bytes }
+        Self { disk, log_dir, logs, journal_bytes }
     }
 
     /// Reopens the log directory after a power loss.
@@ -59,7 +60,7 @@ impl World {
     fn commit(&mut self) -> u64 {
         let plans: Vec<_> =
             self.logs.iter_mut().filter_map(|log| Some((log.begin_sync()?, log))).collect();
-        let task = self.folder.commit_task(plans.iter().map(|(plan, _)| plan));
+        let task = self.log_dir.commit_task(plans.iter().map(|(plan, _)| plan));
         let before = self.disk.syncs();
         let result = self.disk.run(&task);
         let syncs = self.disk.syncs() - before;
@@ -82,7 +83,7 @@ impl World {
 #[test]
 fn the_syncs_of_a_commit_do_not_grow_with_the_logs() {
     for logs in [2, 100] {
-        let mut world = World::new(logs, FolderOptions::JOURNAL_BYTES);
+        let mut world = World::new(logs, LogDirOptions::JOURNAL_BYTES);
         world.append_to_all();
         // The first commit also syncs the journal's directory entry.
         assert_eq!(world.commit(), 2, "{logs} logs");
@@ -96,7 +97,7 @@ fn the_syncs_of_a_commit_do_not_grow_with_the_logs() {
 
 #[test]
 fn journaled_appends_of_old_segments_are_not_replayed_into_a_compacted_one() {
-    let mut world = World::new(2, FolderOptions::JOURNAL_BYTES);
+    let mut world = World::new(2, LogDirOptions::JOURNAL_BYTES);
     for _ in 0..3 {
         world.append_to_all();
         world.commit();
@@ -119,7 +120,7 @@ fn journaled_appends_of_old_segments_are_not_replayed_into_a_compacted_one() {
 
 #[test]
 fn a_single_dirty_log_syncs_its_own_file_unless_the_append_is_small() {
-    let mut world = World::new(2, FolderOptions::JOURNAL_BYTES);
+    let mut world = World::new(2, LogDirOptions::JOURNAL_BYTES);
     world.append_to_all();
     world.commit();
     // So far only the journal made this log durable. This commit syncs the partition directory, the log directory and
@@ -138,7 +139,7 @@ fn a_single_dirty_log_syncs_its_own_file_unless_the_append_is_small() {
 
 #[test]
 fn a_busy_log_is_synced_in_the_background_by_one_task_at_a_time() {
-    let mut world = World::new(1, FolderOptions::JOURNAL_BYTES);
+    let mut world = World::new(1, LogDirOptions::JOURNAL_BYTES);
     world.append(0, 100);
     world.commit();
     for megabytes in [5, 3] {
@@ -159,33 +160,33 @@ fn zeros_after_the_frames_of_a_real_journal_are_not_damage() {
     let place = tempfile::tempdir().unwrap();
     let open = || {
         let disk = Arc::new(RealDisk::start(DiskOptions::default()).unwrap());
-        let options = FolderOptions::new(BrokerId(1), None, Uuid([9; 16]));
-        let folder = LogFolder::open(disk, place.path(), options).unwrap();
+        let options = LogDirOptions::new(BrokerId(1), None, Uuid([9; 16]));
+        let log_dir = LogDir::open(disk, place.path(), options).unwrap();
         let config = Arc::new(LogConfig { segment_bytes: 1 << 30, ..small() });
-        let log = folder.open_log(of(0), config, T0).unwrap();
-        (folder, log)
+        let log = log_dir.open_log(identity_of(0), config, T0).unwrap();
+        (log_dir, log)
     };
-    let (folder, mut log) = open();
+    let (log_dir, mut log) = open();
     for _ in 0..5 {
         append(&mut log, &records(1, 30_000)).unwrap();
         let plan = log.begin_sync().unwrap();
-        let result = folder.disk().run(&folder.commit_task([&plan]));
+        let result = log_dir.disk().run(&log_dir.commit_task([&plan]));
         log.complete_sync(plan, result).unwrap();
     }
     let journal = std::fs::read(place.path().join(".headwater-journal-0")).unwrap();
     assert!(journal.ends_with(&[0; 10_000]));
     let (written, segment) =
-        (read_all(&log, Offset(0)), log.folder().join("00000000000000000000.log"));
-    drop((log, folder));
+        (read_all(&log, Offset(0)), log.dir().join("00000000000000000000.log"));
+    drop((log, log_dir));
     std::fs::write(segment, b"").unwrap();
-    let (folder, log) = open();
-    assert!(folder.damaged_files().is_empty());
+    let (log_dir, log) = open();
+    assert!(log_dir.damaged_files().is_empty());
     assert_eq!((log.log_end(), read_all(&log, Offset(0))), (EndOffset(5), written));
 }
 
 #[test]
 fn large_appends_are_not_journaled() {
-    let mut world = World::new(3, FolderOptions::JOURNAL_BYTES);
+    let mut world = World::new(3, LogDirOptions::JOURNAL_BYTES);
     world.append_to_all();
     world.commit();
     let journal = world.files_length(".headwater-journal");
@@ -217,30 +218,30 @@ fn the_journal_wraps_around_and_stays_within_its_size() {
 
 #[test]
 fn after_a_kill_nothing_is_missing() {
-    let mut world = World::new(5, FolderOptions::JOURNAL_BYTES);
+    let mut world = World::new(5, LogDirOptions::JOURNAL_BYTES);
     world.append_to_all();
     world.commit();
     let world = world.after(Fate::Kept);
-    let replayed = world.folder.replayed();
+    let replayed = world.log_dir.replayed();
     assert_eq!((replayed.partitions, replayed.restored_bytes), (5, 0));
     assert_eq!(world.ends(), [1; 5]);
 }
 
 #[test]
 fn the_journal_is_replayed_only_once_after_a_power_cut() {
-    let mut world = World::new(5, FolderOptions::JOURNAL_BYTES);
+    let mut world = World::new(5, LogDirOptions::JOURNAL_BYTES);
     world.append_to_all();
     world.commit();
     let world = world.after(Fate::Lost);
-    assert!(world.folder.replayed().restored_bytes > 500);
+    assert!(world.log_dir.replayed().restored_bytes > 500);
     let world = world.after(Fate::Lost);
-    assert_eq!(world.folder.replayed().restored_bytes, 0);
+    assert_eq!(world.log_dir.replayed().restored_bytes, 0);
     assert_eq!(world.ends(), [1; 5]);
 }
 
 #[test]
 fn the_logs_own_files_are_synced_if_the_journal_has_no_disk_space() {
-    let mut world = World::new(4, FolderOptions::JOURNAL_BYTES);
+    let mut world = World::new(4, LogDirOptions::JOURNAL_BYTES);
     world.append_to_all();
     world.commit();
     world.append_to_all();
@@ -256,40 +257,40 @@ fn the_logs_own_files_are_synced_if_the_journal_has_no_disk_space() {
 
 #[test]
 fn a_deleted_partition_does_not_come_back() {
-    let mut world = World::new(3, FolderOptions::JOURNAL_BYTES);
+    let mut world = World::new(3, LogDirOptions::JOURNAL_BYTES);
     world.append_to_all();
     world.commit();
     drop(world.logs.pop());
-    world.folder.delete_log(&of(2), Uuid([1; 16])).unwrap();
-    world.folder.remove_deleted().unwrap();
+    world.log_dir.delete_log(&identity_of(2), Uuid([1; 16])).unwrap();
+    world.log_dir.remove_deleted().unwrap();
     let world = world.after(Fate::Kept);
-    assert!(!world.folder.has_log(&of(2)).unwrap());
+    assert!(!world.log_dir.has_log(&identity_of(2)).unwrap());
     assert_eq!(world.ends(), [1; 2]);
 }
 
 #[test]
 fn a_recreated_topic_gets_no_records_of_the_old_one() {
-    let mut world = World::new(2, FolderOptions::JOURNAL_BYTES);
+    let mut world = World::new(2, LogDirOptions::JOURNAL_BYTES);
     world.append_to_all();
     world.append_to_all();
     world.commit();
     drop(world.logs.pop());
-    world.folder.delete_log(&of(1), Uuid([1; 16])).unwrap();
-    let renewed = LogIdentity { topic_id: Uuid([8; 16]), ..of(1) };
-    let log = world.folder.open_log(renewed.clone(), Arc::new(small()), T0).unwrap();
+    world.log_dir.delete_log(&identity_of(1), Uuid([1; 16])).unwrap();
+    let renewed = LogIdentity { topic_id: Uuid([8; 16]), ..identity_of(1) };
+    let log = world.log_dir.open_log(renewed.clone(), Arc::new(small()), T0).unwrap();
     world.logs.push(log);
     world.append(1, 10);
     world.append(0, 10);
     world.commit();
     let disk = world.disk.crash(|_| Fate::Lost);
-    let folder = open_folder(&disk, FolderOptions::JOURNAL_BYTES);
-    let log = folder.open_log(renewed, Arc::new(small()), T0).unwrap();
+    let log_dir = open_log_dir(&disk, LogDirOptions::JOURNAL_BYTES);
+    let log = log_dir.open_log(renewed, Arc::new(small()), T0).unwrap();
     assert_eq!((log.log_start(), log.log_end()), (Offset(0), EndOffset(1)));
 }
 
 #[test]
 fn truncated_records_do_not_come_back() {
-    let mut world = World::new(2, FolderOptions::JOURNAL_BYTES);
+    let mut world = World::new(2, LogDirOptions::JOURNAL_BYTES);
     for _ in 0..4 {
         world.append_to_all();
         world.commit();
@@ -303,13 +304,13 @@ fn truncated_records_do_not_come_back() {
 
 #[test]
 fn an_in_flight_commit_does_not_cover_records_truncated_meanwhile() {
-    let mut world = World::new(2, FolderOptions::JOURNAL_BYTES);
+    let mut world = World::new(2, LogDirOptions::JOURNAL_BYTES);
     world.append_to_all();
     world.commit();
     world.append_to_all();
     world.append_to_all();
     let plans: Vec<_> = world.logs.iter_mut().filter_map(Log::begin_sync).collect();
-    let task = world.folder.commit_task(&plans);
+    let task = world.log_dir.commit_task(&plans);
     world.logs[0].truncate_to(EndOffset(1), T0).unwrap();
     world.append(0, 7);
     let kept = read_all(&world.logs[0], Offset(0));
@@ -326,7 +327,7 @@ fn an_in_flight_commit_does_not_cover_records_truncated_meanwhile() {
 
 #[test]
 fn a_clean_stop_leaves_nothing_to_be_replayed() {
-    let mut world = World::new(2, FolderOptions::JOURNAL_BYTES);
+    let mut world = World::new(2, LogDirOptions::JOURNAL_BYTES);
     world.append_to_all();
     world.commit();
     let mut closed = Vec::new();
@@ -340,17 +341,17 @@ fn a_clean_stop_leaves_nothing_to_be_replayed() {
         };
         closed.push((log.identity().clone(), checkpoint));
     }
-    world.folder.close_clean(&closed, 7).unwrap();
+    world.log_dir.close_clean(&closed, 7).unwrap();
     assert!(world.files_length(".headwater-journal") < 100);
     let world = world.after(Fate::Lost);
-    assert!(world.folder.clean_stop().is_some());
-    assert_eq!(world.folder.replayed().frames, 0);
+    assert!(world.log_dir.clean_shutdown().is_some());
+    assert_eq!(world.log_dir.replayed().frames, 0);
     assert_eq!(world.ends(), [1; 2]);
 }
 
 #[test]
 fn a_recovery_begins_at_the_last_checkpoint() {
-    let mut world = World::new(1, FolderOptions::JOURNAL_BYTES);
+    let mut world = World::new(1, LogDirOptions::JOURNAL_BYTES);
     for _ in 0..40 {
         world.append(0, (1 << 20) - 200);
         world.commit();
@@ -366,11 +367,11 @@ fn a_recovery_begins_at_the_last_checkpoint() {
 
 #[test]
 fn a_torn_tail_is_truncated_past_the_durable_end_and_is_damage_before_it() {
-    let mut world = World::new(2, FolderOptions::JOURNAL_BYTES);
+    let mut world = World::new(2, LogDirOptions::JOURNAL_BYTES);
     world.append_to_all();
     world.commit();
     world.append_to_all();
-    let path = world.logs[0].folder().join("00000000000000000000.log");
+    let path = world.logs[0].dir().join("00000000000000000000.log");
     let file = world.disk.open(&path, OpenMode::ReadWrite).unwrap();
     file.set_length(file.length().unwrap() - 3).unwrap();
     let mut world = world.after(Fate::Kept);
@@ -390,7 +391,7 @@ fn a_torn_tail_is_truncated_past_the_durable_end_and_is_damage_before_it() {
 fn a_replica_never_takes_damage_in_its_last_synced_batch_for_a_torn_end() {
     // The journal restores a small batch. It only knows that a large one was synced.
     for (value_bytes, syncs, is_damaged) in [(100, 1, false), (300 * 1024, 2, true)] {
-        let mut world = World::new(1, FolderOptions::JOURNAL_BYTES);
+        let mut world = World::new(1, LogDirOptions::JOURNAL_BYTES);
         world.logs[0].set_has_other_replicas(true);
         for _ in 0..2 {
             world.append(0, 300 * 1024);
@@ -398,7 +399,7 @@ fn a_replica_never_takes_damage_in_its_last_synced_batch_for_a_torn_end() {
         }
         world.append(0, value_bytes);
         assert_eq!(world.commit(), syncs);
-        let path = world.logs[0].folder().join("00000000000000000000.log");
+        let path = world.logs[0].dir().join("00000000000000000000.log");
         let disk = world.disk.crash(|_| Fate::Lost);
         let length = disk.open(&path, OpenMode::Read).unwrap().length().unwrap();
         disk.flip_bit(&path, (length - 10) * 8);
@@ -414,16 +415,16 @@ fn open_files_stay_within_a_low_limit() {
     let temporary = tempfile::tempdir().unwrap();
     let options = DiskOptions { handles_max: 10, shared_handles_max: 1, ..DiskOptions::default() };
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::start(options).unwrap());
-    let options = FolderOptions::new(BrokerId(1), None, Uuid([9; 16]));
-    let folder = LogFolder::open(Arc::clone(&disk), temporary.path(), options).unwrap();
-    let open = |partition| folder.open_log(of(partition), Arc::new(small()), T0).unwrap();
+    let options = LogDirOptions::new(BrokerId(1), None, Uuid([9; 16]));
+    let log_dir = LogDir::open(Arc::clone(&disk), temporary.path(), options).unwrap();
+    let open = |partition| log_dir.open_log(identity_of(partition), Arc::new(small()), T0).unwrap();
     let mut logs: Vec<Log> = (0..400).map(open).collect();
     for round in 1..4 {
         for log in &mut logs {
             append(log, &records(1, 10)).unwrap();
         }
         let plans: Vec<_> = logs.iter_mut().filter_map(Log::begin_sync).collect();
-        let task = folder.commit_task(&plans);
+        let task = log_dir.commit_task(&plans);
         disk.run(&task).unwrap();
         drop(task);
         for (plan, log) in plans.into_iter().zip(&mut logs) {
@@ -438,7 +439,7 @@ fn open_files_stay_within_a_low_limit() {
 #[test]
 fn a_partial_write_on_a_full_disk_does_not_come_back() {
     for is_killed in [false, true] {
-        let mut world = World::new(2, FolderOptions::JOURNAL_BYTES);
+        let mut world = World::new(2, LogDirOptions::JOURNAL_BYTES);
         for _ in 0..2 {
             world.append_to_all();
             world.commit();
@@ -474,7 +475,7 @@ fn the_files_of_many_idle_logs_share_one_sync() {
     world.commit();
     let syncs = [0; 3].map(|_| {
         let before = world.disk.syncs();
-        world.folder.release_idle_files().unwrap();
+        world.log_dir.release_idle_files().unwrap();
         world.disk.syncs() - before
     });
     assert_eq!(syncs, [0, 1, 0], "just written, idle, closed");
@@ -484,7 +485,7 @@ fn the_files_of_many_idle_logs_share_one_sync() {
 #[test]
 fn a_power_cut_while_a_log_is_discarded_and_filled_again_leaves_the_old_or_the_new_one() {
     let mut ends = std::collections::BTreeSet::new();
-    let discards = [LogFolder::discard_log, LogFolder::discard_damaged_log];
+    let discards = [LogDir::discard_log, LogDir::discard_damaged_log];
     for (discard, step) in
         discards.into_iter().flat_map(|one| (0..100).map(move |step| (one, step)))
     {
@@ -492,17 +493,17 @@ fn a_power_cut_while_a_log_is_discarded_and_filled_again_leaves_the_old_or_the_n
         (0..3).for_each(|_| world.append_to_all());
         let recovery_point = world.logs[1].close_clean().unwrap().recovery_point;
         let checkpoint = PartitionCheckpoint { recovery_point, ..Default::default() };
-        world.folder.write_checkpoints(&[(of(1), checkpoint)]).unwrap();
+        world.log_dir.write_checkpoints(&[(identity_of(1), checkpoint)]).unwrap();
         world.append_to_all();
         world.commit();
         let config = Arc::clone(world.logs.pop().unwrap().config());
         let cut_at = world.disk.operations() + step;
         world.disk.plan_failures(|plan| plan.all_from = Some(cut_at));
-        let was_discarded = discard(&world.folder, &of(1)).is_ok();
+        let was_discarded = discard(&world.log_dir, &identity_of(1)).is_ok();
         let fill = || {
-            let mut log = world.folder.open_log(of(1), config, T0).ok()?;
+            let mut log = world.log_dir.open_log(identity_of(1), config, T0).ok()?;
             append(&mut log, &records(1, 50)).ok()?;
-            world.disk.run(&world.folder.commit_task(&log.begin_sync())).ok()
+            world.disk.run(&world.log_dir.commit_task(&log.begin_sync())).ok()
         };
         let allowed: &[i64] = match was_discarded.then(fill) {
             None => &[4, 0],
@@ -530,7 +531,7 @@ fn a_truncation_on_a_full_disk_does_not_fail_the_log() {
     for ((change, end), records) in changes.into_iter().flat_map(|one| [(one, 0), (one, 3)]) {
         let mut refusals = 0;
         for room in (0..3000).step_by(50) {
-            let mut world = World::new(1, FolderOptions::JOURNAL_BYTES);
+            let mut world = World::new(1, LogDirOptions::JOURNAL_BYTES);
             (0..records).for_each(|_| world.append(0, 100));
             world.commit();
             world.disk.plan_failures(|plan| plan.capacity_bytes = Some(room));
@@ -554,7 +555,7 @@ fn a_truncation_on_a_full_disk_does_not_fail_the_log() {
 }
 
 /// Attempts a truncation that the journal has no disk space to record.
-fn refuse_a_cut(world: &mut World) {
+fn refuse_a_truncation(world: &mut World) {
     world.disk.plan_failures(|plan| plan.capacity_bytes = Some(0));
     assert!(world.logs[0].truncate_to(EndOffset(1), T0).is_err());
     world.disk.plan_failures(|plan| plan.capacity_bytes = None);
@@ -562,25 +563,25 @@ fn refuse_a_cut(world: &mut World) {
 
 #[test]
 fn a_rejected_truncation_leaves_the_log_as_durable_as_before() {
-    let mut world = World::new(1, FolderOptions::JOURNAL_BYTES);
+    let mut world = World::new(1, LogDirOptions::JOURNAL_BYTES);
     (0..3).for_each(|_| world.append(0, 100));
     world.commit();
     // After a restart, the log has no open file handle.
     let mut world = world.after(Fate::Lost);
-    refuse_a_cut(&mut world);
+    refuse_a_truncation(&mut world);
     world.commit();
     assert_eq!(world.logs[0].durable_end(), EndOffset(3));
 }
 
 #[test]
 fn a_rejected_truncation_leaves_the_files_of_an_in_flight_sync_to_the_next_sync() {
-    let mut world = World::new(1, FolderOptions::JOURNAL_BYTES);
+    let mut world = World::new(1, LogDirOptions::JOURNAL_BYTES);
     (0..3).for_each(|_| world.append(0, 100));
     world.logs[0].roll(T0).unwrap();
     world.append(0, 100);
     let plan = world.logs[0].begin_sync().unwrap();
-    refuse_a_cut(&mut world);
-    let result = world.disk.run(&world.folder.commit_task([&plan]));
+    refuse_a_truncation(&mut world);
+    let result = world.disk.run(&world.log_dir.commit_task([&plan]));
     world.logs[0].complete_sync(plan, result).unwrap();
     world.commit();
     assert_eq!(world.logs[0].durable_end(), EndOffset(4));
@@ -590,35 +591,36 @@ fn a_rejected_truncation_leaves_the_files_of_an_in_flight_sync_to_the_next_sync(
 
 #[test]
 fn a_topic_can_be_deleted_while_its_discarded_log_awaits_removal() {
-    type Deletion = fn(&LogFolder);
-    let by_deletion: Deletion = |folder| folder.delete_log(&of(0), of(0).topic_id).unwrap();
-    let by_successor: Deletion = |folder| {
-        folder.will_delete(of(0).topic_id, PartitionIndex(0));
-        let successor = LogIdentity { topic_id: Uuid([77; 16]), ..of(0) };
-        folder.open_log(successor, Arc::new(small()), T0).unwrap();
+    type Deletion = fn(&LogDir);
+    let by_deletion: Deletion =
+        |log_dir| log_dir.delete_log(&identity_of(0), identity_of(0).topic_id).unwrap();
+    let by_successor: Deletion = |log_dir| {
+        log_dir.will_delete(identity_of(0).topic_id, PartitionIndex(0));
+        let successor = LogIdentity { topic_id: Uuid([77; 16]), ..identity_of(0) };
+        log_dir.open_log(successor, Arc::new(small()), T0).unwrap();
     };
     for delete in [by_deletion, by_successor] {
-        let mut world = World::new(1, FolderOptions::JOURNAL_BYTES);
+        let mut world = World::new(1, LogDirOptions::JOURNAL_BYTES);
         world.append(0, 100);
         world.commit();
-        world.folder.discard_log(&of(0)).unwrap();
-        world.logs = vec![world.folder.open_log(of(0), Arc::new(small()), T0).unwrap()];
+        world.log_dir.discard_log(&identity_of(0)).unwrap();
+        world.logs = vec![world.log_dir.open_log(identity_of(0), Arc::new(small()), T0).unwrap()];
         world.append(0, 100);
         world.commit();
-        delete(&world.folder);
-        assert!(!world.folder.has_log(&of(0)).unwrap());
+        delete(&world.log_dir);
+        assert!(!world.log_dir.has_log(&identity_of(0)).unwrap());
     }
 }
 
 #[test]
 fn startup_removes_the_indexes_of_a_segment_that_retention_deleted() {
-    let mut world = World::new(1, FolderOptions::JOURNAL_BYTES);
+    let mut world = World::new(1, LogDirOptions::JOURNAL_BYTES);
     for _ in 0..2 {
         world.append(0, 100);
         world.logs[0].roll(T0).unwrap();
         world.commit();
     }
-    let first = world.logs[0].folder().join("00000000000000000000.log");
+    let first = world.logs[0].dir().join("00000000000000000000.log");
     world.logs[0].delete_records(Offset(1), EndOffset(2)).unwrap();
     world.logs[0].apply_retention(T0, EndOffset(2)).unwrap();
     // The crash came between the renames of the segment's files.
@@ -632,15 +634,16 @@ fn startup_removes_the_indexes_of_a_segment_that_retention_deleted() {
 
 #[test]
 fn a_check_reads_the_durable_end_from_the_journal() {
-    use headwater_log::check::{Surroundings, check_journal, check_partition};
+    use headwater_log::check::{CheckpointedState, check_journal, check_partition};
     let known_end = |disk: &MemoryDisk| {
-        let (journal, around) =
-            (check_journal(disk, Path::new("/data")).unwrap(), Surroundings::default());
-        let folder = Path::new("/data").join(of(0).folder_name());
-        let report = check_partition(disk, &folder, &around, Default::default(), &mut |_| {});
+        let (journal, checkpointed_state) =
+            (check_journal(disk, Path::new("/data")).unwrap(), CheckpointedState::default());
+        let log_dir = Path::new("/data").join(identity_of(0).dir_name());
+        let report =
+            check_partition(disk, &log_dir, &checkpointed_state, Default::default(), &mut |_| {});
         (
-            journal.has_records(of(0).topic_id, of(0).partition),
-            journal.complete(&report.unwrap(), around).recovery_point,
+            journal.has_records(identity_of(0).topic_id, identity_of(0).partition),
+            journal.complete(&report.unwrap(), checkpointed_state).recovery_point,
         )
     };
     let mut world = World::new(2, 1 << 20);
@@ -651,7 +654,7 @@ fn a_check_reads_the_durable_end_from_the_journal() {
     let (has_records, end) = known_end(&world.disk);
     assert!(has_records && end < Some(EndOffset(2)), "{end:?}");
     let replayed = world.disk.crash(|_| Fate::Lost);
-    drop(open_folder(&replayed, 1 << 20));
+    drop(open_log_dir(&replayed, 1 << 20));
     assert_eq!(known_end(&replayed), (false, Some(EndOffset(2))));
 }
 
@@ -659,7 +662,7 @@ fn a_check_reads_the_durable_end_from_the_journal() {
 fn damage_before_the_last_commit_is_reported_and_later_commits_are_replayed() {
     const FILE: &str = ".headwater-journal-0";
     const HEADER_BYTES: u64 = 28;
-    let mut world = World::new(4, FolderOptions::JOURNAL_BYTES);
+    let mut world = World::new(4, LogDirOptions::JOURNAL_BYTES);
     let [first, all] = [[0, 1], [2, 3]].map(|logs| {
         logs.into_iter().for_each(|log| world.append(log, 10));
         world.commit();
@@ -669,18 +672,18 @@ fn damage_before_the_last_commit_is_reported_and_later_commits_are_replayed() {
         let disk = world.disk.crash(|_| Fate::Lost);
         assert!(disk.flip_bit(&Path::new("/data").join(FILE), byte * 8 + byte % 8));
         let found = World::on(disk, 4, world.journal_bytes);
-        assert_eq!(found.folder.damaged_files() == [FILE], byte < first, "byte {byte}");
+        assert_eq!(found.log_dir.damaged_files() == [FILE], byte < first, "byte {byte}");
         if (HEADER_BYTES..first).contains(&byte) {
             assert_eq!(found.ends()[2..], [1, 1], "byte {byte}");
         }
-        let is_doubted = found.after(Fate::Lost).folder.unsynced_at_open().is_none();
+        let is_doubted = found.after(Fate::Lost).log_dir.unsynced_at_open().is_none();
         assert_eq!(is_doubted, byte < first, "byte {byte}");
     }
 }
 
 #[test]
 fn a_damaged_journal_does_not_replay_truncated_records_over_newer_ones() {
-    let mut world = World::new(3, FolderOptions::JOURNAL_BYTES);
+    let mut world = World::new(3, LogDirOptions::JOURNAL_BYTES);
     for _ in 0..2 {
         world.append_to_all();
         world.commit();
@@ -693,13 +696,13 @@ fn a_damaged_journal_does_not_replay_truncated_records_over_newer_ones() {
     let records = read_all(&world.logs[0], Offset(0));
     assert!(world.disk.flip_bit(Path::new("/data/.headwater-journal-0"), before_cut * 8));
     let world = world.after(Fate::Kept);
-    assert_eq!(world.folder.damaged_files().len(), 1);
+    assert_eq!(world.log_dir.damaged_files().len(), 1);
     assert_eq!(read_all(&world.logs[0], Offset(0)), records);
 }
 
 /// Three commits, each with a new segment of log 1, and the journal's length after each.
 fn three_journaled_segments() -> (World, [u64; 3]) {
-    let mut world = World::new(2, FolderOptions::JOURNAL_BYTES);
+    let mut world = World::new(2, LogDirOptions::JOURNAL_BYTES);
     let ends = [(); 3].map(|()| {
         world.logs[1].roll(T0).unwrap();
         world.append_to_all();
@@ -716,12 +719,12 @@ fn a_segment_lost_with_a_damaged_journal_is_not_mistaken_for_a_deleted_one() {
     for (offset, end) in (0..2).zip(ends) {
         let mut disk = world.disk.crash(|_| Fate::Lost);
         assert!(disk.flip_bit(Path::new("/data/.headwater-journal-0"), (end - 1) * 8));
-        drop(open_folder(&disk, world.journal_bytes));
+        drop(open_log_dir(&disk, world.journal_bytes));
         for _ in 0..2 {
             disk = disk.crash(|_| Fate::Lost);
-            let folder = open_folder(&disk, world.journal_bytes);
+            let log_dir = open_log_dir(&disk, world.journal_bytes);
             let damaged = [0, 1].map(|index| {
-                let log = folder.open_log(of(index), Arc::clone(&compacted), T0).unwrap();
+                let log = log_dir.open_log(identity_of(index), Arc::clone(&compacted), T0).unwrap();
                 log.damage().map(|damage| damage.offset.0)
             });
             assert_eq!(damaged, [None, Some(offset)]);
@@ -735,26 +738,26 @@ fn a_lost_segment_counts_as_damage_although_a_compaction_has_passed_it() {
     let (world, ends) = three_journaled_segments();
     let disk = world.disk.crash(|_| Fate::Lost);
     assert!(disk.flip_bit(Path::new("/data/.headwater-journal-0"), (ends[1] - 1) * 8));
-    let lost = format!("/data/{}/{:020}.log", of(1).folder_name(), 1);
+    let lost = format!("/data/{}/{:020}.log", identity_of(1).dir_name(), 1);
     disk.open(Path::new(&lost), OpenMode::Create).unwrap().set_length(0).unwrap();
     let checkpoint = disk.open(Path::new("/data/cleaner-offset-checkpoint"), OpenMode::Create);
-    let text = format!("0\n1\n{} 1 2\n", of(1).topic);
+    let text = format!("0\n1\n{} 1 2\n", identity_of(1).topic);
     checkpoint.unwrap().write_at(&[text.as_bytes()], 0).unwrap();
-    let folder = open_folder(&disk, world.journal_bytes);
-    let log = folder.open_log(of(1), Arc::clone(&compacted), T0).unwrap();
+    let log_dir = open_log_dir(&disk, world.journal_bytes);
+    let log = log_dir.open_log(identity_of(1), Arc::clone(&compacted), T0).unwrap();
     assert_eq!(log.damage().map(|damage| damage.offset), Some(Offset(1)));
 }
 
 #[test]
 fn a_log_whose_topic_id_cannot_be_read_gets_its_records_back() {
-    let mut world = World::new(2, FolderOptions::JOURNAL_BYTES);
+    let mut world = World::new(2, LogDirOptions::JOURNAL_BYTES);
     for _ in 0..2 {
         world = world.after(Fate::Lost);
         world.append_to_all();
         world.commit();
     }
     let records = read_all(&world.logs[0], Offset(0));
-    let metadata = format!("/data/{}/partition.metadata", of(0).folder_name());
+    let metadata = format!("/data/{}/partition.metadata", identity_of(0).dir_name());
     assert!(world.disk.flip_bit(Path::new(&metadata), 0));
     assert_eq!(read_all(&world.after(Fate::Lost).logs[0], Offset(0)), records);
 }
@@ -768,7 +771,7 @@ fn a_file_that_is_replaced_while_the_journal_changes_its_half_is_synced() {
             world.logs[0].append_as_leader(batches, epoch, T0, AppendOptions::default()).unwrap();
             world.commit();
         }
-        world.folder.close_clean(&[], 7).unwrap();
+        world.log_dir.close_clean(&[], 7).unwrap();
         let path = Path::new("/data/orders-0/leader-epoch-checkpoint");
         let [kept, lost] = [Fate::Kept, Fate::Lost]
             .map(|fate| read_whole(&world.disk.crash(|_| fate), path, 1_000).unwrap());
@@ -778,7 +781,7 @@ fn a_file_that_is_replaced_while_the_journal_changes_its_half_is_synced() {
 
 #[test]
 fn damage_in_records_that_recovery_synced_is_not_a_torn_tail() {
-    let mut world = World::new(1, FolderOptions::JOURNAL_BYTES);
+    let mut world = World::new(1, LogDirOptions::JOURNAL_BYTES);
     world.append_to_all();
     let world = World::on(world.disk.kill(), 1, world.journal_bytes);
     assert_eq!(world.logs[0].durable_end(), EndOffset(1));

@@ -65,7 +65,7 @@ fn the_journal_switches_files_if_the_current_one_cannot_grow_on_a_full_disk() {
         rounds(&mut world, append..append + 1, false);
     }
     world.disk.plan_failures(|plan| plan.capacity_bytes = Some(0));
-    assert!(world.folder.forget_end(&of(0)).is_err(), "the file has tried to grow");
-    world.folder.forget_end(&of(0)).unwrap();
+    assert!(world.log_dir.forget_end(&identity_of(0)).is_err(), "the file has tried to grow");
+    world.log_dir.forget_end(&identity_of(0)).unwrap();
     assert_a_power_cut_takes_nothing(&world);
 }

@@ -4,7 +4,7 @@ use crate::config::{ConfigSpec, ConfigTable, DefaultValue, UpdateMode, reference
 use std::collections::BTreeMap;
 use std::path::Path;
 
-const FACTS: &str = include_str!("../fixtures/kafka-4.3.1.txt");
+const KAFKA_CONFIGS: &str = include_str!("../fixtures/kafka-4.3.1.txt");
 
 /// Where Headwater's defaults differ on purpose.
 const OUR_DEFAULTS: &[(&str, &str)] = &[
@@ -14,7 +14,7 @@ const OUR_DEFAULTS: &[(&str, &str)] = &[
 ];
 
 /// Kafka's authorizer reads these, and Kafka's table lacks them.
-const OF_THE_AUTHORIZER: [&str; 2] = ["allow.everyone.if.no.acl.found", "super.users"];
+const AUTHORIZER_CONFIGS: [&str; 2] = ["allow.everyone.if.no.acl.found", "super.users"];
 
 fn row_of(resource: &str, spec: &ConfigSpec) -> String {
     let default = match spec.default {
@@ -43,11 +43,11 @@ fn the_table_has_all_of_kafkas_configs() {
     let ours: BTreeMap<(&str, &str), String> = resources
         .iter()
         .flat_map(|(resource, specs)| specs.iter().map(move |spec| (*resource, *spec)))
-        .filter(|(_, spec)| !spec.own && !OF_THE_AUTHORIZER.contains(&spec.name))
+        .filter(|(_, spec)| !spec.own && !AUTHORIZER_CONFIGS.contains(&spec.name))
         .map(|(resource, spec)| ((resource, spec.name), row_of(resource, spec)))
         .collect();
     let mut kafkas = 0;
-    for fact in FACTS.lines().filter(|line| !line.starts_with('#')) {
+    for fact in KAFKA_CONFIGS.lines().filter(|line| !line.starts_with('#')) {
         let fields: Vec<&str> = fact.split('|').collect();
         let (resource, name) = (fields[0], fields[1]);
         let expected =

@@ -80,9 +80,9 @@ proptest! {
     }
 
     #[test]
-    fn every_accepted_topic_config_takes_effect(place in any::<prop::sample::Index>(), value in value()) {
+    fn every_accepted_topic_config_takes_effect(index in any::<prop::sample::Index>(), value in value()) {
         let specs: Vec<_> = ConfigTable::get().topics().collect();
-        let spec = place.get(&specs);
+        let spec = index.get(&specs);
         let own = overrides(&[(spec.name, &value)]);
         if TableRules::default().validate_topic(&own).is_err() {
             return Ok(());

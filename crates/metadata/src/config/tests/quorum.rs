@@ -24,7 +24,7 @@ fn member(lines: &str) -> Result<ServerConfig, String> {
     build(&format!("{MEMBER}{lines}\n"))
 }
 
-fn doubts(config: &ServerConfig) -> Vec<String> {
+fn lint_warnings(config: &ServerConfig) -> Vec<String> {
     config.doubts.iter().map(ToString::to_string).collect()
 }
 
@@ -118,11 +118,11 @@ fn a_node_with_other_voters_listens_for_them() {
 
 #[test]
 fn warnings_depend_on_the_size_of_the_cluster() {
-    let told = doubts(&member("default.replication.factor=4").unwrap());
+    let told = lint_warnings(&member("default.replication.factor=4").unwrap());
     assert!(told[0].contains("3 nodes cannot hold 4 replicas"), "{told:?}");
-    let told = doubts(&member("broker.session.timeout.ms=2000").unwrap());
+    let told = lint_warnings(&member("broker.session.timeout.ms=2000").unwrap());
     assert!(told[0].contains("takes a broker for dead between two of its reports"), "{told:?}");
-    let told = doubts(&build("broker.session.timeout.ms=2000").unwrap());
+    let told = lint_warnings(&build("broker.session.timeout.ms=2000").unwrap());
     assert_eq!(told, [""; 0], "one node reports to itself");
 }
 
@@ -130,17 +130,17 @@ fn warnings_depend_on_the_size_of_the_cluster() {
 #[test]
 fn bootstrap_servers_without_a_controller_listener_cause_a_warning() {
     let servers = "controller.quorum.bootstrap.servers=h1:9093,h2:9093,h3:9093";
-    let told = doubts(&build(servers).unwrap());
-    let [doubt] = &told[..] else { panic!("{told:?}") };
-    assert!(doubt.contains("begins a cluster of its own"), "{doubt}");
-    assert!(doubt.contains("give it a controller listener"), "{doubt}");
+    let told = lint_warnings(&build(servers).unwrap());
+    let [lint] = &told[..] else { panic!("{told:?}") };
+    assert!(lint.contains("begins a cluster of its own"), "{lint}");
+    assert!(lint.contains("give it a controller listener"), "{lint}");
     for fine in [
         "controller.quorum.bootstrap.servers=localhost:9093,localhost:9093",
         &format!("{servers}\ncontroller.quorum.voters=1@h1:9093"),
     ] {
-        assert_eq!(doubts(&build(fine).unwrap()), [""; 0]);
+        assert_eq!(lint_warnings(&build(fine).unwrap()), [""; 0]);
     }
-    assert_eq!(doubts(&member(servers).unwrap()), [""; 0]);
+    assert_eq!(lint_warnings(&member(servers).unwrap()), [""; 0]);
 }
 
 /// A single node accepts these values, because it does not replicate.
@@ -182,7 +182,7 @@ fn a_node_knows_its_own_address_among_the_bootstrap_servers() {
 fn a_node_with_one_role_has_the_listeners_of_that_role() {
     let broker = member("process.roles=broker\nnode.id=4\nlisteners=PLAINTEXT://:9092").unwrap();
     assert!(broker.names_other_controllers() && !broker.is_controller());
-    assert_eq!((broker.promised_brokers(), doubts(&broker)), (1, Vec::new()));
+    assert_eq!((broker.expected_brokers(), lint_warnings(&broker)), (1, Vec::new()));
     let controller = member("process.roles=controller\nlisteners=CONTROLLER://:9093").unwrap();
     assert!(controller.listeners.is_empty() && !controller.is_broker());
     for (lines, expected) in [
@@ -202,12 +202,12 @@ fn quorum_addresses_with_a_client_port_are_reported() {
         "controller.quorum.voters=\ncontroller.quorum.bootstrap.servers=h1:9092,h2:9092,h3:9092";
     let advice = "9092 is this node's port for clients: write the port of each controller listener (here 9093)";
     for quorum in [voters, servers] {
-        assert!(doubts(&member(quorum).unwrap()).concat().contains(advice));
+        assert!(lint_warnings(&member(quorum).unwrap()).concat().contains(advice));
         let on_h2 =
             |quorum: &str| member(&format!("advertised.listeners=PLAINTEXT://h2:9092\n{quorum}"));
         let error = on_h2(quorum).unwrap_err();
         assert!(error.contains("names h2:9092") && error.contains(advice), "{error}");
-        assert_eq!(doubts(&on_h2(&quorum.replace("9092", "9093")).unwrap()), [""; 0]);
+        assert_eq!(lint_warnings(&on_h2(&quorum.replace("9092", "9093")).unwrap()), [""; 0]);
     }
 }
 

@@ -126,9 +126,9 @@ fn an_unsecured_node_starts_with_leftover_security_settings() {
     let variables =
         "KAFKA_OPTS=-Djava.security.auth.login.config=/none\nKAFKA_SSL_KEY_CREDENTIALS=none";
     build("ssl.provider=other\nssl.key.password=${file:/a:b}", variables).unwrap();
-    let doubts = build("ssl.keystore.location=/a\nsuper.users=User:a", "").unwrap().doubts;
-    assert!(doubts[0].text.contains("none of the listeners uses TLS"));
-    assert!(doubts[1].text.ends_with("every client may do everything"));
+    let lints = build("ssl.keystore.location=/a\nsuper.users=User:a", "").unwrap().doubts;
+    assert!(lints[0].text.contains("none of the listeners uses TLS"));
+    assert!(lints[1].text.ends_with("every client may do everything"));
 }
 
 #[test]
@@ -220,8 +220,8 @@ fn bitnamis_clients_cannot_log_in_to_the_controller() {
 fn a_key_without_backslashes_is_refused_and_not_shown_as_unknown_names() {
     let file = "ssl.keystore.key=-----BEGIN PRIVATE KEY-----\nhunter\n-----END PRIVATE KEY-----";
     let builder = ServerConfig::builder().strict(true).properties("f", file).unwrap();
-    let faults = format!("{:?}", builder.build_or_faults().unwrap_err());
-    assert!(faults.contains("f:3: a private key spans") && !faults.contains("hunter"), "{faults}");
+    let errors = format!("{:?}", builder.build_or_errors().unwrap_err());
+    assert!(errors.contains("f:3: a private key spans") && !errors.contains("hunter"), "{errors}");
 }
 
 proptest! {

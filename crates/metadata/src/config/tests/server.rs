@@ -174,8 +174,8 @@ fn unsupported_policy_and_quota_classes_are_rejected() {
 fn all_errors_are_reported_at_once() {
     let text = "node.id=x\ncontroller.quorum.voters=1@h:1\nlisteners=TLS://h:1\nnum.partitions=0\n\
                 metrics.listener=9404\nqueued.max.request.bytes=5\nnope=1\n";
-    let faults = file(text).strict(true).build_or_faults().unwrap_err();
-    let all: Vec<String> = faults.all().map(ToString::to_string).collect();
+    let errors = file(text).strict(true).build_or_errors().unwrap_err();
+    let all: Vec<String> = errors.all().map(ToString::to_string).collect();
     let expected = [
         "configuration node.id: Not a number",
         "configuration num.partitions: Value must be at least 1",
@@ -189,11 +189,11 @@ fn all_errors_are_reported_at_once() {
         expected.len(),
         "each once, and none that follows from another: {all:#?}"
     );
-    for (fault, expected) in all.iter().zip(expected) {
-        assert!(fault.contains(expected), "{fault:?} is not {expected:?}");
+    for (error, expected) in all.iter().zip(expected) {
+        assert!(error.contains(expected), "{error:?} is not {expected:?}");
     }
     assert_eq!(refused(file(text).strict(true)), all[0], "build gives the first");
-    let empty = file("listeners=\nlog.dirs=").build_or_faults().unwrap_err();
+    let empty = file("listeners=\nlog.dirs=").build_or_errors().unwrap_err();
     assert_eq!(empty.all().count(), 2, "{empty:?}");
 }
 
@@ -280,8 +280,8 @@ fn violated_constraints_on_settings_without_effect_are_warnings() {
     ] {
         let config = file(text).build().unwrap_or_else(|error| panic!("{text:?} gave {error}"));
         let told: Vec<String> = config.doubts.iter().map(ToString::to_string).collect();
-        assert!(told.iter().any(|doubt| doubt.contains(expected)), "{text:?} gave {told:?}");
-        assert!(told.iter().all(|doubt| doubt.starts_with("server.properties:")), "{told:?}");
+        assert!(told.iter().any(|lint| lint.contains(expected)), "{text:?} gave {told:?}");
+        assert!(told.iter().all(|lint| lint.starts_with("server.properties:")), "{told:?}");
     }
 }
 
@@ -317,8 +317,8 @@ fn suspicious_settings_cause_a_warning() {
         ("controller.listener.names=CONTROLLER", "CONTROLLER, which is not in listeners"),
     ] {
         let config = file(text).build().unwrap();
-        let [doubt] = &config.doubts[..] else { panic!("{text}: {:?}", config.doubts) };
-        let told = doubt.to_string();
+        let [lint] = &config.doubts[..] else { panic!("{text}: {:?}", config.doubts) };
+        let told = lint.to_string();
         assert!(told.starts_with("server.properties:1: ") && told.contains(expected), "{told}");
         assert!(!told.contains(char::is_control), "{told:?}");
     }
@@ -358,8 +358,8 @@ fn variables_of_kafkas_images_are_read_when_asked_for() {
 
     let config = ServerConfig::builder().environment(given).build().unwrap();
     assert_eq!(config.cluster_id, None);
-    let [doubt] = &config.doubts[..] else { panic!("{:?}", config.doubts) };
-    let told = doubt.to_string();
+    let [lint] = &config.doubts[..] else { panic!("{:?}", config.doubts) };
+    let told = lint.to_string();
     let expected = "environment variable KAFKA_CFG_BROKER_RACK: not read, nor are KAFKA_LOG_DIRS, \
                     KAFKA_NUM_PARTITIONS; start with --env kafka";
     assert!(told.starts_with(expected), "{told}");
@@ -523,23 +523,23 @@ fn sources_that_cannot_be_read_are_refused() {
 }
 
 /// The warnings about suspicious settings in a file with these variables, or all errors if it is invalid.
-fn said_about(file: &str, variables: &[(&str, &str)]) -> String {
+fn diagnostics(file: &str, variables: &[(&str, &str)]) -> String {
     let variables = variables.iter().map(|&(name, value)| (name.to_owned(), value.to_owned()));
     let builder = ServerConfig::builder().properties("f", file).unwrap().environment(variables);
-    match builder.build_or_faults() {
+    match builder.build_or_errors() {
         Ok(server) => server.doubts.iter().map(ToString::to_string).collect(),
-        Err(faults) => faults.all().map(ToString::to_string).collect(),
+        Err(errors) => errors.all().map(ToString::to_string).collect(),
     }
 }
 
 #[test]
 fn a_directory_with_shell_syntax_causes_a_warning() {
     for name in ["log.dirs", "log.dir", "metadata.log.dir"] {
-        for folder in ["\"/srv/kafka\"", "'/srv'", "~/kafka", "${DATA}", "/srv/$NODE"] {
-            let said = said_about(&format!("{name}={folder}"), &[]);
-            assert!(said.contains("write the full path"), "{name}={folder}: {said}");
+        for dir in ["\"/srv/kafka\"", "'/srv'", "~/kafka", "${DATA}", "/srv/$NODE"] {
+            let said = diagnostics(&format!("{name}={dir}"), &[]);
+            assert!(said.contains("write the full path"), "{name}={dir}: {said}");
         }
-        assert_eq!(said_about(&format!("{name}=/srv/a~b"), &[]), "");
+        assert_eq!(diagnostics(&format!("{name}=/srv/a~b"), &[]), "");
     }
 }
 
@@ -553,14 +553,14 @@ fn a_variable_does_not_silently_replace_a_secured_listener() {
         (mapped, plain),
         (mapped, [("HEADWATER_LISTENER_SECURITY_PROTOCOL_MAP", "OUT:PLAINTEXT")]),
     ] {
-        let said = said_about(file, &variables);
+        let said = diagnostics(file, &variables);
         assert!(
             said.contains("replaces the SSL listener") && said.contains(variables[0].0),
             "{said}"
         );
     }
-    assert_eq!(said_about("listeners=PLAINTEXT://h:2", &plain), "");
-    assert_eq!(said_about("listeners=SSL://h:2", &[("HEADWATER_LISTENERS", "SSL://h:3")]), "");
+    assert_eq!(diagnostics("listeners=PLAINTEXT://h:2", &plain), "");
+    assert_eq!(diagnostics("listeners=SSL://h:2", &[("HEADWATER_LISTENERS", "SSL://h:3")]), "");
 }
 
 #[test]
@@ -568,10 +568,10 @@ fn a_broker_warns_about_settings_that_belong_on_the_controller() {
     let broker = "node.id=1\nlisteners=PLAINTEXT://b:9092\nprocess.roles=broker\n\
          controller.quorum.voters=2@h:9093\ncontroller.listener.names=C\n";
     for line in ["num.partitions=6", "unclean.leader.election.enable=true"] {
-        assert!(said_about(&format!("{broker}{line}"), &[]).contains("on the controllers too"));
-        assert_eq!(said_about(line, &[]), "");
+        assert!(diagnostics(&format!("{broker}{line}"), &[]).contains("on the controllers too"));
+        assert_eq!(diagnostics(line, &[]), "");
     }
-    assert_eq!(said_about(&format!("{broker}num.partitions=1"), &[]), "");
+    assert_eq!(diagnostics(&format!("{broker}num.partitions=1"), &[]), "");
 }
 
 #[test]

@@ -30,11 +30,11 @@ pub(super) fn decide(
 ) -> Result<Reply, CommandError> {
     let now_ms = context.now_ms;
     match extension {
-        Extension::CreateAcls(acls) => each(out, &acls, create_acl),
+        Extension::CreateAcls(acls) => decide_each(out, &acls, create_acl),
         Extension::DeleteAcls(filters) => delete_acls(out, &filters),
         Extension::AlterScram(changes) => {
             let twice = duplicates(changes.iter().map(|change| &change.user));
-            each(out, &changes, |image, change| {
+            decide_each(out, &changes, |image, change| {
                 if twice.contains(&change.user) {
                     let text = "A user credential cannot be altered twice in the same request";
                     return Err(CommandError::new(ErrorCode::DuplicateResource, text));
@@ -87,7 +87,7 @@ pub(super) fn emit(out: &mut Emitter, record: &Record) -> Result<(), CommandErro
 }
 
 /// Decides each item on its own. An item that changes nothing has no record.
-fn each<T>(
+fn decide_each<T>(
     out: &mut Emitter,
     items: &[T],
     decide: impl Fn(&Image, &T) -> ItemResult<Option<Record>>,
@@ -95,7 +95,8 @@ fn each<T>(
     check_item_count(items.len())?;
     let mut results = Vec::with_capacity(items.len());
     for item in items {
-        let decided = decide(out.image(), item).and_then(|record| record.map(bounded).transpose());
+        let decided =
+            decide(out.image(), item).and_then(|record| record.map(check_record_size).transpose());
         if let Ok(Some(record)) = &decided {
             emit(out, record)?;
         }
@@ -105,7 +106,7 @@ fn each<T>(
 }
 
 /// A record must be no larger than a config, because a piece of a snapshot holds a fixed number of records.
-fn bounded(record: Record) -> ItemResult<Record> {
+fn check_record_size(record: Record) -> ItemResult<Record> {
     match record.stored_value().len() {
         ..=CONFIG_VALUE_BYTES_MAX => Ok(record),
         bytes => Err(invalid(format!(
@@ -118,7 +119,7 @@ fn invalid(text: impl Into<String>) -> CommandError {
     CommandError::new(ErrorCode::InvalidRequest, text)
 }
 
-fn check_room(count: usize, limit: usize, things: &str) -> ItemResult<()> {
+fn check_capacity(count: usize, limit: usize, things: &str) -> ItemResult<()> {
     if count >= limit {
         let text = format!("There are {limit} {things}, which is the limit.");
         return Err(CommandError::new(ErrorCode::PolicyViolation, text));
@@ -130,7 +131,7 @@ fn create_acl(image: &Image, acl: &Acl) -> ItemResult<Option<Record>> {
     if image.acls().contains(acl) {
         return Ok(None);
     }
-    check_room(image.acls().len(), SECURITY_ENTRIES_MAX, "ACLs")?;
+    check_capacity(image.acls().len(), SECURITY_ENTRIES_MAX, "ACLs")?;
     Ok(Some(Record::Acl(acl.clone())))
 }
 
@@ -144,10 +145,10 @@ fn delete_acls(out: &mut Emitter, filters: &[AclFilter]) -> Result<Reply, Comman
         return Err(invalid("The request has too many filters without a resource name."));
     }
     let mut lists = Vec::with_capacity(filters.len());
-    let mut room = RECORDS_PER_COMMAND_MAX;
+    let mut capacity = RECORDS_PER_COMMAND_MAX;
     for filter in filters {
-        let matched: Vec<Acl> = before.matching(filter).take(room + 1).cloned().collect();
-        room = room.checked_sub(matched.len()).ok_or_else(|| {
+        let matched: Vec<Acl> = before.matching(filter).take(capacity + 1).cloned().collect();
+        capacity = capacity.checked_sub(matched.len()).ok_or_else(|| {
             invalid(format!("One request can delete at most {RECORDS_PER_COMMAND_MAX} ACLs."))
         })?;
         for acl in &matched {
@@ -172,7 +173,7 @@ fn alter_scram(image: &Image, change: &ScramChange) -> ItemResult<Option<Record>
             return unacceptable("Too many iterations");
         }
         _ if exists => {}
-        Some(_) => check_room(image.scram_users().len(), SECURITY_ENTRIES_MAX, "users")?,
+        Some(_) => check_capacity(image.scram_users().len(), SECURITY_ENTRIES_MAX, "users")?,
         None => {
             let text = "Attempt to delete a user credential that does not exist";
             return Err(CommandError::new(ErrorCode::ResourceNotFound, text));

@@ -1,6 +1,6 @@
 //! Sets and removes quotas. The changes of one entity succeed or fail together.
 
-use super::{Emitter, check_room, duplicates, each, invalid};
+use super::{Emitter, check_capacity, decide_each, duplicates, invalid};
 use crate::command::{CommandError, ItemResult};
 use crate::extension::{QuotaChange, QuotaEntity, QuotaKey, Record, Reply};
 use crate::limits::SECURITY_ENTRIES_MAX;
@@ -10,7 +10,7 @@ const FRACTION_MAX: f64 = 1e-6;
 
 pub(super) fn alter(out: &mut Emitter, changes: &[QuotaChange]) -> Result<Reply, CommandError> {
     let twice = duplicates(changes.iter().map(|change| &change.entity));
-    each(out, changes, |image, QuotaChange { entity, values }| {
+    decide_each(out, changes, |image, QuotaChange { entity, values }| {
         if twice.contains(entity) {
             return Err(invalid("Ignoring duplicate entity"));
         }
@@ -25,7 +25,7 @@ pub(super) fn alter(out: &mut Emitter, changes: &[QuotaChange]) -> Result<Reply,
             let Some(value) = value else { continue };
             check_value(entity, key, value)?;
             if quotas.get(entity, key).is_none() {
-                check_room(quotas.len(), SECURITY_ENTRIES_MAX, "entities with quotas")?;
+                check_capacity(quotas.len(), SECURITY_ENTRIES_MAX, "entities with quotas")?;
             }
         }
         Ok((!values.is_empty())

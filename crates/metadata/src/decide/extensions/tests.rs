@@ -3,7 +3,7 @@
 use super::*;
 use crate::command::{Command, InitializeCluster, RegisterBroker};
 use crate::decide::Policy;
-use crate::decide::tests::{World, broker};
+use crate::decide::tests::{TestCluster, broker};
 use crate::extension::{QuotaChange, QuotaEntity, QuotaKey, describe_if_secret};
 use crate::image::{ApplyError, FeatureRange, apply};
 use crate::internal::{OpenCommand, OpenOutcome, OpenReply, decide_open};
@@ -53,7 +53,7 @@ fn scram(user: &str, iterations: Option<u32>) -> ScramChange {
 #[test]
 fn the_first_record_raises_the_level_once_all_nodes_support_it() {
     let cluster = |max_level| {
-        let mut world = World::default();
+        let mut world = TestCluster::default();
         let features = vec![(version::FEATURE.into(), version::FIRST)];
         world
             .run(Command::InitializeCluster(InitializeCluster { cluster_id: "c".into(), features }))
@@ -216,8 +216,8 @@ proptest! {
     #[test]
     fn arbitrary_bytes_are_decided_or_rejected(kind in 1..10u8, body in proptest::collection::vec(0..40u8, 0..8)) {
         let bytes = [&[kind << 3 | 2, body.len() as u8], &body[..]].concat();
-        let mut world = World::default();
-        let _ = world.run(OpenCommand::decode_extension(bytes).into());
-        prop_assert_eq!(world.image.cluster_id(), None);
+        let mut cluster = TestCluster::default();
+        let _ = cluster.run(OpenCommand::decode_extension(bytes).into());
+        prop_assert_eq!(cluster.image.cluster_id(), None);
     }
 }

@@ -1,6 +1,6 @@
 //! Creates, renews and expires delegation tokens (KIP-48).
 
-use super::{Emitter, bounded, check_room, emit};
+use super::{Emitter, check_capacity, check_record_size, emit};
 use crate::command::CommandError;
 use crate::extension::{DelegationToken, Record, Reply};
 use crate::limits::{RECORDS_PER_COMMAND_MAX, SECURITY_ENTRIES_MAX, TOKENS_PER_REQUESTER_MAX};
@@ -9,15 +9,15 @@ use headwater_types::ErrorCode;
 pub(super) fn create(out: &mut Emitter, token: DelegationToken) -> Result<Reply, CommandError> {
     let check = |out: &Emitter| {
         let all = out.image().delegation_tokens();
-        check_room(all.len(), SECURITY_ENTRIES_MAX, "delegation tokens")?;
+        check_capacity(all.len(), SECURITY_ENTRIES_MAX, "delegation tokens")?;
         let own = all.filter(|other| other.requester == token.requester).count();
-        check_room(own, TOKENS_PER_REQUESTER_MAX, "delegation tokens of this requester")
+        check_capacity(own, TOKENS_PER_REQUESTER_MAX, "delegation tokens of this requester")
     };
     if check(out).is_err() {
         remove_expired(out, token.issued_ms)?;
         check(out)?;
     }
-    emit(out, &bounded(Record::Token(token.clone()))?)?;
+    emit(out, &check_record_size(Record::Token(token.clone()))?)?;
     Ok(Reply::Token(token))
 }
 

@@ -15,8 +15,10 @@ mod replica;
 mod response;
 
 use super::opening::OPEN_WAIT_MAX_MS;
-use crate::call::{Answer, Call};
-use crate::fetch_session::{FetchKey, NO_SESSION, SessionPlan, SessionRequest, Wanted};
+use crate::call::{Call, HandlerResult};
+use crate::clients::fetch_session::{
+    FetchKey, NO_SESSION, PartitionFetch, SessionPlan, SessionRequest,
+};
 use crate::node::Node;
 use crate::outbox::Wake;
 use crate::parked::{Parked, Progress};
@@ -26,7 +28,7 @@ use headwater_protocol::messages::fetch::{FetchRequest, FetchResponse};
 use headwater_protocol::wire::Str;
 use headwater_types::{LeaderEpoch, Offset, Ticket};
 use read_partition::PartitionResult;
-use read_pass::{Cold, Limits, ReadPass};
+use read_pass::{ColdData, Limits, ReadPass};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -39,7 +41,7 @@ const DISK_WAITS_MAX: u8 = 2;
 /// The isolation level of consumers that read only committed transactions.
 const READ_COMMITTED: i8 = 1;
 
-pub(super) fn handle(call: &mut Call<'_>, request: FetchRequest) -> Answer<FetchResponse> {
+pub(super) fn handle(call: &mut Call<'_>, request: FetchRequest) -> HandlerResult<FetchResponse> {
     if request.replica_id >= 0 || request.replica_state.replica_id >= 0 {
         return replica::handle(call, &request);
     }
@@ -67,7 +69,7 @@ pub(super) fn handle(call: &mut Call<'_>, request: FetchRequest) -> Answer<Fetch
         })
         .collect();
     let now_ms = call.now.monotonic_ms;
-    let mut named = wanted(&request);
+    let mut named = requested_partitions(&request);
     if named.len() > call.view.image.partition_count() {
         remove_duplicates(&mut named);
     }
@@ -75,7 +77,7 @@ pub(super) fn handle(call: &mut Call<'_>, request: FetchRequest) -> Answer<Fetch
     let plan = match plan {
         Ok(plan) => plan,
         Err(error) => {
-            return Answer::Now(FetchResponse {
+            return HandlerResult::Now(FetchResponse {
                 error_code: error.code(),
                 session_id: NO_SESSION,
                 ..FetchResponse::default()
@@ -83,7 +85,7 @@ pub(super) fn handle(call: &mut Call<'_>, request: FetchRequest) -> Answer<Fetch
         }
     };
     let Some(quota_bytes) = quota_bytes else {
-        return Answer::Now(FetchResponse {
+        return HandlerResult::Now(FetchResponse {
             session_id: session_id(&plan),
             ..FetchResponse::default()
         });
@@ -104,7 +106,7 @@ pub(super) fn handle(call: &mut Call<'_>, request: FetchRequest) -> Answer<Fetch
     let rack = selects.then(|| owned(&request.rack_id));
     let fetch = ConsumerFetch { plan, limits, rack, registered: Vec::new(), empty: Vec::new() };
     let wait_ms = i64::from(request.max_wait_ms).clamp(0, WAIT_MAX_MS);
-    once_readable(call, fetch, wait_ms, DISK_WAITS_MAX)
+    when_readable(call, fetch, wait_ms, DISK_WAITS_MAX)
 }
 
 fn session_id(plan: &SessionPlan) -> i32 {
@@ -115,49 +117,56 @@ fn session_id(plan: &SessionPlan) -> i32 {
 }
 
 /// Waits at most `disk_waits` times for tasks to open logs and read cold data, and then continues the fetch.
-fn once_readable(
+fn when_readable(
     call: &mut Call<'_>,
     fetch: ConsumerFetch,
     wait_ms: i64,
     disk_waits: u8,
-) -> Answer<FetchResponse> {
-    let pass = fetch.read(call, if disk_waits > 0 { Cold::Skip } else { Cold::Read });
+) -> HandlerResult<FetchResponse> {
+    let pass = fetch.read(call, if disk_waits > 0 { ColdData::Skip } else { ColdData::Read });
     if pass.needs_disk.is_empty() || disk_waits == 0 {
-        return answer_or_wait(call, fetch, pass, wait_ms);
+        return respond_or_wait(call, fetch, pass, wait_ms);
     }
     let deadline_ms = call.now.deadline_after(OPEN_WAIT_MAX_MS);
     wait_for(call, pass.needs_disk, OPEN_WAIT_MAX_MS, move |call| {
         let left = if call.now.monotonic_ms < deadline_ms { disk_waits - 1 } else { 0 };
-        once_readable(call, fetch, wait_ms, left)
+        when_readable(call, fetch, wait_ms, left)
     })
 }
 
-fn answer_or_wait(
+fn respond_or_wait(
     call: &mut Call<'_>,
     mut fetch: ConsumerFetch,
     pass: ReadPass,
     wait_ms: i64,
-) -> Answer<FetchResponse> {
+) -> HandlerResult<FetchResponse> {
     let wait_ms = match pass.is_all_remote() {
         true => wait_ms.max(call.view.settings.remote_fetch_max_wait_ms),
         false => wait_ms,
     };
-    if wait_ms == 0 || pass.answers_at_once(&fetch.limits) {
-        return Answer::Now(fetch.answer(call, pass));
+    if wait_ms == 0 || pass.is_satisfied(&fetch.limits) {
+        return HandlerResult::Now(fetch.respond(call, pass));
     }
-    let Some(ticket) = call.ticket() else { return Answer::Now(fetch.answer(call, pass)) };
+    let Some(ticket) = call.ticket() else { return HandlerResult::Now(fetch.respond(call, pass)) };
     fetch.registered = pass.results.into_iter().map(|one| one.partition).collect();
-    fetch.registered.iter().flatten().for_each(|partition| partition.wait_for_move(ticket));
+    fetch
+        .registered
+        .iter()
+        .flatten()
+        .for_each(|partition| partition.wait_for_high_watermark(ticket));
     // Read again after registering, so that records committed in between are not missed.
-    let pass = fetch.read(call, Cold::Read);
+    let pass = fetch.read(call, ColdData::Read);
     let pass = fetch.await_downloads(call, pass, ticket);
-    if pass.answers_at_once(&fetch.limits) {
-        let response = fetch.answer(call, pass);
-        fetch.retire(call.node, ticket);
-        return Answer::Now(response);
+    if pass.is_satisfied(&fetch.limits) {
+        let response = fetch.respond(call, pass);
+        fetch.unregister(call.node, ticket);
+        return HandlerResult::Now(response);
     }
     fetch.empty = pass.into_empty();
-    Answer::Later { parked: Box::new(fetch), deadline_ms: Some(call.now.deadline_after(wait_ms)) }
+    HandlerResult::Later {
+        parked: Box::new(fetch),
+        deadline_ms: Some(call.now.deadline_after(wait_ms)),
+    }
 }
 
 /// Copies a name out of the request. A slice would keep the whole receive buffer alive for as long as the fetch waits
@@ -166,12 +175,12 @@ fn owned(name: &str) -> Str {
     if name.is_empty() { Str::new() } else { Str::from(name) }
 }
 
-fn wanted(request: &FetchRequest) -> Vec<Wanted> {
+fn requested_partitions(request: &FetchRequest) -> Vec<PartitionFetch> {
     let count = request.topics.iter().map(|topic| topic.partitions.len()).sum();
-    let mut wanted = Vec::with_capacity(count);
+    let mut requested = Vec::with_capacity(count);
     for topic in &request.topics {
         let name = owned(&topic.topic);
-        wanted.extend(topic.partitions.iter().map(|partition| Wanted {
+        requested.extend(topic.partitions.iter().map(|partition| PartitionFetch {
             key: FetchKey {
                 topic_id: topic.topic_id,
                 topic_name: name.clone(),
@@ -183,16 +192,16 @@ fn wanted(request: &FetchRequest) -> Vec<Wanted> {
             last_fetched_epoch: LeaderEpoch(partition.last_fetched_epoch),
         }));
     }
-    wanted
+    requested
 }
 
 /// Keeps only the last entry of each partition, as Kafka does. Called only if the request must contain duplicate or
 /// unknown partitions.
-fn remove_duplicates(wanted: &mut Vec<Wanted>) {
+fn remove_duplicates(requested: &mut Vec<PartitionFetch>) {
     let mut seen = BTreeSet::new();
-    wanted.reverse();
-    wanted.retain(|one| seen.insert(one.key.clone()));
-    wanted.reverse();
+    requested.reverse();
+    requested.retain(|one| seen.insert(one.key.clone()));
+    requested.reverse();
 }
 
 /// A consumer's fetch, from its first read until its response.
@@ -208,11 +217,11 @@ struct ConsumerFetch {
 }
 
 impl ConsumerFetch {
-    fn wanted(&self) -> &[Wanted] {
+    fn requested(&self) -> &[PartitionFetch] {
         match &self.plan {
-            SessionPlan::Full { wanted }
-            | SessionPlan::Created { wanted, .. }
-            | SessionPlan::Incremental { wanted, .. } => wanted,
+            SessionPlan::Full { requested }
+            | SessionPlan::Created { requested, .. }
+            | SessionPlan::Incremental { requested, .. } => requested,
         }
     }
 
@@ -221,7 +230,7 @@ impl ConsumerFetch {
         if !self.register_downloads(call, &pass, ticket) {
             return pass;
         }
-        let pass = self.read(call, Cold::Read);
+        let pass = self.read(call, ColdData::Read);
         self.register_downloads(call, &pass, ticket);
         pass
     }
@@ -229,11 +238,11 @@ impl ConsumerFetch {
     /// Registers the fetch for its downloads. Returns whether one has finished since the last read.
     fn register_downloads(&self, call: &mut Call<'_>, pass: &ReadPass, ticket: Ticket) -> bool {
         let mut has_ended = false;
-        if !pass.answers_at_once(&self.limits) {
-            for (wanted, one) in self.wanted().iter().zip(&pass.results) {
+        if !pass.is_satisfied(&self.limits) {
+            for (requested, one) in self.requested().iter().zip(&pass.results) {
                 if let Some(partition) = one.partition.as_ref().filter(|_| one.is_remote) {
                     has_ended |=
-                        !partition.wait_for_remote(wanted.offset, ticket, call.now, call.out);
+                        !partition.wait_for_remote(requested.offset, ticket, call.now, call.out);
                 }
             }
         }
@@ -249,22 +258,22 @@ impl Parked for ConsumerFetch {
         let ticket = call.ticket().filter(|_| !is_over);
         // Each partition is registered before it is read, so a move after the read wakes this request again.
         let empty = self.registered.iter().zip(last).map(|(partition, last)| {
-            let has_moved = partition.as_ref()?.wait_for_next_move(ticket?);
+            let has_moved = partition.as_ref()?.wait_for_next_high_watermark(ticket?);
             last.filter(|_| !has_moved)
         });
-        let mut pass = self.read_with_cache(call, Cold::Read, empty);
+        let mut pass = self.read_with_cache(call, ColdData::Read, empty);
         if let Some(ticket) = ticket {
             pass = self.await_downloads(call, pass, ticket);
         }
-        if is_over || pass.answers_at_once(&self.limits) {
-            Progress::Done(self.answer(call, pass))
+        if is_over || pass.is_satisfied(&self.limits) {
+            Progress::Done(self.respond(call, pass))
         } else {
             self.empty = pass.into_empty();
-            Progress::Waits
+            Progress::Pending
         }
     }
 
-    fn retire(&mut self, _node: &Node, ticket: Ticket) {
+    fn unregister(&mut self, _node: &Node, ticket: Ticket) {
         for partition in self.registered.drain(..).flatten() {
             partition.stop_waiting(ticket);
         }

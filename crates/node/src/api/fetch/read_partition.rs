@@ -1,12 +1,12 @@
 //! Finds and reads one partition of a consumer's fetch. The limits of the response are not known here.
 
 use super::BY_ID_FROM;
-use super::response::Refused;
+use super::response::FetchRefusal;
 use crate::authorizer::{Operation, Resource};
 use crate::call::Call;
-use crate::fetch_session::FetchKey;
+use crate::clients::fetch_session::FetchKey;
 use crate::partition::{Partition, PartitionError, PartitionRead, ReadRequest};
-use crate::waiting::{Condition, Pending};
+use crate::waiting::{Condition, PartitionCondition};
 use headwater_types::{BrokerId, ErrorCode, PartitionIndex};
 use std::sync::Arc;
 
@@ -46,10 +46,10 @@ pub(super) fn read_partition(
     partition: Arc<Partition>,
     request: &ReadRequest,
     rack: Option<&str>,
-    needs_disk: &mut Vec<Pending>,
+    needs_disk: &mut Vec<PartitionCondition>,
 ) -> PartitionResult {
     let read = match call.api_version >= FOLLOWERS_SERVE_FROM {
-        true => partition.read_nearby(request, rack, &call.view.image, call.now),
+        true => partition.read_or_redirect(request, rack, &call.view.image, call.now),
         false => partition.read(request, call.now).map(|read| (read, None)),
     };
     match read {
@@ -72,7 +72,7 @@ pub(super) fn read_partition(
 pub(super) struct PartitionResult {
     /// The partition, if it was found.
     pub partition: Option<Arc<Partition>>,
-    pub result: Result<PartitionRead, Refused>,
+    pub result: Result<PartitionRead, FetchRefusal>,
     /// The replica that the consumer should read from instead.
     pub preferred_replica: Option<BrokerId>,
     /// Whether the read has succeeded at an offset that only the remote tier has.

@@ -3,14 +3,14 @@
 use super::ConsumerFetch;
 use super::read_partition::{PartitionResult, find_partition, read_partition};
 use crate::call::Call;
-use crate::fetch_session::Wanted;
+use crate::clients::fetch_session::PartitionFetch;
 use crate::partition::{Isolation, Partition, ReadRequest};
-use crate::waiting::{Condition, Pending};
+use crate::waiting::{Condition, PartitionCondition};
 use std::sync::Arc;
 
 impl ConsumerFetch {
     /// Reads all partitions.
-    pub(super) fn read(&self, call: &Call<'_>, cold: Cold) -> ReadPass {
+    pub(super) fn read(&self, call: &Call<'_>, cold: ColdData) -> ReadPass {
         self.read_with_cache(call, cold, std::iter::empty())
     }
 
@@ -19,21 +19,21 @@ impl ConsumerFetch {
     pub(super) fn read_with_cache(
         &self,
         call: &Call<'_>,
-        cold: Cold,
+        cold: ColdData,
         mut cached: impl Iterator<Item = Option<PartitionResult>>,
     ) -> ReadPass {
-        let results = Vec::with_capacity(self.wanted().len());
+        let results = Vec::with_capacity(self.requested().len());
         let mut pass = ReadPass { results, bytes: 0, urgent: false, needs_disk: Vec::new() };
         let rack = self.rack.as_deref();
-        for wanted in self.wanted() {
+        for requested in self.requested() {
             if let Some(result) = cached.next().flatten() {
                 pass.results.push(result);
                 continue;
             }
-            let request = self.limits.read_request(wanted, pass.bytes);
+            let request = self.limits.read_request(requested, pass.bytes);
             let ReadRequest { offset, bytes_max, .. } = request;
-            let result = match find_partition(call, &wanted.key) {
-                Ok(partition) if cold == Cold::Skip && partition.is_cold(offset, bytes_max) => {
+            let result = match find_partition(call, &requested.key) {
+                Ok(partition) if cold == ColdData::Skip && partition.is_cold(offset, bytes_max) => {
                     pass.needs_disk.push((partition, Condition::Warm(offset, bytes_max)));
                     // This pass produces no response, but count the bytes so that the tasks do not read beyond the
                     // fetch's limit.
@@ -55,7 +55,7 @@ impl ConsumerFetch {
 
 /// How a pass over the partitions treats data that was not read since its log was opened.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Cold {
+pub(super) enum ColdData {
     Skip,
     Read,
 }
@@ -70,17 +70,17 @@ pub(super) struct Limits {
 
 impl Limits {
     /// The read of the next partition, if the response holds `used_bytes` of records so far.
-    fn read_request(&self, wanted: &Wanted, used_bytes: usize) -> ReadRequest {
-        let partition_bytes_max = usize::try_from(wanted.bytes_max).unwrap_or(0);
+    fn read_request(&self, requested: &PartitionFetch, used_bytes: usize) -> ReadRequest {
+        let partition_bytes_max = usize::try_from(requested.bytes_max).unwrap_or(0);
         ReadRequest {
-            offset: wanted.offset,
+            offset: requested.offset,
             bytes_max: partition_bytes_max.min(self.bytes_max.saturating_sub(used_bytes)),
             // The first partition with data returns at least one batch, or a consumer whose limit is smaller than a
             // batch would never make progress (KIP-74).
             at_least_one: used_bytes == 0,
             isolation: self.isolation,
-            current_epoch: wanted.current_leader_epoch,
-            last_fetched_epoch: wanted.last_fetched_epoch,
+            current_epoch: requested.current_leader_epoch,
+            last_fetched_epoch: requested.last_fetched_epoch,
         }
     }
 }
@@ -92,11 +92,11 @@ pub(super) struct ReadPass {
     /// Whether any result [is urgent](PartitionResult::is_urgent).
     urgent: bool,
     /// Partitions whose log is still to be opened, or whose cold data was skipped.
-    pub needs_disk: Vec<Pending>,
+    pub needs_disk: Vec<PartitionCondition>,
 }
 
 impl ReadPass {
-    pub fn answers_at_once(&self, limits: &Limits) -> bool {
+    pub fn is_satisfied(&self, limits: &Limits) -> bool {
         self.urgent
             || self.partitions().next().is_none()
             || (self.bytes >= limits.bytes_min.min(limits.bytes_max) && !self.is_all_remote())

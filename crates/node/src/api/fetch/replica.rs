@@ -3,18 +3,19 @@
 //! A client that only claims to be a replica is rejected, and its reported offsets are ignored.
 
 use super::WAIT_MAX_MS;
-use super::response::{Refused, partition_data, push};
+use super::response::{FetchRefusal, partition_data, push};
 use crate::authorizer::{Operation, Resource};
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
+use crate::clients::fetch_session::FetchKey;
 use crate::error::code_of;
-use crate::fetch_session::FetchKey;
 use crate::outbox::Wake;
 use crate::parked::{Parked, Progress};
 use crate::partition::{
-    Isolation, Partition, PartitionError, PartitionRead, ReplicaNews, ReplicaRead, Room,
+    Isolation, Partition, PartitionError, PartitionRead, ReplicaRead, ReplicaUpdate,
+    ResponseCapacity,
 };
 use crate::replica_fetch::{self, ReplicaIdentity};
-use crate::replica_session::{ReplicaSession, Urgency};
+use crate::replication::replica_session::{ReplicaSession, Urgency};
 use headwater_log::ReadError;
 use headwater_protocol::messages::fetch::{
     FetchPartition, FetchRequest, FetchResponse, PartitionData,
@@ -25,10 +26,10 @@ use headwater_types::{EndOffset, ErrorCode, LeaderEpoch, Offset, PartitionIndex,
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-pub(super) fn handle(call: &mut Call<'_>, request: &FetchRequest) -> Answer<FetchResponse> {
+pub(super) fn handle(call: &mut Call<'_>, request: &FetchRequest) -> HandlerResult<FetchResponse> {
     if !call.allows(Operation::ClusterAction, Resource::Cluster) {
         return match request.session_epoch > 0 {
-            true => Answer::Now(session_refused()),
+            true => HandlerResult::Now(session_refused()),
             false => refuse_all(call, request, |_| ErrorCode::TopicAuthorizationFailed),
         };
     }
@@ -38,7 +39,10 @@ pub(super) fn handle(call: &mut Call<'_>, request: &FetchRequest) -> Answer<Fetc
     let session = match sessions.begin(run, request.session_id, request.session_epoch, call.now) {
         Ok(session) => session,
         Err(error) => {
-            return Answer::Now(FetchResponse { error_code: error.code(), ..Default::default() });
+            return HandlerResult::Now(FetchResponse {
+                error_code: error.code(),
+                ..Default::default()
+            });
         }
     };
     for topic in &request.forgotten_topics_data {
@@ -55,14 +59,22 @@ pub(super) fn handle(call: &mut Call<'_>, request: &FetchRequest) -> Answer<Fetc
     for topic in &request.topics {
         for named in &topic.partitions {
             let partition = PartitionIndex(named.partition);
-            fetch.report(call, run, TopicPartition { topic: topic.topic_id, partition }, named);
+            fetch.report_position(
+                call,
+                run,
+                TopicPartition { topic: topic.topic_id, partition },
+                named,
+            );
         }
     }
     let wait_ms = i64::from(request.max_wait_ms).min(WAIT_MAX_MS);
     if wait_ms <= 0 || !fetch.response.responses.is_empty() || !fetch.park(call) {
-        return Answer::Now(fetch.answer(call));
+        return HandlerResult::Now(fetch.respond(call));
     }
-    Answer::Later { parked: Box::new(fetch), deadline_ms: Some(call.now.deadline_after(wait_ms)) }
+    HandlerResult::Later {
+        parked: Box::new(fetch),
+        deadline_ms: Some(call.now.deadline_after(wait_ms)),
+    }
 }
 
 /// The sender, if it is another broker with its currently registered broker epoch.
@@ -96,7 +108,7 @@ fn refuse_all(
     call: &mut Call<'_>,
     request: &FetchRequest,
     error_for: fn(&FetchPartition) -> ErrorCode,
-) -> Answer<FetchResponse> {
+) -> HandlerResult<FetchResponse> {
     let mut response = FetchResponse::default();
     for topic in &request.topics {
         for named in &topic.partitions {
@@ -105,14 +117,14 @@ fn refuse_all(
             push(&mut response.responses, &key, data(call, Err(error_for(named).into())));
         }
     }
-    Answer::Now(response)
+    HandlerResult::Now(response)
 }
 
-fn data(call: &mut Call<'_>, result: Result<PartitionRead, Refused>) -> PartitionData {
+fn data(call: &mut Call<'_>, result: Result<PartitionRead, FetchRefusal>) -> PartitionData {
     partition_data(call, result, Isolation::ReadUncommitted)
 }
 
-impl From<PartitionError> for Refused {
+impl From<PartitionError> for FetchRefusal {
     fn from(error: PartitionError) -> Self {
         let log_start = match &error {
             PartitionError::Read(ReadError::OutOfRange { start, .. }) => Some(*start),
@@ -131,7 +143,7 @@ struct Fetch {
 
 impl Fetch {
     /// Reports the follower's position to a partition. An error or a divergence goes into the response.
-    fn report(
+    fn report_position(
         &mut self,
         call: &mut Call<'_>,
         run: FollowerRun,
@@ -151,7 +163,7 @@ impl Fetch {
             partition: id,
             fetch: FollowerFetch { epoch: LeaderEpoch(named.current_leader_epoch), log },
             high_watermark: EndOffset(named.high_watermark),
-            refuses_cut: replica_fetch::refuses_cut(named),
+            refuses_truncation: replica_fetch::refuses_truncation(named),
             commit_urgency: match call.view.settings.selects_replica_by_rack {
                 true => Urgency::Now,
                 false => Urgency::Later,
@@ -165,11 +177,11 @@ impl Fetch {
             if let Some(partition) = call.view.partitions.get(&id) {
                 partition.leave_session(&self.session);
             }
-            self.mention(id, data(call, result));
+            self.add_to_response(id, data(call, result));
         }
     }
 
-    fn find(&self, call: &Call<'_>, id: TopicPartition) -> Result<Arc<Partition>, Refused> {
+    fn find(&self, call: &Call<'_>, id: TopicPartition) -> Result<Arc<Partition>, FetchRefusal> {
         let topic = call.view.image.topic(id.topic).ok_or(ErrorCode::UnknownTopicId)?;
         let image = topic.partition(id.partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let held = call.view.partitions.get(&id).ok_or(ErrorCode::NotLeaderOrFollower)?;
@@ -179,7 +191,7 @@ impl Fetch {
         }
     }
 
-    fn mention(&mut self, id: TopicPartition, data: PartitionData) {
+    fn add_to_response(&mut self, id: TopicPartition, data: PartitionData) {
         let key =
             FetchKey { topic_id: id.topic, topic_name: Str::new(), partition: id.partition.0 };
         push(&mut self.response.responses, &key, data);
@@ -190,47 +202,48 @@ impl Fetch {
         call.ticket().is_some_and(|ticket| self.session.park(ticket))
     }
 
-    fn answer(&mut self, call: &mut Call<'_>) -> FetchResponse {
-        let mut queue = self.session.take_news();
+    fn respond(&mut self, call: &mut Call<'_>) -> FetchResponse {
+        let mut queue = self.session.take_updates();
         let mut throttled = VecDeque::new();
         let (throttle, rate) = (
             &call.node.replication.leader_throttle,
             call.view.settings.leader_replication_throttled_rate,
         );
         let throttled_bytes = throttle.allowance(rate, call.now);
-        let mut room = Room { bytes: self.bytes_max, is_empty: true, throttled_bytes };
+        let mut capacity =
+            ResponseCapacity { bytes: self.bytes_max, is_empty: true, throttled_bytes };
         while let Some(id) = queue.pop_front() {
             let held = call.view.partitions.get(&id);
             match held
                 .ok_or(PartitionError::NotLeader)
-                .and_then(|partition| partition.read_for_replica(&self.session, room, call.out))
+                .and_then(|partition| partition.read_for_replica(&self.session, capacity, call.out))
             {
-                Ok(ReplicaNews::Read { read, removed, wants_sync, is_throttled }) => {
+                Ok(ReplicaUpdate::Read { read, removed, wants_sync, is_throttled }) => {
                     if is_throttled {
                         throttle.take(read.records.bytes);
-                        room.throttled_bytes = throttle.allowance(rate, call.now);
+                        capacity.throttled_bytes = throttle.allowance(rate, call.now);
                     }
                     held.inspect(|partition| partition.count_replicated(read.records.bytes));
-                    room.bytes = room.bytes.saturating_sub(read.records.bytes);
-                    room.is_empty &= read.records.bytes == 0;
+                    capacity.bytes = capacity.bytes.saturating_sub(read.records.bytes);
+                    capacity.is_empty &= read.records.bytes == 0;
                     let mut data = data(call, Ok(read));
                     replica_fetch::set_removed_markers(&mut data, removed);
                     if wants_sync {
                         replica_fetch::set_wants_sync(&mut data);
                     }
-                    self.mention(id, data);
+                    self.add_to_response(id, data);
                 }
-                Ok(ReplicaNews::Cold) => {}
-                Ok(ReplicaNews::Throttled) => throttled.push_back(id),
-                Ok(ReplicaNews::NoRoom) => {
+                Ok(ReplicaUpdate::Cold) => {}
+                Ok(ReplicaUpdate::Throttled) => throttled.push_back(id),
+                Ok(ReplicaUpdate::ResponseFull) => {
                     queue.push_front(id);
                     break;
                 }
-                Err(error) => self.mention(id, data(call, Err(error.into()))),
+                Err(error) => self.add_to_response(id, data(call, Err(error.into()))),
             }
         }
-        self.session.put_back(throttled, Urgency::Later);
-        self.session.put_back(queue, Urgency::Now);
+        self.session.requeue(throttled, Urgency::Later);
+        self.session.requeue(queue, Urgency::Now);
         std::mem::take(&mut self.response)
     }
 }
@@ -243,8 +256,8 @@ impl Parked for Fetch {
             return Progress::Done(session_refused());
         }
         match matches!(wake, Wake::Deadline) || !self.park(call) {
-            true => Progress::Done(self.answer(call)),
-            false => Progress::Waits,
+            true => Progress::Done(self.respond(call)),
+            false => Progress::Pending,
         }
     }
 }

@@ -5,7 +5,7 @@ use super::read_pass::ReadPass;
 use super::{ConsumerFetch, session_id};
 use crate::api::leader_hints::{LeaderHints, node_endpoints};
 use crate::call::Call;
-use crate::fetch_session::{FetchKey, Said, SessionPlan};
+use crate::clients::fetch_session::{FetchKey, ReportedOffsets, SessionPlan};
 use crate::partition::{Isolation, PartitionRead};
 use headwater_log::ReadSlice;
 use headwater_protocol::messages::fetch::{
@@ -18,17 +18,17 @@ use headwater_types::{EndOffset, ErrorCode, Offset};
 /// First version whose clients know KAFKA_STORAGE_ERROR. Older ones get another error that they retry.
 const KNOWS_STORAGE_ERROR_FROM: i16 = 6;
 /// First version whose errors name the current leader (KIP-951).
-const NAMES_LEADER_FROM: i16 = 16;
+const LEADER_HINT_FROM: i16 = 16;
 
 /// Why a partition cannot be read.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Refused {
+pub(super) struct FetchRefusal {
     pub error: ErrorCode,
     /// Where the log starts, for a follower that has to continue there.
     pub log_start: Option<Offset>,
 }
 
-impl From<ErrorCode> for Refused {
+impl From<ErrorCode> for FetchRefusal {
     fn from(error: ErrorCode) -> Self {
         Self { error, log_start: None }
     }
@@ -36,21 +36,21 @@ impl From<ErrorCode> for Refused {
 
 impl ConsumerFetch {
     /// Builds the response, and charges its bytes to the consumer's quota.
-    pub(super) fn answer(&self, call: &mut Call<'_>, pass: ReadPass) -> FetchResponse {
+    pub(super) fn respond(&self, call: &mut Call<'_>, pass: ReadPass) -> FetchResponse {
         call.charge_fetch(pass.bytes);
         let mut topics: Vec<FetchableTopicResponse> = Vec::new();
         let mut hints = LeaderHints::default();
-        for (wanted, PartitionResult { partition, result, preferred_replica, .. }) in
-            self.wanted().iter().zip(pass.results)
+        for (requested, PartitionResult { partition, result, preferred_replica, .. }) in
+            self.requested().iter().zip(pass.results)
         {
-            let key = &wanted.key;
+            let key = &requested.key;
             if let Some(partition) = partition {
                 let bytes = result.as_ref().map_or(0, |read| read.records.bytes);
                 partition.count_answered(bytes, result.is_err());
             }
             let mut data = partition_data(call, result, self.limits.isolation);
             data.preferred_read_replica = preferred_replica.map_or(-1, |replica| replica.0);
-            if call.api_version >= NAMES_LEADER_FROM && is_elsewhere(data.error_code) {
+            if call.api_version >= LEADER_HINT_FROM && needs_leader_hint(data.error_code) {
                 let topic = call.view.image.topic(key.topic_id);
                 let (leader_id, leader_epoch) =
                     hints.leader_of(topic.map(|topic| &**topic), key.partition);
@@ -76,7 +76,7 @@ impl ConsumerFetch {
             SessionPlan::Created { id, .. } => (id, true),
             SessionPlan::Incremental { id, .. } => (id, false),
         };
-        let said = Said {
+        let reported = ReportedOffsets {
             high_watermark: EndOffset(data.high_watermark),
             log_start: Offset(data.log_start_offset),
         };
@@ -84,7 +84,8 @@ impl ConsumerFetch {
         let must = data.error_code != ErrorCode::None.code()
             || data.diverging_epoch.epoch >= 0
             || data.preferred_read_replica >= 0;
-        call.node.clients.fetch_sessions.note(id, key, said, has_records, must) || always
+        call.node.clients.fetch_sessions.update_partition(id, key, reported, has_records, must)
+            || always
     }
 }
 
@@ -109,7 +110,7 @@ pub(super) fn push(
 }
 
 /// Whether an error sends the reader to another broker.
-fn is_elsewhere(error_code: i16) -> bool {
+fn needs_leader_hint(error_code: i16) -> bool {
     [ErrorCode::NotLeaderOrFollower, ErrorCode::FencedLeaderEpoch]
         .iter()
         .any(|error| error.code() == error_code)
@@ -117,12 +118,12 @@ fn is_elsewhere(error_code: i16) -> bool {
 
 pub(super) fn partition_data(
     call: &mut Call<'_>,
-    result: Result<PartitionRead, Refused>,
+    result: Result<PartitionRead, FetchRefusal>,
     isolation: Isolation,
 ) -> PartitionData {
     let read = match result {
         Ok(read) => read,
-        Err(Refused { error, log_start }) => {
+        Err(FetchRefusal { error, log_start }) => {
             let is_known = error != ErrorCode::KafkaStorageError
                 || call.api_version >= KNOWS_STORAGE_ERROR_FROM;
             let error = if is_known { error } else { ErrorCode::NotLeaderOrFollower };

@@ -2,7 +2,7 @@
 //! partitions at once.
 
 use super::{Isolation, find_in, response};
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::node::Node;
 use crate::outbox::Wake;
 use crate::parked::{Parked, Progress};
@@ -14,46 +14,46 @@ use std::sync::Arc;
 /// A search that needs the manifest or a download.
 pub(super) struct Search {
     /// The positions of its topic and its partition in the response.
-    pub at: (usize, usize),
+    pub position: (usize, usize),
     pub partition: Arc<Partition>,
-    pub asked: ListOffsetsPartition,
+    pub requested: ListOffsetsPartition,
 }
 
 /// A request with pending remote searches.
-pub(super) struct Searching {
+pub(super) struct PendingSearches {
     /// The response so far, with a timeout error for each pending search.
     pub response: ListOffsetsResponse,
     pub pending: Vec<Search>,
     pub isolation: Isolation,
 }
 
-impl Searching {
-    pub fn answer_or_wait(
+impl PendingSearches {
+    pub fn respond_or_wait(
         mut self,
         call: &mut Call<'_>,
         timeout_ms: i32,
-    ) -> Answer<ListOffsetsResponse> {
+    ) -> HandlerResult<ListOffsetsResponse> {
         if self.pending.is_empty() || !self.search(call) {
-            return Answer::Now(self.response);
+            return HandlerResult::Now(self.response);
         }
         let wait_ms = match timeout_ms {
             1.. => i64::from(timeout_ms),
             _ => call.view.settings.remote_list_offsets_timeout_ms,
         };
         let deadline_ms = Some(call.now.deadline_after(wait_ms));
-        Answer::Later { parked: Box::new(self), deadline_ms }
+        HandlerResult::Later { parked: Box::new(self), deadline_ms }
     }
 
     /// Tries the pending searches again. Returns whether the request has to wait for any.
     fn search(&mut self, call: &mut Call<'_>) -> bool {
         let Some(ticket) = call.ticket() else { return false };
-        self.pending.retain(|Search { at, partition, asked }| {
-            let found = find_in(call, partition, asked, self.isolation, Some(ticket));
+        self.pending.retain(|Search { position: at, partition, requested }| {
+            let found = find_in(call, partition, requested, self.isolation, Some(ticket));
             let Some(found) = found.transpose() else { return true };
             partition.stop_waiting(ticket);
             let topic = self.response.topics.get_mut(at.0);
             if let Some(result) = topic.and_then(|topic| topic.partitions.get_mut(at.1)) {
-                *result = response(call.api_version, asked.partition_index, found);
+                *result = response(call.api_version, requested.partition_index, found);
             }
             false
         });
@@ -61,17 +61,17 @@ impl Searching {
     }
 }
 
-impl Parked for Searching {
+impl Parked for PendingSearches {
     type Response = ListOffsetsResponse;
 
     fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<ListOffsetsResponse> {
         match !matches!(wake, Wake::Deadline) && self.search(call) {
-            true => Progress::Waits,
+            true => Progress::Pending,
             false => Progress::Done(std::mem::take(&mut self.response)),
         }
     }
 
-    fn retire(&mut self, _node: &Node, ticket: Ticket) {
+    fn unregister(&mut self, _node: &Node, ticket: Ticket) {
         self.pending.drain(..).for_each(|search| search.partition.stop_waiting(ticket));
     }
 }

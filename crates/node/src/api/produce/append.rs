@@ -4,12 +4,12 @@
 use super::Produce;
 use super::bounds::{DECOMPRESSED_BYTES_MAX, ProduceBounds};
 use super::request::{Acks, BY_ID_FROM, header_of, one_batch};
-use super::response::{Refused, appended_response, refused_response};
+use super::response::{ProduceRefusal, appended_response, refused_response};
 use crate::authorizer::{Operation, Resource};
 use crate::call::Call;
 use crate::error::code_of;
-use crate::mirrors::read_only;
-use crate::partition::{Partition, PartitionError, Promise};
+use crate::partition::{Partition, PartitionError, PendingAppend};
+use crate::replication::mirrors::read_only;
 use crate::topic_name::is_internal;
 use headwater_log::Appended;
 use headwater_metadata::extension::{MirrorState, MirrorTopic};
@@ -34,7 +34,7 @@ pub(super) struct AppendResults {
 /// An appended batch that must be committed before the response.
 pub(super) struct UncommittedBatch {
     pub partition: Arc<Partition>,
-    pub promise: Promise,
+    pub pending_append: PendingAppend,
     /// The indexes of its topic and its partition in the response.
     pub position: (usize, usize),
 }
@@ -76,15 +76,15 @@ fn append_topic(
     for partition_data in data.partition_data {
         let index = partition_data.index;
         let outcome = match (error, topic) {
-            (Some(error), _) => Err(Refused::from(error)),
+            (Some(error), _) => Err(ProduceRefusal::from(error)),
             (None, Some(topic)) => append_in_sequence(call, produce, bounds, topic, partition_data),
-            (None, None) => Err(Refused::from(ErrorCode::UnknownTopicOrPartition)),
+            (None, None) => Err(ProduceRefusal::from(ErrorCode::UnknownTopicOrPartition)),
         };
         match outcome {
             Ok((partition, appended)) => {
                 if produce.acks == Some(Acks::All) {
                     results.uncommitted.push(UncommittedBatch {
-                        promise: Promise::from(&appended),
+                        pending_append: PendingAppend::from(&appended),
                         partition,
                         position: (topic_index, responses.len()),
                     });
@@ -130,14 +130,14 @@ fn topic_error(
     request_error.or_else(|| is_closed.then_some(ErrorCode::InvalidTopicException))
 }
 
-/// Appends a batch, unless it would overtake one that was just rejected: see [`crate::refused_batches`].
+/// Appends a batch, unless it would overtake one that was just rejected: see [`crate::clients::refused_batches`].
 fn append_in_sequence(
     call: &mut Call<'_>,
     produce: &mut Produce,
     bounds: &mut ProduceBounds,
     topic: &TopicImage,
     data: PartitionProduceData,
-) -> Result<(Arc<Partition>, Appended), Refused> {
+) -> Result<(Arc<Partition>, Appended), ProduceRefusal> {
     let Some(batch) = header_of(&data) else {
         return append_batch(call, produce, bounds, topic, data);
     };
@@ -151,7 +151,7 @@ fn append_in_sequence(
     };
     outcome.map_err(|refused| match refusals.refuse(id, &batch, refused.error, call.now) {
         error if error == refused.error => refused,
-        error => Refused::new(error, "a batch before this one was refused"),
+        error => ProduceRefusal::new(error, "a batch before this one was refused"),
     })
 }
 
@@ -162,7 +162,7 @@ fn append_batch(
     bounds: &mut ProduceBounds,
     topic: &TopicImage,
     data: PartitionProduceData,
-) -> Result<(Arc<Partition>, Appended), Refused> {
+) -> Result<(Arc<Partition>, Appended), ProduceRefusal> {
     let index = PartitionIndex(data.index);
     let Some(partition) = call.view.partition(topic.id, data.index).map(Arc::clone) else {
         return Err(match topic.partition(index) {
@@ -178,7 +178,7 @@ fn append_batch(
         let message = format!(
             "the batches before it in this request decompress to {DECOMPRESSED_BYTES_MAX} bytes or more"
         );
-        return Err(Refused::new(ErrorCode::RequestTimedOut, message));
+        return Err(ProduceRefusal::new(ErrorCode::RequestTimedOut, message));
     }
     let batch = match partition.validates_schemas() {
         true => produce.checks.schemas.admit(call, &partition, bounds)?,
@@ -198,7 +198,7 @@ fn append_batch(
 }
 
 /// During a cut-over the error is retriable, because the topic takes writes soon.
-fn refused_by_mirror(MirrorTopic { name, mirror, state, .. }: &MirrorTopic) -> Refused {
+fn refused_by_mirror(MirrorTopic { name, mirror, state, .. }: &MirrorTopic) -> ProduceRefusal {
     let error = match state {
         MirrorState::Stopping => ErrorCode::NotEnoughReplicas,
         _ => ErrorCode::PolicyViolation,
@@ -206,15 +206,15 @@ fn refused_by_mirror(MirrorTopic { name, mirror, state, .. }: &MirrorTopic) -> R
     let message = format!(
         "topic {name} is a read-only copy of mirror {mirror} until `headwater mirror stop {mirror}` has finished"
     );
-    Refused::new(error, message)
+    ProduceRefusal::new(error, message)
 }
 
-fn refused_append(error: &PartitionError, bounds: &mut ProduceBounds) -> Refused {
+fn refused_append(error: &PartitionError, bounds: &mut ProduceBounds) -> ProduceRefusal {
     let (message, record_errors) = match error {
         PartitionError::Append(append) => {
             (Some(append.to_string()), bounds.record_errors(append.record_problems()))
         }
         _ => (None, Vec::new()),
     };
-    Refused { message, record_errors, ..code_of(error).into() }
+    ProduceRefusal { message, record_errors, ..code_of(error).into() }
 }

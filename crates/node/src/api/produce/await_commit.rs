@@ -3,7 +3,7 @@
 
 use super::append::AppendResults;
 use super::response::{self, refused_response};
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
 use crate::error::code_of;
 use crate::node::Node;
 use crate::outbox::Wake;
@@ -18,28 +18,28 @@ pub(super) fn start(
     call: &mut Call<'_>,
     results: AppendResults,
     timeout_ms: i32,
-) -> Answer<ProduceResponse> {
+) -> HandlerResult<ProduceResponse> {
     if results.uncommitted.is_empty() {
-        return Answer::Now(response::build(call, results.topics));
+        return HandlerResult::Now(response::build(call, results.topics));
     }
-    let Some(ticket) = call.ticket() else { return Answer::Close };
+    let Some(ticket) = call.ticket() else { return HandlerResult::Close };
     for batch in &results.uncommitted {
-        batch.partition.wait_for_commit(batch.promise.end(), ticket);
+        batch.partition.wait_for_commit(batch.pending_append.end(), ticket);
     }
     let mut wait = AwaitCommit { results, timed_out: false };
     if wait.poll() {
-        return Answer::Now(wait.respond(call));
+        return HandlerResult::Now(wait.respond(call));
     }
     // Copy the names, because a slice would keep the whole frame alive while the response waits.
     for topic in &mut wait.results.topics {
         topic.name = Str::from(&*topic.name);
     }
     // The records have their offsets, so the connection's next Produce requests may start.
-    call.let_pass(ApiKey::Produce);
+    call.allow_pipelining(ApiKey::Produce);
     call.waits_for_sync =
         wait.results.uncommitted.iter().any(|batch| batch.partition.commits_by_sync());
     let deadline_ms = Some(call.now.deadline_after(i64::from(timeout_ms)));
-    Answer::Later { parked: Box::new(wait), deadline_ms }
+    HandlerResult::Later { parked: Box::new(wait), deadline_ms }
 }
 
 struct AwaitCommit {
@@ -56,9 +56,10 @@ impl AwaitCommit {
     fn poll(&mut self) -> bool {
         let AppendResults { topics, uncommitted } = &mut self.results;
         uncommitted.retain(|batch| {
-            let error = match batch.partition.is_kept(batch.promise) {
+            let error = match batch.partition.is_append_committed(batch.pending_append) {
                 Ok(false)
-                    if self.timed_out && batch.partition.waits_for_others(batch.promise.end()) =>
+                    if self.timed_out
+                        && batch.partition.waits_for_others(batch.pending_append.end()) =>
                 {
                     ErrorCode::RequestTimedOut
                 }
@@ -95,13 +96,13 @@ impl Parked for AwaitCommit {
         // still wakes it.
         if let Some(ticket) = call.ticket() {
             for batch in &self.results.uncommitted {
-                batch.partition.keep_waiting_for_commit(batch.promise.end(), ticket);
+                batch.partition.keep_waiting_for_commit(batch.pending_append.end(), ticket);
             }
         }
-        if self.poll() { Progress::Done(self.respond(call)) } else { Progress::Waits }
+        if self.poll() { Progress::Done(self.respond(call)) } else { Progress::Pending }
     }
 
-    fn retire(&mut self, _node: &Node, ticket: Ticket) {
+    fn unregister(&mut self, _node: &Node, ticket: Ticket) {
         for batch in self.results.uncommitted.drain(..) {
             batch.partition.stop_waiting(ticket);
         }

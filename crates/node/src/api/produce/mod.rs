@@ -13,21 +13,24 @@ mod validate_schemas;
 mod verify_transaction;
 
 use super::opening::OPEN_WAIT_MAX_MS;
-use crate::call::{Answer, Call};
+use crate::call::{Call, HandlerResult};
+use crate::clients::schemas::LookupSequence;
 use crate::node::Node;
 use crate::outbox::Wake;
 use crate::parked::{Parked, Progress};
-use crate::schemas::Since;
 use crate::transactions::PendingVerification;
 use crate::waiting::PartitionWait;
 use headwater_protocol::messages::produce::{ProduceRequest, ProduceResponse};
 use headwater_types::{ErrorCode, Ticket};
 use request::Acks;
 use std::ops::ControlFlow::Break;
-use validate_schemas::{REGISTRY_WAIT_MAX_MS, Validated};
-use verify_transaction::Verified;
+use validate_schemas::{REGISTRY_WAIT_MAX_MS, SchemaChecks};
+use verify_transaction::TransactionChecks;
 
-pub(super) fn handle(call: &mut Call<'_>, request: ProduceRequest) -> Answer<ProduceResponse> {
+pub(super) fn handle(
+    call: &mut Call<'_>,
+    request: ProduceRequest,
+) -> HandlerResult<ProduceResponse> {
     let acks = Acks::parse(request.acks);
     if acks == Some(Acks::None) {
         call.exempt_from_time_quota();
@@ -50,10 +53,10 @@ struct Produce {
 struct Checks {
     /// Whether any partition of the request had schema validation when the request arrived.
     validates_schemas: bool,
-    schemas: Validated,
+    schemas: SchemaChecks,
     /// The error that rejects the whole request, if any.
     request_error: Option<ErrorCode>,
-    transaction: Verified,
+    transaction: TransactionChecks,
 }
 
 /// The stages at which [`Produce::run`] can begin, in their order.
@@ -67,7 +70,7 @@ enum Stage {
 
 impl Produce {
     /// Runs the stages, beginning with `from`, until the request is answered or parked.
-    fn run(&mut self, call: &mut Call<'_>, from: Stage) -> Answer<ProduceResponse> {
+    fn run(&mut self, call: &mut Call<'_>, from: Stage) -> HandlerResult<ProduceResponse> {
         if from <= Stage::OpenLogs
             && let Break(blocked) = open_logs::start(call, self)
         {
@@ -86,22 +89,27 @@ impl Produce {
         let results = append::append_all(call, self);
         if self.acks == Some(Acks::None) {
             // With acks=0 there is no response, so closing the connection signals an error.
-            return if results.has_error() { Answer::Close } else { Answer::Silent };
+            return if results.has_error() { HandlerResult::Close } else { HandlerResult::Silent };
         }
         await_commit::start(call, results, self.request.timeout_ms)
     }
 
     /// Parks the request. It continues with the stage `next` when the wait is over.
     #[cold]
-    fn park(&mut self, call: &Call<'_>, blocked: Blocked, next: Stage) -> Answer<ProduceResponse> {
-        let Blocked::On(wait) = blocked else { return Answer::Close };
+    fn park(
+        &mut self,
+        call: &Call<'_>,
+        blocked: Blocked,
+        next: Stage,
+    ) -> HandlerResult<ProduceResponse> {
+        let Blocked::On(wait) = blocked else { return HandlerResult::Close };
         let deadline_ms = match &wait {
             Wait::Logs(_) => Some(call.now.deadline_after(OPEN_WAIT_MAX_MS)),
             Wait::SchemaRegistry(_) => Some(call.now.deadline_after(REGISTRY_WAIT_MAX_MS)),
             Wait::Coordinator(verification) => verification.deadline_ms,
         };
         let parked = Box::new(ParkedProduce { produce: std::mem::take(self), wait, next });
-        Answer::Later { parked, deadline_ms }
+        HandlerResult::Later { parked, deadline_ms }
     }
 }
 
@@ -115,7 +123,7 @@ enum Blocked {
 /// The event that a stage waits for.
 enum Wait {
     Logs(PartitionWait),
-    SchemaRegistry(Since),
+    SchemaRegistry(LookupSequence),
     Coordinator(PendingVerification),
 }
 
@@ -130,7 +138,7 @@ impl Parked for ParkedProduce {
     type Response = ProduceResponse;
 
     fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<ProduceResponse> {
-        let Some(ticket) = call.ticket() else { return Progress::Handled(Answer::Close) };
+        let Some(ticket) = call.ticket() else { return Progress::Handled(HandlerResult::Close) };
         let (produce, timed_out) = (&mut self.produce, matches!(wake, Wake::Deadline));
         let is_over = match &mut self.wait {
             Wait::Logs(logs) => timed_out || logs.poll(call, ticket),
@@ -140,17 +148,17 @@ impl Parked for ParkedProduce {
             Wait::Coordinator(pending) => verify_transaction::poll(call, produce, pending, wake),
         };
         if !is_over {
-            return Progress::Waits;
+            return Progress::Pending;
         }
         // Unregister first, because a later stage may wait for the same partitions.
-        self.retire(call.node, ticket);
+        self.unregister(call.node, ticket);
         Progress::Handled(self.produce.run(call, self.next))
     }
 
-    fn retire(&mut self, node: &Node, ticket: Ticket) {
+    fn unregister(&mut self, node: &Node, ticket: Ticket) {
         match &mut self.wait {
             Wait::Logs(logs) => logs.unregister(ticket),
-            Wait::SchemaRegistry(_) => node.known_schemas().stop_waiting(ticket),
+            Wait::SchemaRegistry(_) => node.schema_cache().stop_waiting(ticket),
             Wait::Coordinator(_) => {}
         }
     }

@@ -1,6 +1,6 @@
 //! The first stage of a Produce: waits for logs that have not been opened since startup.
 
-use super::request::held_partitions;
+use super::request::hosted_partitions;
 use super::{Blocked, Produce, Wait};
 use crate::authorizer::{Operation, Resource};
 use crate::call::Call;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 /// Starts to open the closed logs that the client may write to.
 pub(super) fn start(call: &mut Call<'_>, produce: &mut Produce) -> ControlFlow<Blocked> {
     let mut unopened = Vec::new();
-    for (partition, _) in held_partitions(call, &produce.request) {
+    for (partition, _) in hosted_partitions(call, &produce.request) {
         // Noted here, so that the next stage need not look up the partitions of a plain request again.
         produce.checks.validates_schemas |= partition.validates_schemas();
         if partition.needs_opening()

@@ -34,7 +34,7 @@ impl Acks {
 }
 
 /// The partitions of a request that this broker holds, with their data.
-pub(super) fn held_partitions<'a>(
+pub(super) fn hosted_partitions<'a>(
     call: &'a Call<'_>,
     request: &'a ProduceRequest,
 ) -> impl Iterator<Item = (&'a Arc<Partition>, &'a PartitionProduceData)> {

@@ -13,28 +13,28 @@ use headwater_protocol::wire::Str;
 use headwater_types::ErrorCode;
 
 /// First version whose errors name the current leader (KIP-951).
-const NAMES_LEADER_FROM: i16 = 10;
+const LEADER_HINT_FROM: i16 = 10;
 
 /// A partition's error code, with its details.
-pub(super) struct Refused {
+pub(super) struct ProduceRefusal {
     pub error: ErrorCode,
     pub message: Option<String>,
     pub record_errors: Vec<BatchIndexAndErrorMessage>,
 }
 
-impl Refused {
+impl ProduceRefusal {
     pub fn new(error: ErrorCode, message: impl Into<String>) -> Self {
         Self { message: Some(message.into()), ..error.into() }
     }
 }
 
-impl From<RecordsError> for Refused {
+impl From<RecordsError> for ProduceRefusal {
     fn from(error: RecordsError) -> Self {
         Self::new(code_of(&error), error.to_string())
     }
 }
 
-impl From<ErrorCode> for Refused {
+impl From<ErrorCode> for ProduceRefusal {
     fn from(error: ErrorCode) -> Self {
         Self { error, message: None, record_errors: Vec::new() }
     }
@@ -51,7 +51,7 @@ pub(super) fn appended_response(index: i32, appended: &Appended) -> PartitionPro
     }
 }
 
-pub(super) fn refused_response(index: i32, refused: Refused) -> PartitionProduceResponse {
+pub(super) fn refused_response(index: i32, refused: ProduceRefusal) -> PartitionProduceResponse {
     PartitionProduceResponse {
         index,
         error_code: refused.error.code(),
@@ -65,15 +65,15 @@ pub(super) fn refused_response(index: i32, refused: Refused) -> PartitionProduce
 }
 
 pub(super) fn build(call: &Call<'_>, mut topics: Vec<TopicProduceResponse>) -> ProduceResponse {
-    let node_endpoints = match call.api_version >= NAMES_LEADER_FROM {
-        true => name_leaders(call, &mut topics),
+    let node_endpoints = match call.api_version >= LEADER_HINT_FROM {
+        true => add_leader_hints(call, &mut topics),
         false => Vec::new(),
     };
     ProduceResponse { responses: topics, node_endpoints, ..ProduceResponse::default() }
 }
 
 /// Names the leader of each partition that this broker does not lead. Returns the leaders' addresses.
-fn name_leaders(call: &Call<'_>, topics: &mut [TopicProduceResponse]) -> Vec<NodeEndpoint> {
+fn add_leader_hints(call: &Call<'_>, topics: &mut [TopicProduceResponse]) -> Vec<NodeEndpoint> {
     let image = &call.view.image;
     let mut hints = LeaderHints::default();
     for topic in topics {

@@ -1,14 +1,16 @@
 //! The second stage of a Produce: checks the schema ids of batches whose topics have schema validation, and waits for
-//! the registry if an id is unknown. See [`crate::schemas`].
+//! the registry if an id is unknown. See [`crate::clients::schemas`].
 
 use super::bounds::{DECOMPRESSED_BYTES_MAX, ProduceBounds, RECORD_ERRORS_MAX};
-use super::request::{held_partitions, one_batch};
-use super::response::Refused;
+use super::request::{hosted_partitions, one_batch};
+use super::response::ProduceRefusal;
 use super::{Blocked, Produce, Wait};
 use crate::authorizer::{Operation, Resource};
 use crate::call::Call;
+use crate::clients::schemas::{
+    LookupSequence, RejectionReason, SchemaId, SchemaQuery, Subjects, Verdict,
+};
 use crate::partition::Partition;
-use crate::schemas::{Question, RejectionReason, SchemaId, Since, Subjects, Verdict};
 use headwater_log::RecordProblem;
 use headwater_protocol::messages::produce::{PartitionProduceData, ProduceRequest};
 use headwater_protocol::records::ValidBatch;
@@ -27,7 +29,7 @@ const IDS_IN_REQUEST_MAX: usize = 100_000;
 
 /// A batch looks up at most this many ids at a time, because payloads without ids may look like very many different
 /// ids.
-const OPEN_QUESTIONS_MAX: usize = 8;
+const PENDING_LOOKUPS_MAX: usize = 8;
 
 const LIMIT_BYTES: usize = DECOMPRESSED_BYTES_MAX as usize;
 
@@ -36,16 +38,16 @@ pub(super) fn start(call: &mut Call<'_>, produce: &mut Produce) -> ControlFlow<B
     if !produce.checks.validates_schemas {
         return Continue(());
     }
-    let since = call.node.known_schemas().since();
-    produce.checks.schemas = Validated::scan(call, &produce.request);
-    if produce.checks.schemas.judge(call, since) {
+    let since = call.node.schema_cache().sequence();
+    produce.checks.schemas = SchemaChecks::scan(call, &produce.request);
+    if produce.checks.schemas.check(call, since) {
         return Continue(());
     }
     let Some(ticket) = call.ticket() else { return Break(Blocked::Close) };
     if !poll(call, produce, since, ticket) {
         return Break(Blocked::On(Wait::SchemaRegistry(since)));
     }
-    call.node.known_schemas().stop_waiting(ticket);
+    call.node.schema_cache().stop_waiting(ticket);
     Continue(())
 }
 
@@ -53,32 +55,32 @@ pub(super) fn start(call: &mut Call<'_>, produce: &mut Produce) -> ControlFlow<B
 pub(super) fn poll(
     call: &mut Call<'_>,
     produce: &mut Produce,
-    since: Since,
+    since: LookupSequence,
     ticket: Ticket,
 ) -> bool {
     // Register before checking, so that a lookup that ends in between still wakes the request.
-    call.node.known_schemas().wait(ticket);
-    produce.checks.schemas.judge(call, since)
+    call.node.schema_cache().wait(ticket);
+    produce.checks.schemas.check(call, since)
 }
 
 /// The batches that were read for their schema ids.
 #[derive(Default)]
-pub(super) struct Validated(BTreeMap<TopicPartition, Result<Scanned, Refused>>);
+pub(super) struct SchemaChecks(BTreeMap<TopicPartition, Result<ScannedBatch, ProduceRefusal>>);
 
-struct Scanned {
+struct ScannedBatch {
     batch: ValidBatch,
     /// The subjects for the keys and for the values.
     subjects: [Option<Subjects>; 2],
     /// The ids that are not known to be registered.
-    doubtful: Vec<Question>,
+    unconfirmed: Vec<SchemaQuery>,
     state: State,
 }
 
 #[derive(Clone, Copy, PartialEq)]
 enum State {
-    Open,
+    Pending,
     Valid,
-    /// `doubtful` has only ids that are not registered.
+    /// `unconfirmed` has only ids that are not registered.
     Invalid,
     Unavailable,
 }
@@ -113,18 +115,18 @@ impl Ids {
     }
 }
 
-impl Validated {
+impl SchemaChecks {
     fn scan(call: &Call<'_>, request: &ProduceRequest) -> Self {
         let (bounds, mut batches, mut ids) = (ProduceBounds::start(), BTreeMap::new(), 0);
-        for (partition, data) in held_partitions(call, request) {
+        for (partition, data) in hosted_partitions(call, request) {
             if bounds.is_spent() || ids >= IDS_IN_REQUEST_MAX {
                 break;
             }
             if partition.validates_schemas()
                 && call.would_allow(Operation::Write, Resource::Topic(partition.name()))
             {
-                let scanned = Scanned::new(call, partition, data);
-                ids += scanned.as_ref().map_or(0, |it| it.doubtful.len());
+                let scanned = ScannedBatch::new(call, partition, data);
+                ids += scanned.as_ref().map_or(0, |it| it.unconfirmed.len());
                 batches.insert(partition.id(), scanned);
             }
         }
@@ -132,11 +134,11 @@ impl Validated {
     }
 
     /// Checks the undecided batches. Returns whether all batches are now decided.
-    fn judge(&mut self, call: &mut Call<'_>, since: Since) -> bool {
+    fn check(&mut self, call: &mut Call<'_>, since: LookupSequence) -> bool {
         let mut is_decided = true;
-        for scanned in self.0.values_mut().flatten().filter(|it| it.state == State::Open) {
-            scanned.judge(call, since);
-            is_decided &= scanned.state != State::Open;
+        for scanned in self.0.values_mut().flatten().filter(|it| it.state == State::Pending) {
+            scanned.check(call, since);
+            is_decided &= scanned.state != State::Pending;
         }
         is_decided
     }
@@ -147,31 +149,37 @@ impl Validated {
         call: &Call<'_>,
         partition: &Partition,
         bounds: &mut ProduceBounds,
-    ) -> Result<ValidBatch, Refused> {
+    ) -> Result<ValidBatch, ProduceRefusal> {
         let Some(scanned) = self.0.remove(&partition.id()) else {
             // The topic's settings have just changed, or the request has used up its limits.
             let message = "the schema ids of this batch were not checked; send it again";
-            return Err(Refused::new(ErrorCode::RequestTimedOut, message));
+            return Err(ProduceRefusal::new(ErrorCode::RequestTimedOut, message));
         };
         let scanned = scanned?;
-        let (reason, refused) = match (scanned.state, scanned.doubtful.first()) {
+        let (reason, refused) = match (scanned.state, scanned.unconfirmed.first()) {
             (State::Valid, _) => return Ok(scanned.batch),
             (State::Invalid, _) | (_, None) => {
                 (RejectionReason::Invalid, scanned.rejection(bounds))
             }
-            _ if !call.node.known_schemas().has_registry() => {
+            _ if !call.node.schema_cache().has_registry() => {
                 let message = format!(
                     "topic {} validates schemas, but broker {} has no schema registry: set confluent.schema.registry.url",
                     partition.name(),
                     call.node.me()
                 );
-                (RejectionReason::Unavailable, Refused::new(ErrorCode::InvalidConfig, message))
+                (
+                    RejectionReason::Unavailable,
+                    ProduceRefusal::new(ErrorCode::InvalidConfig, message),
+                )
             }
-            (_, Some(Question { schema, .. })) => {
+            (_, Some(SchemaQuery { schema, .. })) => {
                 let message = format!(
                     "the broker cannot validate schema id {schema}, because the schema registry does not answer"
                 );
-                (RejectionReason::Unavailable, Refused::new(ErrorCode::RequestTimedOut, message))
+                (
+                    RejectionReason::Unavailable,
+                    ProduceRefusal::new(ErrorCode::RequestTimedOut, message),
+                )
             }
         };
         let records = u64::try_from(scanned.batch.header().records_count).unwrap_or(0);
@@ -182,12 +190,12 @@ impl Validated {
     }
 }
 
-impl Scanned {
+impl ScannedBatch {
     fn new(
         call: &Call<'_>,
         partition: &Partition,
         data: &PartitionProduceData,
-    ) -> Result<Self, Refused> {
+    ) -> Result<Self, ProduceRefusal> {
         // The leader may know an id that a follower cannot look up.
         let (image, id) = (&call.view.image, partition.id());
         let state = image.topic(id.topic).and_then(|topic| topic.partition(id.partition));
@@ -206,52 +214,52 @@ impl Scanned {
                 values.add(value);
             }),
         };
-        scanned.map_err(|error| Refused::new(error.code(), error.to_string()))?;
-        let (mut doubtful, mut state) = (Vec::new(), State::Open);
+        scanned.map_err(|error| ProduceRefusal::new(error.code(), error.to_string()))?;
+        let (mut doubtful, mut state) = (Vec::new(), State::Pending);
         for (ids, subjects) in [keys, values].into_iter().zip(&subjects) {
             let Some(subjects) = subjects else { continue };
             if ids.has_payload_without_id || ids.all.len() > IDS_IN_BATCH_MAX {
                 state = State::Invalid;
             }
-            let question = |schema| Question { schema, subjects: subjects.clone() };
-            doubtful.extend(ids.all.into_iter().map(question));
+            let query = |schema| SchemaQuery { schema, subjects: subjects.clone() };
+            doubtful.extend(ids.all.into_iter().map(query));
         }
         if state == State::Invalid {
             doubtful = Vec::new();
         }
-        Ok(Self { batch, subjects, doubtful, state })
+        Ok(Self { batch, subjects, unconfirmed: doubtful, state })
     }
 
-    fn judge(&mut self, call: &mut Call<'_>, since: Since) {
-        let known = call.node.known_schemas();
-        if !known.has_registry() && !self.doubtful.is_empty() {
+    fn check(&mut self, call: &mut Call<'_>, since: LookupSequence) {
+        let known = call.node.schema_cache();
+        if !known.has_registry() && !self.unconfirmed.is_empty() {
             self.state = State::Unavailable;
             return;
         }
         let (mut open, mut is_unavailable, mut unregistered) = (0, false, Vec::new());
-        self.doubtful.retain(|question| {
-            if open == OPEN_QUESTIONS_MAX {
+        self.unconfirmed.retain(|query| {
+            if open == PENDING_LOOKUPS_MAX {
                 return true;
             }
-            let verdict = known.judge(question, since, call.now, call.out);
-            open += usize::from(matches!(verdict, Verdict::Open | Verdict::Unavailable));
+            let verdict = known.check(query, since, call.now, call.out);
+            open += usize::from(matches!(verdict, Verdict::Pending | Verdict::Unavailable));
             is_unavailable |= verdict == Verdict::Unavailable;
             if verdict == Verdict::NotRegistered {
-                unregistered.push(question.clone());
+                unregistered.push(query.clone());
             }
             verdict != Verdict::Registered
         });
         if !unregistered.is_empty() {
-            (self.doubtful, self.state) = (unregistered, State::Invalid);
+            (self.unconfirmed, self.state) = (unregistered, State::Invalid);
         } else if is_unavailable {
             self.state = State::Unavailable;
-        } else if self.doubtful.is_empty() {
+        } else if self.unconfirmed.is_empty() {
             self.state = State::Valid;
         }
     }
 
     /// Reads the records again, to name the bad ones.
-    fn rejection(&self, bounds: &mut ProduceBounds) -> Refused {
+    fn rejection(&self, bounds: &mut ProduceBounds) -> ProduceRefusal {
         let (mut problems, mut index) = (Vec::new(), 0);
         // The first scan has read the same bytes without an error.
         let _ = self.batch.for_each_schema_id(LIMIT_BYTES, |ids| {
@@ -266,9 +274,12 @@ impl Scanned {
         let too_many =
             || format!("the batch has more than {IDS_IN_BATCH_MAX} different schema ids");
         let first = problems.first().map_or_else(too_many, |problem| problem.message.clone());
-        Refused {
+        ProduceRefusal {
             record_errors: bounds.record_errors(&problems),
-            ..Refused::new(ErrorCode::InvalidRecord, format!("Schema validation failed: {first}"))
+            ..ProduceRefusal::new(
+                ErrorCode::InvalidRecord,
+                format!("Schema validation failed: {first}"),
+            )
         }
     }
 
@@ -279,8 +290,8 @@ impl Scanned {
                 "the {part} has no schema id; write it with a schema registry's serializer"
             ));
         };
-        let is_unregistered = |it: &Question| it.schema == schema && it.subjects.part == part;
-        self.doubtful
+        let is_unregistered = |it: &SchemaQuery| it.schema == schema && it.subjects.part == part;
+        self.unconfirmed
             .iter()
             .any(is_unregistered)
             .then(|| format!("the {part}'s schema id {schema} is not registered under {subjects}"))

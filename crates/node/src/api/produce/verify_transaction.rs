@@ -8,7 +8,7 @@ use crate::authorizer::{Operation, Resource};
 use crate::call::Call;
 use crate::error::code_of;
 use crate::outbox::Wake;
-use crate::partition::{Proof, TransactionalBatch};
+use crate::partition::{TransactionalBatch, VerificationGuard};
 use crate::transactions::{PendingVerification, Verification, start_verification};
 use headwater_log::Origin;
 use headwater_protocol::messages::produce::{PartitionProduceData, ProduceRequest};
@@ -22,7 +22,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 /// First version that knows TRANSACTION_ABORTABLE.
 const ABORTABLE_FROM: i16 = 11;
 /// First version that adds its partitions to the transaction itself (KIP-890).
-const SECOND_PROTOCOL_FROM: i16 = 12;
+const TRANSACTION_V2_FROM: i16 = 12;
 
 /// Verifies the transaction in each partition where it is not open yet.
 pub(super) fn start(call: &mut Call<'_>, produce: &mut Produce) -> ControlFlow<Blocked> {
@@ -31,12 +31,12 @@ pub(super) fn start(call: &mut Call<'_>, produce: &mut Produce) -> ControlFlow<B
     let Ok(Some(producer)) = checked else { return Continue(()) };
 
     let protocol =
-        if call.api_version >= SECOND_PROTOCOL_FROM { Protocol::Second } else { Protocol::First };
+        if call.api_version >= TRANSACTION_V2_FROM { Protocol::Second } else { Protocol::First };
     let is_enabled = protocol == Protocol::Second
         || call.view.settings.transaction_partition_verification_enable;
     let (verified, unconfirmed) = match is_enabled {
         true => verify_locally(call, &produce.request, producer),
-        false => (Verified::Waived, Partitions::new()),
+        false => (TransactionChecks::Disabled, Partitions::new()),
     };
     produce.checks.transaction = verified;
     let id = produce.request.transactional_id.as_deref().unwrap_or_default();
@@ -64,10 +64,13 @@ pub(super) fn poll(
 
 /// Applies the coordinator's result to the partitions that needed it.
 fn finish(call: &Call<'_>, produce: &mut Produce, result: Result<(), ErrorCode>) {
-    if let (Err(error), Verified::Each(proofs)) = (result, &mut produce.checks.transaction) {
-        let unconfirmed =
-            proofs.values_mut().filter(|proof| proof.is_ok_and(Proof::needs_coordinator));
-        unconfirmed.for_each(|proof| *proof = Err(error_for_producer(error, call.api_version)));
+    if let (Err(error), TransactionChecks::PerPartition(guards)) =
+        (result, &mut produce.checks.transaction)
+    {
+        let unconfirmed = guards
+            .values_mut()
+            .filter(|guard| guard.is_ok_and(VerificationGuard::needs_coordinator));
+        unconfirmed.for_each(|guard| *guard = Err(error_for_producer(error, call.api_version)));
     }
     // The ACLs may have changed while the coordinator was asked.
     if call.node.security.authorization.has_acls() {
@@ -119,8 +122,8 @@ fn verify_locally(
     call: &Call<'_>,
     request: &ProduceRequest,
     producer: Producer,
-) -> (Verified, Partitions) {
-    let (mut proofs, mut unconfirmed) = (BTreeMap::new(), Partitions::new());
+) -> (TransactionChecks, Partitions) {
+    let (mut guards, mut unconfirmed) = (BTreeMap::new(), Partitions::new());
     let image = &call.view.image;
     for data in &request.topic_data {
         let topic = if call.api_version >= BY_ID_FROM {
@@ -136,18 +139,18 @@ fn verify_locally(
         let transactional = data.partition_data.iter().filter(|data| producer_of(data).is_some());
         for partition in transactional.filter_map(|data| call.view.partition(topic.id, data.index))
         {
-            let proof =
+            let guard =
                 partition.begin_verification(producer, call.now).map_err(|error| code_of(&error));
-            if proof.is_ok_and(Proof::needs_coordinator) {
+            if guard.is_ok_and(VerificationGuard::needs_coordinator) {
                 unconfirmed
                     .entry(Str::from(&*topic.name))
                     .or_default()
                     .insert(partition.id().partition.0);
             }
-            proofs.insert(partition.id(), proof);
+            guards.insert(partition.id(), guard);
         }
     }
-    (Verified::Each(proofs), unconfirmed)
+    (TransactionChecks::PerPartition(guards), unconfirmed)
 }
 
 /// The producer's error if the coordinator did not confirm the transaction. Old clients retry NOT_ENOUGH_REPLICAS, but
@@ -155,7 +158,7 @@ fn verify_locally(
 fn error_for_producer(error: ErrorCode, api_version: i16) -> ErrorCode {
     match error {
         ErrorCode::CoordinatorNotAvailable => ErrorCode::NotEnoughReplicas,
-        ErrorCode::ConcurrentTransactions if api_version < SECOND_PROTOCOL_FROM => {
+        ErrorCode::ConcurrentTransactions if api_version < TRANSACTION_V2_FROM => {
             ErrorCode::NotEnoughReplicas
         }
         ErrorCode::TransactionAbortable if api_version < ABORTABLE_FROM => {
@@ -167,17 +170,17 @@ fn error_for_producer(error: ErrorCode, api_version: i16) -> ErrorCode {
 
 /// The result of verifying a request's partitions against its transaction.
 #[derive(Default)]
-pub(super) enum Verified {
+pub(super) enum TransactionChecks {
     /// The request has no transactional batch, or it is rejected as a whole.
     #[default]
-    Nothing,
+    NotNeeded,
     /// `transaction.partition.verification.enable` is off.
-    Waived,
+    Disabled,
     /// The outcome for each partition that this broker hosts.
-    Each(BTreeMap<TopicPartition, Result<Proof, ErrorCode>>),
+    PerPartition(BTreeMap<TopicPartition, Result<VerificationGuard, ErrorCode>>),
 }
 
-impl Verified {
+impl TransactionChecks {
     /// Prepares a transactional batch for the append.
     ///
     /// # Errors
@@ -188,17 +191,19 @@ impl Verified {
         batch: ValidBatch,
         api_version: i16,
     ) -> Result<TransactionalBatch, ErrorCode> {
-        let proof = match self {
-            Self::Nothing => return Err(ErrorCode::InvalidTxnState),
-            Self::Waived => None,
+        let guard = match self {
+            Self::NotNeeded => return Err(ErrorCode::InvalidTxnState),
+            Self::Disabled => None,
             // The partition may have come to this broker while the request waited.
-            Self::Each(proofs) => Some((*proofs.get(&id).ok_or(ErrorCode::NotLeaderOrFollower)?)?),
+            Self::PerPartition(guards) => {
+                Some((*guards.get(&id).ok_or(ErrorCode::NotLeaderOrFollower)?)?)
+            }
         };
         Ok(TransactionalBatch {
             batch,
             origin: Origin::Client,
-            proof,
-            begins_at_zero: api_version >= SECOND_PROTOCOL_FROM,
+            guard,
+            begins_at_zero: api_version >= TRANSACTION_V2_FROM,
         })
     }
 }

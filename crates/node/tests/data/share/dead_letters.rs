@@ -24,7 +24,7 @@ fn set_prefix(broker: &mut Broker, prefix: &str) {
 fn letters(broker: &mut Broker) -> Vec<Record> {
     let mut request = fetch_request(&[(0, 0)]);
     (request.max_wait_ms, request.topics[0].topic) = (0, "dlq.t".into());
-    let response = broker.ask(12, &request);
+    let response = broker.request(12, &request);
     let bytes = partitions(&response)[0].records.clone().and_then(Records::into_memory);
     let all = ReceivedBatches::parse(bytes.unwrap_or_default(), BatchLimits::NONE).expect("whole");
     let records = all
@@ -40,7 +40,7 @@ fn header(letter: &Record, name: &str) -> String {
 }
 
 fn problem(broker: &Broker) -> String {
-    broker.node.share_figures(broker.now).partitions.remove(0).2.dead_letter_problem
+    broker.node.share_metrics(broker.now).partitions.remove(0).2.dead_letter_problem
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn rejected_and_exhausted_records_get_a_dead_letter() {
         [(2, 2, 2)]
     );
     configure(&mut broker, "errors.deadletterqueue.copy.record.enable", "true");
-    broker.pass(LOCK_MS);
+    broker.advance_time(LOCK_MS);
     let letters = letters(&mut broker);
     let names = ["topic", "partition", "offset", "group", "delivery.count"];
     let headers: Vec<_> =
@@ -64,7 +64,7 @@ fn rejected_and_exhausted_records_get_a_dead_letter() {
     assert!(header(&letters[1], "message").contains("limit"));
     assert_eq!((letters[0].value.as_deref(), letters[1].value.as_deref()), (None, Some(&b"2"[..])));
     assert_eq!(stored_start(&mut broker), 3);
-    assert_eq!(broker.node.share_figures(broker.now).counts.dead_letters, 2);
+    assert_eq!(broker.node.share_metrics(broker.now).counts.dead_letters, 2);
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn records_are_kept_until_the_topic_accepts_their_dead_letters() {
     set_prefix(&mut broker, "");
     configure(&mut broker, "errors.deadletterqueue.topic.name", "other");
     set_prefix(&mut broker, "dlq.");
-    broker.pass(1_001);
+    broker.advance_time(1_001);
     assert!(problem(&broker).contains("must begin with dlq."));
     configure(&mut broker, "errors.deadletterqueue.topic.name", "dlq.t");
     assert_eq!((letters(&mut broker).len(), stored_start(&mut broker)), (0, 0));
@@ -134,7 +134,7 @@ fn without_a_topic_a_record_at_the_limit_is_counted_and_logged() {
     assert_eq!(a.fetch(&mut broker, &[]), [(0, 0, 1)]);
     assert_eq!(a.fetch(&mut broker, &[(0, 0, RELEASE)]), [(0, 0, 2)]);
     assert_eq!(a.fetch(&mut broker, &[(0, 0, RELEASE)]), []);
-    let counts = broker.node.share_figures(broker.now).by_topic.into_values().next().expect("used");
+    let counts = broker.node.share_metrics(broker.now).by_topic.into_values().next().expect("used");
     assert_eq!((counts.acquired, counts.redelivered, counts.dropped), (2, 1, 1));
     let (notices, _) = broker.node.take_share_notices();
     assert_eq!(

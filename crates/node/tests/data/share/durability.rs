@@ -13,10 +13,10 @@ fn only_the_response_to_an_acknowledgement_waits_for_the_sync() {
     b.wait(&mut broker, 1);
     broker.hold_disk(true);
     broker.send_on(a.connection, V, &a.acknowledgement(&[(0, 0, ACCEPT), (1, 1, RELEASE)]));
-    assert_eq!(b.answer(&mut broker), Some(vec![(1, 1, 2)]));
-    assert!(broker.answer_on::<ShareAcknowledgeRequest>(a.connection, V).is_none());
+    assert_eq!(b.response(&mut broker), Some(vec![(1, 1, 2)]));
+    assert!(broker.response_on::<ShareAcknowledgeRequest>(a.connection, V).is_none());
     broker.hold_disk(false);
-    let response = broker.answer_on::<ShareAcknowledgeRequest>(a.connection, V).expect("stored");
+    let response = broker.response_on::<ShareAcknowledgeRequest>(a.connection, V).expect("stored");
     assert_eq!(response.responses[0].partitions[0].error_code, 0);
 }
 
@@ -28,15 +28,16 @@ fn a_write_that_fails_is_reported_and_repeated() {
     assert_eq!(a.fetch(&mut broker, &[]), [(0, 0, 1)]);
     broker.hold_disk(true);
     broker.send_on(a.connection, V, &a.acknowledgement(&[(0, 0, ACCEPT)]));
-    broker.pass(10_000);
+    broker.advance_time(10_000);
     broker.tick();
-    let response = broker.answer_on::<ShareAcknowledgeRequest>(a.connection, V).expect("too late");
+    let response =
+        broker.response_on::<ShareAcknowledgeRequest>(a.connection, V).expect("too late");
     assert_eq!(
         code(response.responses[0].partitions[0].error_code),
         ErrorCode::CoordinatorNotAvailable
     );
     broker.hold_disk(false);
-    broker.pass(100);
+    broker.advance_time(100);
     append(&mut broker, &["1"]);
     assert_eq!((a.fetch(&mut broker, &[]), stored_start(&mut broker)), (vec![(1, 1, 1)], 1));
 }
@@ -49,20 +50,20 @@ fn a_leader_with_followers_delivers_only_after_a_write() {
     create_on(&mut broker, "t", &[1, 2], &[("min.insync.replicas", "1")]);
     reset(&mut broker, 0, 1, 0);
     // The follower never fetches, and leaves the in-sync set.
-    broker.ask(9, &produce_request(1, vec![(0, batch(&broker, &["0"], None))]));
+    broker.request(9, &produce_request(1, vec![(0, batch(&broker, &["0"], None))]));
     for _ in 0..90 {
-        broker.pass(1_000);
+        broker.advance_time(1_000);
         broker.tick();
     }
     append(&mut broker, &["1"]);
     let mut a = Member::new(&mut broker, "a");
-    assert_eq!(acquired(&a.ask(&mut broker, |it| it.max_records = 1)), [(0, 0, 1)]);
+    assert_eq!(acquired(&a.fetch_with(&mut broker, |it| it.max_records = 1)), [(0, 0, 1)]);
     broker.hold_disk(true);
     broker.send_on(a.connection, V, &a.request(&[]));
-    broker.pass(0);
-    assert_eq!(a.answer(&mut broker), None);
+    broker.advance_time(0);
+    assert_eq!(a.response(&mut broker), None);
     broker.hold_disk(false);
-    assert_eq!(a.answer(&mut broker), Some(vec![(1, 1, 1)]));
+    assert_eq!(a.response(&mut broker), Some(vec![(1, 1, 1)]));
 }
 
 #[test]
@@ -74,9 +75,12 @@ fn a_restart_redelivers_all_but_the_accepted_records() {
     assert_eq!(a.acknowledge(&mut broker, &[(1, 1, ACCEPT), (2, 2, RELEASE)]), OK);
     broker.kill_and_restart();
     a.connection = broker.connect();
-    assert_eq!(code(a.ask(&mut broker, |_| {}).error_code), ErrorCode::ShareSessionNotFound);
+    assert_eq!(code(a.fetch_with(&mut broker, |_| {}).error_code), ErrorCode::ShareSessionNotFound);
     a.epoch = 0;
-    assert_eq!(acquired(&a.ask(&mut broker, |it| it.max_wait_ms = 500)), [(0, 0, 1), (2, 2, 2)]);
+    assert_eq!(
+        acquired(&a.fetch_with(&mut broker, |it| it.max_wait_ms = 500)),
+        [(0, 0, 1), (2, 2, 2)]
+    );
 }
 
 #[test]
@@ -109,15 +113,15 @@ fn a_fetch_waits_without_an_error_until_there_is_a_state() {
     append(&mut broker, &["0"]);
     let mut a = Member::new(&mut broker, "a");
     a.wait(&mut broker, 1);
-    broker.pass(10_000);
+    broker.advance_time(10_000);
     let (notices, _) = broker.node.take_share_notices();
     assert_eq!(
         notices.iter().map(|one| &*one.detail).collect::<Vec<_>>(),
         ["the group has not initialised it"]
     );
     reset(&mut broker, 0, 1, -1);
-    broker.pass(500);
-    assert_eq!(a.answer(&mut broker), Some(vec![(0, 0, 1)]));
+    broker.advance_time(500);
+    assert_eq!(a.response(&mut broker), Some(vec![(0, 0, 1)]));
 }
 
 #[test]
@@ -128,9 +132,9 @@ fn an_idle_share_partition_is_dropped_and_loaded_again() {
     assert_eq!(a.fetch(&mut broker, &[]), [(0, 0, 1)]);
     assert_eq!(a.acknowledge(&mut broker, &[(0, 0, RELEASE)]), OK);
     for (ms, loaded) in [(59_999, 1), (1, 0)] {
-        broker.pass(ms);
+        broker.advance_time(ms);
         broker.tick();
-        assert_eq!(broker.node.share_figures(broker.now).partitions.len(), loaded);
+        assert_eq!(broker.node.share_metrics(broker.now).partitions.len(), loaded);
     }
     assert_eq!(a.fetch(&mut broker, &[]), [(0, 0, 2)]);
 }

@@ -19,8 +19,8 @@ fn a_fetch_waits_for_the_download_and_reads_both_tiers() {
     a.wait(&mut broker, 1);
     assert_eq!(stored_start(&mut broker), 0);
     fake.set(&mut broker, Mode::Ready);
-    assert_eq!(a.answer(&mut broker), Some(vec![(0, 2, 1)]));
-    let response = broker.ask_on(a.connection, V, &a.request(&[(1, 1, RELEASE)]));
+    assert_eq!(a.response(&mut broker), Some(vec![(0, 2, 1)]));
+    let response = broker.request_on(a.connection, V, &a.request(&[(1, 1, RELEASE)]));
     assert_eq!((acquired(&response), batches(&response)), (vec![(1, 1, 2)], vec![1]));
 }
 
@@ -28,7 +28,7 @@ fn a_fetch_waits_for_the_download_and_reads_both_tiers() {
 fn an_outage_of_the_store_skips_no_record() {
     let (mut broker, fake, mut a) = tiered();
     fake.set(&mut broker, Mode::Failed);
-    let response = a.ask(&mut broker, |_| {});
+    let response = a.fetch_with(&mut broker, |_| {});
     let errors: Vec<_> = parts(&response).map(|part| code(part.error_code)).collect();
     assert_eq!(errors, [ErrorCode::KafkaStorageError]);
     fake.set(&mut broker, Mode::Ready);
@@ -40,10 +40,10 @@ fn a_start_by_duration_is_found_in_the_store() {
     let (mut broker, fake, mut a) = tiered();
     configure(&mut broker, "share.auto.offset.reset", "by_duration:PT2S");
     // Offset 1 is now 1,995 ms old, and offset 0 is 10 ms older.
-    broker.pass(994);
+    broker.advance_time(994);
     fake.set(&mut broker, Mode::Pending);
     a.wait(&mut broker, 1);
     assert_eq!(stored_start(&mut broker), -1);
     fake.set(&mut broker, Mode::Ready);
-    assert_eq!(a.answer(&mut broker), Some(vec![(1, 2, 1)]));
+    assert_eq!(a.response(&mut broker), Some(vec![(1, 2, 1)]));
 }

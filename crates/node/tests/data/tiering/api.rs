@@ -19,9 +19,9 @@ fn the_status_has_only_topics_that_the_user_may_describe() {
     let all = TierResponse { topics: vec![topic("hidden"), topic("open")], ..Default::default() };
     let ticket = fake.requests.lock().pop().expect("a request");
     broker.wake(ticket, Wake::Tier(Box::new(all)));
-    broker.pass(0);
+    broker.advance_time(0);
     assert_eq!(
-        broker.answer_on::<TierRequest>(user, 0).expect("an answer").topics,
+        broker.response_on::<TierRequest>(user, 0).expect("an answer").topics,
         [topic("open")]
     );
 }
@@ -36,7 +36,7 @@ fn a_denial_names_the_missing_permission() {
         (action::RESTORE, Operation::Create, "CREATE on each restored topic"),
     ] {
         let request = TierRequest { action, topics: vec!["t".into()], ..Default::default() };
-        let message = broker.ask_on(user, 0, &request).error_message.expect("a denial");
+        let message = broker.request_on(user, 0, &request).error_message.expect("a denial");
         assert!(message.contains(text), "{message:?}");
         broker.grant("User:u", needed, Resource::CLUSTER);
     }
@@ -46,9 +46,9 @@ fn a_denial_names_the_missing_permission() {
 fn a_request_times_out_while_the_store_hangs() {
     let (mut broker, _fake) = start(&[]);
     broker.send(0, &TierRequest { timeout_ms: 100, ..Default::default() });
-    broker.pass(99);
-    assert_eq!(broker.answer::<TierRequest>(0), None);
-    broker.pass(2);
-    let answer = broker.answer::<TierRequest>(0).expect("an answer");
-    assert_eq!(answer.error_code, ErrorCode::RequestTimedOut.code());
+    broker.advance_time(99);
+    assert_eq!(broker.response::<TierRequest>(0), None);
+    broker.advance_time(2);
+    let response = broker.response::<TierRequest>(0).expect("an answer");
+    assert_eq!(response.error_code, ErrorCode::RequestTimedOut.code());
 }

@@ -5,11 +5,13 @@ use bytes::Bytes;
 use headwater_metadata::command::Command;
 use headwater_metadata::config::{ServerConfig, TableRules};
 use headwater_metadata::extension::{Extension, TierChange};
-use headwater_node::internal::{RemoteLookup, RemoteRead, RemoteTier, Shell, TierLead, Wake};
+use headwater_node::internal::{RemoteLookup, RemoteRead, RemoteTier, Shell, TierLeadership, Wake};
 use headwater_node::{Outbox, Partition, Ticket};
 use headwater_protocol::messages::tier::TierRequest;
 use headwater_protocol::records::{BatchLimits, ReceivedBatches, ValidBatch};
-use headwater_tier::internal::{Aborted, Blob, Error, ErrorKind, Manifest, Place, Segment};
+use headwater_tier::internal::{
+    AbortedTxn, BlobDigest, Error, ErrorKind, Manifest, RemoteLocation, Segment,
+};
 use headwater_types::{EndOffset, LeaderEpoch, Offset, TopicPartition};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -38,7 +40,7 @@ pub enum Mode {
 #[derive(Default)]
 pub struct Fake {
     pub batches: Mutex<Vec<ValidBatch>>,
-    pub aborted: Mutex<Vec<Aborted>>,
+    pub aborted: Mutex<Vec<AbortedTxn>>,
     /// The end of the last uploaded segment, and its snapshot.
     pub last: Mutex<(Offset, Option<Bytes>)>,
     pub attended: Mutex<Vec<TopicPartition>>,
@@ -53,7 +55,7 @@ impl Fake {
         *self.mode.lock() = mode;
         let tickets = std::mem::take(&mut *self.tickets.lock());
         tickets.into_iter().for_each(|ticket| broker.wake(ticket, Wake::Reached));
-        broker.pass(0);
+        broker.advance_time(0);
     }
 
     fn answer<T>(&self, ticket: Option<Ticket>, value: T) -> RemoteLookup<T> {
@@ -104,11 +106,15 @@ impl RemoteTier for Fake {
         self.answer(ticket, found.map(|one| (one.base_offset, one.max_timestamp, one.leader_epoch)))
     }
 
-    fn replica_start(&self, _: &Place, _: Offset) -> RemoteLookup<(Offset, Option<Bytes>)> {
+    fn replica_start(
+        &self,
+        _: &RemoteLocation,
+        _: Offset,
+    ) -> RemoteLookup<(Offset, Option<Bytes>)> {
         self.answer(None, self.last.lock().clone())
     }
 
-    fn attend(&self, partition: TopicPartition) {
+    fn wake_uploader(&self, partition: TopicPartition) {
         self.attended.lock().push(partition);
     }
 
@@ -136,17 +142,17 @@ pub fn partition(broker: &Broker) -> Arc<Partition> {
     Arc::clone(broker.node.view().partition(id, 0).expect("held"))
 }
 
-pub fn lead(broker: &mut Broker) -> TierLead {
-    partition(broker).tier_lead(broker.now, &mut Outbox::new()).expect("it leads an open log")
+pub fn lead(broker: &mut Broker) -> TierLeadership {
+    partition(broker).tier_leadership(broker.now, &mut Outbox::new()).expect("it leads an open log")
 }
 
 /// Ends a step of the uploader.
 pub fn record(broker: &mut Broker, manifest: &Manifest, local_start: i64) {
     let (lead, mut out) = (lead(broker), Outbox::new());
     let manifest = Arc::new(manifest.clone());
-    partition(broker).tier_recorded(&lead, manifest, Offset(local_start), broker.now, &mut out);
+    partition(broker).apply_tier_step(&lead, manifest, Offset(local_start), broker.now, &mut out);
     out.deliver_to(broker);
-    broker.pass(0);
+    broker.advance_time(0);
 }
 
 /// Notes in the metadata that partition 0 has a segment in the store.
@@ -158,11 +164,11 @@ pub fn mark_uploaded(broker: &mut Broker) {
 
 /// Lets the active segment close, uploads all segments, and moves the local start past them.
 pub fn upload(broker: &mut Broker, fake: &Fake, before: Option<Manifest>) -> Manifest {
-    broker.pass(1_001);
+    broker.advance_time(1_001);
     let (lead, partition) = (lead(broker), partition(broker));
-    let local = partition.tier_state(&lead).expect("it leads");
+    let local = partition.tier_local_state(&lead).expect("it leads");
     let mut manifest = before.unwrap_or_else(|| Manifest {
-        place: lead.place.clone(),
+        location: lead.location.clone(),
         cluster_id: String::new(),
         leader_epoch: lead.leader_epoch,
         term: 1,
@@ -189,7 +195,7 @@ pub fn upload(broker: &mut Broker, fake: &Fake, before: Option<Manifest>) -> Man
             bytes: one.bytes,
             max_timestamp: one.newest_ms,
             newest_ms: one.newest_ms,
-            index: Blob { bytes: 0, crc: 0 },
+            index: BlobDigest { bytes: 0, crc: 0 },
             snapshot: None,
         });
     }

@@ -3,7 +3,7 @@
 use super::fake::{Fake, Mode, TIERED, lead, mark_uploaded, partition, record, start, upload};
 use super::{OK, fetch, write};
 use crate::discarding::send;
-use crate::follower::{LEADER, ends, placed, quiet, records};
+use crate::follower::{LEADER, empty_response, ends, leader_batch, records};
 use crate::leader::{all, fetched, send_record};
 use crate::support::{Broker, ME, produce_as};
 use crate::{create, create_on, moves, nearest, partitions, values};
@@ -37,7 +37,7 @@ fn a_follower_learns_the_local_start_and_the_leader_serves_uploaded_records_itse
     fetched(&mut broker, 2, all(1));
     let manifest = upload(&mut broker, &fake, None);
     assert_eq!(fetched(&mut broker, 2, all(1)).log_start_offset, 1);
-    let response = broker.ask(12, &nearest::request("rack-2", 0));
+    let response = broker.request(12, &nearest::request("rack-2", 0));
     let data = partitions(&response)[0];
     assert_eq!((data.preferred_read_replica, values(data).len()), (-1, 1));
 
@@ -59,13 +59,13 @@ fn a_new_replica_starts_at_a_snapshot() {
     fake.last.lock().clone_from(&uploaded.last.lock());
     mark_uploaded(&mut broker);
     let error_code = ErrorCode::OffsetOutOfRange.code();
-    let starts_later = PartitionData { error_code, log_start_offset: 1, ..quiet() };
+    let starts_later = PartitionData { error_code, log_start_offset: 1, ..empty_response() };
     for mode in [Mode::Pending, Mode::Failed] {
         fake.set(&mut broker, mode);
         send(&mut broker, starts_later.clone());
         assert_eq!(ends(&broker), (0, 0));
         assert!(broker.asks.is_empty(), "the leader is not asked at once");
-        broker.pass(1_000);
+        broker.advance_time(1_000);
     }
     fake.set(&mut broker, Mode::Ready);
     send(&mut broker, starts_later);
@@ -83,13 +83,13 @@ fn a_new_replica_starts_at_a_snapshot() {
 fn a_follower_deletes_only_up_to_its_leaders_start_and_redirects_older_reads() {
     let (mut broker, _) = replicated([LEADER.0, ME.0]);
     for offset in 0..2 {
-        let data = records(placed(&broker, "a", offset, 0), offset + 1);
+        let data = records(leader_batch(&broker, "a", offset, 0), offset + 1);
         send(&mut broker, data);
     }
-    send(&mut broker, PartitionData { high_watermark: 2, log_start_offset: 1, ..quiet() });
+    send(&mut broker, PartitionData { high_watermark: 2, log_start_offset: 1, ..empty_response() });
     assert_eq!(fetch(&mut broker, 0), Some((ErrorCode::NotLeaderOrFollower, -1, String::new())));
     assert_eq!(fetch(&mut broker, 1), Some((OK, 0, "a".into())));
-    send(&mut broker, PartitionData { high_watermark: 2, log_start_offset: 2, ..quiet() });
+    send(&mut broker, PartitionData { high_watermark: 2, log_start_offset: 2, ..empty_response() });
     assert!(broker.apply_retention().is_empty());
     assert_eq!(partition(&broker).size_bytes().expect("open"), 0, "its segment was closed");
 }
@@ -99,12 +99,12 @@ fn a_moved_replica_keeps_its_manifest_and_the_producers_of_uploaded_records() {
     let (mut broker, _) = with_idle_producer();
     write(&mut broker, "c");
     let lead = lead(&mut broker);
-    let from = partition(&broker).folder().path().to_owned();
+    let from = partition(&broker).log_dir().path().to_owned();
     let to = if from.ends_with("logs-0") { "/logs-1" } else { "/logs-0" };
-    assert_eq!(moves::wish_for(&mut broker, to, "t", 0), OK);
-    assert_ne!(partition(&broker).folder().path(), from);
+    assert_eq!(moves::request_move_of(&mut broker, to, "t", 0), OK);
+    assert_ne!(partition(&broker).log_dir().path(), from);
     assert!(partition(&broker).tier_status().expect("tiered").manifest.is_some());
-    let local = partition(&broker).tier_state(&lead).expect("it leads");
+    let local = partition(&broker).tier_local_state(&lead).expect("it leads");
     assert_eq!((local.start, local.end), (Offset(2), EndOffset(3)));
     // A truncation loads the snapshot at the start.
     let first = format!("{to}/t-0/{:020}.snapshot", 2);

@@ -4,9 +4,9 @@
 
 use super::super::batch::{Batch, Content};
 use super::super::error::ProduceError;
-use super::super::partition::Anew;
+use super::super::partition::SequenceReset;
 use super::super::record::Record;
-use super::super::topics::{Chooser, Place};
+use super::super::topics::{PartitionSlot, Partitioner};
 use super::{Action, Producer, index_of};
 use bytes::BytesMut;
 use headwater_protocol::records::{BatchError, NewRecord};
@@ -21,22 +21,22 @@ impl<T: Clone> Producer<T> {
             return;
         }
         let error = ProduceError::TopicRecreated { topic: known.name.to_string() };
-        if self.rules.transactional {
+        if self.settings.transactional {
             // New sequence numbers need a new epoch, and only the coordinator gives one.
             return self.fail_transaction(ProduceError::Abortable { cause: Arc::new(error) });
         }
         let mut batches = Vec::new();
         for (index, partition) in known.partitions.iter_mut().enumerate() {
             if partition.identity().is_some() {
-                partition.anew.get_or_insert(Anew::NextEpoch);
+                partition.sequence_reset.get_or_insert(SequenceReset::BumpEpoch);
             }
-            let from = Place { topic, partition: index };
+            let from = PartitionSlot { topic, partition: index };
             batches.extend(partition.batches.drain(..).map(|batch| (from, batch)));
         }
         batches.sort_by_key(|(_, batch)| batch.key);
         for (from, mut batch) in batches {
             self.used_bytes = self.used_bytes.saturating_sub(batch.charged_bytes);
-            self.unsettled.remove(&batch.key);
+            self.incomplete.remove(&batch.key);
             let Some(token) = batch.token.take() else { continue };
             let mut records = batch.range();
             // A batch in doubt may already be in the new topic, because older Produce versions identify topics by name
@@ -51,7 +51,7 @@ impl<T: Clone> Producer<T> {
     /// an error, `left` has the records that were not moved.
     fn move_records(
         &mut self,
-        from: Place,
+        from: PartitionSlot,
         batch: Batch<T>,
         token: &T,
         left: &mut Range<u32>,
@@ -61,7 +61,7 @@ impl<T: Clone> Producer<T> {
             Content::Records(builder) => builder.finish()?,
             Content::Sealed(sealed) => sealed,
             Content::Broken(error) => return Err(error),
-            Content::Away => return Ok(()),
+            Content::InFlight => return Ok(()),
         };
         let records = sealed.records(usize::MAX)?;
         let mut previous = None;
@@ -71,15 +71,21 @@ impl<T: Clone> Producer<T> {
             let is_pinned = batch.pinned.iter().any(|run| run.contains(&number));
             let partition = is_pinned.then_some(index_of(from));
             let record = Record { partition, key, value, ..Record::default() };
-            let chooser = Chooser { config: &self.config, random: &mut self.random };
-            let chosen = topic.choose(&record, record.bytes_max(), chooser);
+            let partitioner = Partitioner { config: &self.config, random: &mut self.random };
+            let chosen = topic.choose_partition(&record, record.bytes_max(), partitioner);
             let continues = previous.replace(chosen) == Some(chosen);
             match chosen.map(|index| topic.partitions.get_mut(index)) {
                 Ok(Some(to)) => {
                     if !continues {
                         let key = (batch.key.0, number);
-                        to.open(key, token.clone(), batch.opened_ms, BytesMut::new(), &self.rules);
-                        self.unsettled.insert(key);
+                        to.open(
+                            key,
+                            token.clone(),
+                            batch.opened_ms,
+                            BytesMut::new(),
+                            &self.settings,
+                        );
+                        self.incomplete.insert(key);
                     }
                     if let Some(part) = to.batches.back_mut() {
                         part.closed = true;

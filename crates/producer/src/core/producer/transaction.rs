@@ -2,9 +2,9 @@
 //!
 //! [`Coordinator`](crate::calls::Coordinator) sends the transaction's requests to the coordinators.
 
-use super::super::topics::Place;
+use super::super::topics::PartitionSlot;
 use super::super::{ProduceError, TransactionalConfig};
-use super::{Action, Identity, Producer, index_of};
+use super::{Action, Producer, ProducerIdAndEpoch, index_of};
 use headwater_client::core::admin::PartitionKey;
 use headwater_protocol::wire::Str;
 use std::collections::BTreeSet;
@@ -27,17 +27,17 @@ pub(super) struct Transaction {
     /// The error for each further record.
     pub failure: Option<ProduceError>,
     /// The partitions that have records in this transaction.
-    partitions: BTreeSet<Place>,
+    partitions: BTreeSet<PartitionSlot>,
     /// Those that the coordinator has yet to add, oldest first.
-    unadded: Vec<Place>,
+    pending_partitions: Vec<PartitionSlot>,
 }
 
 impl Transaction {
     /// Called when a partition opens a batch. Returns whether the coordinator has to add the partition first.
-    pub fn join(&mut self, place: Place) -> bool {
+    pub fn add_partition(&mut self, slot: PartitionSlot) -> bool {
         let is_unadded =
-            self.partitions.insert(place) && self.protocol == TransactionProtocol::First;
-        self.unadded.extend(is_unadded.then_some(place));
+            self.partitions.insert(slot) && self.protocol == TransactionProtocol::First;
+        self.pending_partitions.extend(is_unadded.then_some(slot));
         is_unadded
     }
 }
@@ -46,23 +46,27 @@ impl<T: Clone> Producer<T> {
     /// A producer whose records belong to transactions. It sends nothing before [`Producer::begin_transaction`].
     pub fn transactional(config: TransactionalConfig, seed: u64) -> Self {
         let mut producer = Self::new(config.producer, seed);
-        producer.rules.transactional = true;
+        producer.settings.transactional = true;
         producer.transaction = Some(Transaction {
             id: Str::from(config.transactional_id),
             protocol: TransactionProtocol::First,
             failure: None,
             partitions: BTreeSet::new(),
-            unadded: Vec::new(),
+            pending_partitions: Vec::new(),
         });
         producer
     }
 
     /// Begins the next transaction. The caller has ended the last one, and [`Producer::is_quiet`] holds.
-    pub fn begin_transaction(&mut self, identity: Identity, protocol: TransactionProtocol) {
+    pub fn begin_transaction(
+        &mut self,
+        identity: ProducerIdAndEpoch,
+        protocol: TransactionProtocol,
+    ) {
         assert!(self.is_quiet(), "a batch of the last transaction would go with the next");
         let Some(transaction) = &mut self.transaction else { return };
-        for place in transaction.unadded.drain(..) {
-            if let Some(partition) = self.topics.partition_mut(place) {
+        for slot in transaction.pending_partitions.drain(..) {
+            if let Some(partition) = self.topics.partition_mut(slot) {
                 partition.awaits_coordinator = false;
             }
         }
@@ -80,26 +84,30 @@ impl<T: Clone> Producer<T> {
     pub fn has_partitions_to_add(&self) -> bool {
         self.transaction
             .as_ref()
-            .is_some_and(|open| open.failure.is_none() && !open.unadded.is_empty())
+            .is_some_and(|open| open.failure.is_none() && !open.pending_partitions.is_empty())
     }
 
     /// The partitions that the coordinator has yet to add, oldest first.
     pub fn partitions_to_add(&mut self) -> Vec<PartitionKey> {
         let open = self.transaction.iter().filter(|open| open.failure.is_none());
-        let key = |place: &Place| {
-            Some(PartitionKey::new(&*self.topics.get_mut(place.topic)?.name, index_of(*place)))
+        let key = |slot: &PartitionSlot| {
+            Some(PartitionKey::new(&*self.topics.get_mut(slot.topic)?.name, index_of(*slot)))
         };
-        open.flat_map(|open| &open.unadded).filter_map(key).collect()
+        open.flat_map(|open| &open.pending_partitions).filter_map(key).collect()
     }
 
     /// The coordinator has added the first `count` of [`Producer::partitions_to_add`].
     pub fn partitions_added(&mut self, now_ms: u64, count: usize) {
         let Some(open) = &mut self.transaction else { return };
-        for place in open.unadded.drain(..count.min(open.unadded.len())).collect::<Vec<_>>() {
-            if let Some(partition) = self.topics.partition_mut(place) {
+        for slot in open
+            .pending_partitions
+            .drain(..count.min(open.pending_partitions.len()))
+            .collect::<Vec<_>>()
+        {
+            if let Some(partition) = self.topics.partition_mut(slot) {
                 partition.awaits_coordinator = false;
             }
-            self.look(now_ms, place);
+            self.check_partition(now_ms, slot);
         }
     }
 
@@ -107,23 +115,23 @@ impl<T: Clone> Producer<T> {
     pub fn fail_transaction(&mut self, error: ProduceError) {
         if let Some(transaction) = &mut self.transaction {
             let error = transaction.failure.get_or_insert(error).clone();
-            self.give_up(&error);
+            self.fail_all(&error);
         }
     }
 
     /// The reason why the transaction cannot be committed.
     pub fn transaction_failure(&mut self) -> Option<ProduceError> {
-        self.note_failed_batches();
+        self.check_failed_batches();
         self.transaction.as_ref()?.failure.clone()
     }
 
     /// Whether no batch is queued and no Produce request is in flight.
     pub fn is_quiet(&self) -> bool {
-        self.unsettled.is_empty() && self.lanes.values().all(|lane| lane.requests == 0)
+        self.incomplete.is_empty() && self.queues.values().all(|queue| queue.requests == 0)
     }
 
     /// Fails the transaction if one of its batches has failed.
-    pub(super) fn note_failed_batches(&mut self) {
+    pub(super) fn check_failed_batches(&mut self) {
         if self.transaction.as_ref().is_none_or(|open| open.failure.is_some()) {
             return;
         }

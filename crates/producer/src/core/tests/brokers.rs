@@ -1,10 +1,10 @@
 //! Fake brokers with the Kafka behaviour that a producer depends on. They check sequence numbers, detect duplicates of
-//! the last five batches, and reject oversized batches and partitions that they do not lead. `World` connects one
+//! the last five batches, and reject oversized batches and partitions that they do not lead. `Harness` connects one
 //! producer to them, on a clock that the test advances.
 
 use crate::core::{
-    Accepted, Action, Answer, Dispatch, Identity, Opening, ProduceError, Producer, ProducerConfig,
-    Record, Refused, Written,
+    Accepted, Action, Dispatch, Opening, ProduceError, ProduceOutcome, Producer, ProducerConfig,
+    ProducerIdAndEpoch, Record, Refused, Written,
 };
 use bytes::Bytes;
 use headwater_client::core::{Broker, CallError, Cluster, ConnectionError};
@@ -28,7 +28,7 @@ pub const VERSION: i16 = 13;
 
 /// A partition's state for one producer.
 #[derive(Debug)]
-struct Known {
+struct ProducerState {
     id: i64,
     epoch: i16,
     next: i32,
@@ -40,7 +40,7 @@ struct Known {
 #[derive(Debug, Default)]
 pub struct Log {
     pub records: Vec<u64>,
-    known: Option<Known>,
+    producer: Option<ProducerState>,
 }
 
 /// All brokers of a cluster; they share logs, as after replication.
@@ -75,15 +75,16 @@ impl Brokers {
         if header.has_producer() {
             let (id, epoch) = (header.producer_id.0, header.producer_epoch.0);
             let (first, count) = (header.base_sequence, header.records_count);
-            if log.known.as_ref().is_none_or(|known| known.id != id || known.epoch < epoch) {
+            if log.producer.as_ref().is_none_or(|known| known.id != id || known.epoch < epoch) {
                 // An unknown producer may start at any sequence number. A new epoch must start at 0.
-                let fresh = log.known.as_ref().is_none_or(|known| known.id != id);
+                let fresh = log.producer.as_ref().is_none_or(|known| known.id != id);
                 if !fresh && first != 0 {
                     return (ErrorCode::OutOfOrderSequenceNumber, -1);
                 }
-                log.known = Some(Known { id, epoch, next: first, last: VecDeque::new() });
+                log.producer =
+                    Some(ProducerState { id, epoch, next: first, last: VecDeque::new() });
             }
-            let known = log.known.as_mut().unwrap();
+            let known = log.producer.as_mut().unwrap();
             if epoch < known.epoch {
                 return (ErrorCode::InvalidProducerEpoch, -1);
             }
@@ -160,30 +161,30 @@ impl Brokers {
 }
 
 /// One producer, its brokers, and the messages in flight between them.
-pub struct World {
+pub struct Harness {
     pub producer: Producer<u64>,
     pub brokers: Brokers,
     pub now_ms: u64,
     /// Requests that a broker has not read yet, oldest first.
     pub sent: BTreeMap<i32, VecDeque<Dispatch>>,
     /// Answers that have not arrived yet, oldest first.
-    pub answers: BTreeMap<i32, VecDeque<(Dispatch, ProduceResponse)>>,
+    pub responses: BTreeMap<i32, VecDeque<(Dispatch, ProduceResponse)>>,
     /// The outcome reported for each record, by token and index.
-    pub told: BTreeMap<(u64, u32), Result<Written, ProduceError>>,
+    pub outcomes: BTreeMap<(u64, u32), Result<Written, ProduceError>>,
     /// For each record, the index of the first record that shares its outcome. It is needed to compute the offset.
     pub firsts: BTreeMap<(u64, u32), u32>,
     pub next_token: u64,
     pub next_ms: u64,
     next_id: i64,
     /// Whether metadata and ids are answered at once.
-    pub obliging: bool,
+    pub auto_respond: bool,
 }
 
-impl World {
+impl Harness {
     pub fn new(config: ProducerConfig, partitions: usize) -> Self {
         let logs = (0..partitions).map(|_| Log::default()).collect();
         let leaders = (0..3).cycle().take(partitions).map(|index| index + 1).collect();
-        let mut world = Self {
+        let mut harness = Self {
             producer: Producer::new(config, 1),
             brokers: Brokers {
                 leaders,
@@ -194,22 +195,22 @@ impl World {
             },
             now_ms: 1_000,
             sent: BTreeMap::new(),
-            answers: BTreeMap::new(),
-            told: BTreeMap::new(),
+            responses: BTreeMap::new(),
+            outcomes: BTreeMap::new(),
             firsts: BTreeMap::new(),
             next_token: 0,
             next_ms: 0,
             next_id: 0,
-            obliging: true,
+            auto_respond: true,
         };
         // The first use of a topic triggers a metadata request.
-        assert!(world.producer.partitions(TOPIC).is_none());
-        world.turn();
-        world
+        assert!(harness.producer.partitions(TOPIC).is_none());
+        harness.poll();
+        harness
     }
 
     /// Polls the producer and performs its actions until none are left.
-    pub fn turn(&mut self) {
+    pub fn poll(&mut self) {
         loop {
             let mut actions = Vec::new();
             self.next_ms = self.producer.poll(self.now_ms, &mut actions);
@@ -217,12 +218,12 @@ impl World {
                 return;
             }
             for action in actions {
-                self.carry_out(action);
+                self.execute(action);
             }
         }
     }
 
-    fn carry_out(&mut self, action: Action<u64>) {
+    fn execute(&mut self, action: Action<u64>) {
         match action {
             Action::Send(dispatch) => {
                 self.sent.entry(dispatch.broker().0).or_default().push_back(dispatch);
@@ -231,34 +232,35 @@ impl World {
                 assert_eq!(topics, [TOPIC]);
                 let cluster = self.brokers.cluster();
                 let failure = broken();
-                let outcome = if self.obliging { Ok(&cluster) } else { Err(&failure) };
+                let outcome = if self.auto_respond { Ok(&cluster) } else { Err(&failure) };
                 self.producer.refreshed(self.now_ms, outcome);
             }
             Action::Identify => {
                 self.next_id += 1;
-                let identity = Identity { id: ProducerId(self.next_id), epoch: ProducerEpoch(0) };
-                let outcome = if self.obliging {
+                let identity =
+                    ProducerIdAndEpoch { id: ProducerId(self.next_id), epoch: ProducerEpoch(0) };
+                let outcome = if self.auto_respond {
                     Ok(identity)
                 } else {
                     Err(ProduceError::NoProducerId { cause: broken() })
                 };
-                self.producer.identified(self.now_ms, outcome);
+                self.producer.handle_producer_id(self.now_ms, outcome);
             }
             Action::Hint(_) => {
                 let cluster = self.brokers.cluster();
-                self.producer.learned(self.now_ms, &cluster);
+                self.producer.update_metadata(self.now_ms, &cluster);
             }
             Action::Settle { token, records, outcome } => {
                 for index in records.clone() {
                     self.firsts.insert((token, index), records.start);
-                    let before = self.told.insert((token, index), outcome.clone());
+                    let before = self.outcomes.insert((token, index), outcome.clone());
                     assert!(before.is_none(), "record {index} of {token} was told twice");
                 }
             }
         }
     }
 
-    /// Sends a number to a partition. Returns the key of its outcome in `told`.
+    /// Sends a number to a partition. Returns the key of its outcome in `outcomes`.
     pub fn push(&mut self, partition: i32, number: u64) -> Result<(u64, u32), Refused> {
         self.push_padded(partition, number, 0)
     }
@@ -276,7 +278,7 @@ impl World {
         let opening = || Opening { token, now_ms };
         let Accepted { token, index, .. } = self.producer.push(&record, 5, opening)?;
         self.next_token = self.next_token.max(token + 1);
-        self.turn();
+        self.poll();
         Ok((token, index))
     }
 
@@ -287,68 +289,72 @@ impl World {
         };
         dispatch.seal();
         let response = self.brokers.produce(broker, dispatch.request(VERSION));
-        self.answers.entry(broker).or_default().push_back((dispatch, response));
+        self.responses.entry(broker).or_default().push_back((dispatch, response));
         true
     }
 
     /// The oldest answer of a broker arrives.
-    pub fn hear(&mut self, broker: i32) -> bool {
+    pub fn deliver_response(&mut self, broker: i32) -> bool {
         let Some((dispatch, response)) =
-            self.answers.get_mut(&broker).and_then(VecDeque::pop_front)
+            self.responses.get_mut(&broker).and_then(VecDeque::pop_front)
         else {
             return false;
         };
         let from = Broker { id: Some(BrokerId(broker)), address: "host:9092".to_owned() };
-        self.producer.answered(self.now_ms, dispatch, Answer::Response(from, response));
-        self.turn();
+        self.producer.handle_response(
+            self.now_ms,
+            dispatch,
+            ProduceOutcome::Response(from, response),
+        );
+        self.poll();
         true
     }
 
     /// The connection to a broker breaks: answers are lost, and so are requests that were not read.
-    pub fn cut(&mut self, broker: i32) {
-        let answers = self.answers.remove(&broker).unwrap_or_default();
+    pub fn disconnect(&mut self, broker: i32) {
+        let answers = self.responses.remove(&broker).unwrap_or_default();
         let lost = answers.into_iter().map(|(dispatch, _)| dispatch);
         let unread = self.sent.remove(&broker).unwrap_or_default();
         for dispatch in lost.chain(unread).collect::<Vec<_>>() {
-            self.producer.answered(self.now_ms, dispatch, Answer::Failed(broken()));
-            self.turn();
+            self.producer.handle_response(self.now_ms, dispatch, ProduceOutcome::Failed(broken()));
+            self.poll();
         }
     }
 
     /// Simulates a failure to connect: the broker's queued requests fail without being sent.
     pub fn refuse_connections(&mut self, broker: i32) {
         for dispatch in self.sent.remove(&broker).unwrap_or_default() {
-            self.producer.answered(self.now_ms, dispatch, Answer::NotSent(broken()));
-            self.turn();
+            self.producer.handle_response(self.now_ms, dispatch, ProduceOutcome::NotSent(broken()));
+            self.poll();
         }
     }
 
     /// Gives the producer the current metadata.
-    pub fn learn(&mut self) {
-        self.producer.learned(self.now_ms, &self.brokers.cluster());
-        self.turn();
+    pub fn update_metadata(&mut self) {
+        self.producer.update_metadata(self.now_ms, &self.brokers.cluster());
+        self.poll();
     }
 
     pub fn wait(&mut self, ms: u64) {
         self.now_ms += ms;
-        self.turn();
+        self.poll();
     }
 
     /// Clears all faults and runs until every record has an outcome.
     pub fn heal(&mut self) {
-        self.obliging = true;
+        self.auto_respond = true;
         self.brokers.errors.clear();
         self.producer.flush();
-        self.turn();
+        self.poll();
         for _ in 0..10_000 {
-            let busy = (1..=3).any(|broker| self.read(broker) || self.hear(broker));
+            let busy = (1..=3).any(|broker| self.read(broker) || self.deliver_response(broker));
             if !busy {
                 if self.producer.is_settled(u64::MAX) {
                     return;
                 }
                 assert_ne!(self.next_ms, u64::MAX, "nothing will ever happen again");
                 self.now_ms = self.now_ms.max(self.next_ms);
-                self.turn();
+                self.poll();
             }
         }
         panic!("it does not come to an end");
@@ -356,9 +362,9 @@ impl World {
 
     /// The offset that was reported for a record.
     pub fn offset(&self, name: (u64, u32)) -> Option<usize> {
-        let written = self.told.get(&name)?.as_ref().ok()?;
-        let place = written.place(name.1 - self.firsts[&name], 0);
-        usize::try_from(place.offset?.0).ok()
+        let written = self.outcomes.get(&name)?.as_ref().ok()?;
+        let metadata = written.metadata(name.1 - self.firsts[&name], 0);
+        usize::try_from(metadata.offset?.0).ok()
     }
 }
 

@@ -2,7 +2,7 @@
 //! faults are cleared, each record must have exactly one outcome, acknowledged records must be at their reported
 //! offsets, and no record may be duplicated or reordered.
 
-use super::brokers::{World, config};
+use super::brokers::{Harness, config};
 use crate::core::ProducerConfig;
 use headwater_types::ErrorCode;
 use proptest::prelude::*;
@@ -13,12 +13,12 @@ use std::time::Duration;
 enum Step {
     Push { partition: i32, width: usize },
     Read(i32),
-    Hear(i32),
-    Cut(i32),
+    DeliverResponse(i32),
+    Disconnect(i32),
     Wait(u64),
     Lead { partition: usize, broker: i32 },
     Fail(ErrorCode),
-    Oblige(bool),
+    AutoRespond(bool),
 }
 
 const PARTITIONS: i32 = 3;
@@ -33,15 +33,15 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         12 => (0..PARTITIONS, 1..200_usize).prop_map(|(partition, width)| Step::Push { partition, width }),
         8 => (1..=3).prop_map(Step::Read),
-        8 => (1..=3).prop_map(Step::Hear),
-        2 => (1..=3).prop_map(Step::Cut),
+        8 => (1..=3).prop_map(Step::DeliverResponse),
+        2 => (1..=3).prop_map(Step::Disconnect),
         4 => prop_oneof![0..10_u64, 50..500_u64, 10_000..40_000_u64].prop_map(Step::Wait),
         1 => (0..PARTITIONS, 1..=3).prop_map(|(partition, broker)| Step::Lead {
             partition: usize::try_from(partition).unwrap(),
             broker
         }),
         2 => proptest::sample::select(errors.to_vec()).prop_map(Step::Fail),
-        1 => any::<bool>().prop_map(Step::Oblige),
+        1 => any::<bool>().prop_map(Step::AutoRespond),
     ]
 }
 
@@ -60,43 +60,43 @@ proptest! {
             batch_bytes,
             ..config()
         };
-        let mut world = World::new(settings, 3);
-        world.brokers.batch_bytes_max = batch_bytes_max;
+        let mut harness = Harness::new(settings, 3);
+        harness.brokers.batch_bytes_max = batch_bytes_max;
         let mut pushed = Vec::new();
         for step in steps {
             match step {
                 Step::Push { partition, width } => {
                     let number = u64::try_from(pushed.len()).unwrap();
-                    let name = world.push_padded(partition, number, width).unwrap();
+                    let name = harness.push_padded(partition, number, width).unwrap();
                     pushed.push((usize::try_from(partition).unwrap(), name));
                 }
-                Step::Read(broker) => { world.read(broker); }
-                Step::Hear(broker) => { world.hear(broker); }
-                Step::Cut(broker) => world.cut(broker),
-                Step::Wait(ms) => world.wait(ms),
-                Step::Lead { partition, broker } => world.brokers.leaders[partition] = broker,
-                Step::Fail(error) => world.brokers.errors.push_back(error),
-                Step::Oblige(obliging) => world.obliging = obliging,
+                Step::Read(broker) => { harness.read(broker); }
+                Step::DeliverResponse(broker) => { harness.deliver_response(broker); }
+                Step::Disconnect(broker) => harness.disconnect(broker),
+                Step::Wait(ms) => harness.wait(ms),
+                Step::Lead { partition, broker } => harness.brokers.leaders[partition] = broker,
+                Step::Fail(error) => harness.brokers.errors.push_back(error),
+                Step::AutoRespond(obliging) => harness.auto_respond = obliging,
             }
         }
-        world.heal();
-        prop_assert_eq!(world.told.len(), pushed.len(), "each record is told its outcome");
+        harness.heal();
+        prop_assert_eq!(harness.outcomes.len(), pushed.len(), "each record is told its outcome");
         for (number, (partition, name)) in pushed.iter().enumerate() {
-            if world.told[name].is_ok() {
-                let records = &world.brokers.logs[*partition].records;
+            if harness.outcomes[name].is_ok() {
+                let records = &harness.brokers.logs[*partition].records;
                 // A duplicate that the broker no longer remembers has no offset.
-                let found = match world.offset(*name) {
+                let found = match harness.offset(*name) {
                     Some(offset) => records.get(offset).copied(),
                     None => records.iter().copied().find(|&record| record == number as u64),
                 };
                 prop_assert_eq!(found, Some(number as u64));
             }
         }
-        for log in &world.brokers.logs {
+        for log in &harness.brokers.logs {
             let once: BTreeSet<u64> = log.records.iter().copied().collect();
             prop_assert_eq!(once.len(), log.records.len(), "{:?}", log.records);
             prop_assert!(log.records.is_sorted(), "{:?}", log.records);
         }
-        prop_assert_eq!(world.producer.used_bytes(), 0);
+        prop_assert_eq!(harness.producer.used_bytes(), 0);
     }
 }

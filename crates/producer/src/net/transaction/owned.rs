@@ -1,8 +1,8 @@
 //! A transaction that owns its producer, for programs that keep it in a struct.
 
-use super::{Transaction, TransactionalProducer, unless_away};
+use super::{Transaction, TransactionalProducer, unless_outage};
 use crate::core::{ProduceError, Record};
-use crate::net::coordination::{Work, abortable};
+use crate::net::coordination::{Command, abortable};
 use crate::net::{Delivery, TrySendError};
 use headwater_client::core::GroupMember;
 use headwater_client::core::admin::PartitionKey;
@@ -14,14 +14,14 @@ use std::collections::BTreeMap;
 pub struct OwnedTransaction {
     producer: TransactionalProducer,
     /// Whether all earlier transactions have ended, and this one takes records.
-    has_turn: bool,
+    is_ready: bool,
 }
 
 impl TransactionalProducer {
     /// Begins a transaction that owns the producer.
     pub fn begin_owned(mut self) -> OwnedTransaction {
         self.abort_open();
-        OwnedTransaction { producer: self, has_turn: false }
+        OwnedTransaction { producer: self, is_ready: false }
     }
 }
 
@@ -31,12 +31,12 @@ impl OwnedTransaction {
     /// # Errors
     /// The record was not accepted.
     pub fn try_send(&mut self, record: Record<'_>) -> Result<Delivery, TrySendError> {
-        if !self.has_turn {
+        if !self.is_ready {
             self.open()?;
             if self.producer.progress.borrow().clone()? <= self.producer.ended {
                 return Err(TrySendError::NotNow);
             }
-            self.has_turn = true;
+            self.is_ready = true;
         }
         self.producer.producer.try_send(record)
     }
@@ -46,7 +46,7 @@ impl OwnedTransaction {
     /// # Errors
     /// As `Transaction::send`.
     pub async fn send(&mut self, record: Record<'_>) -> Result<Delivery, ProduceError> {
-        self.take_turn().await?;
+        self.wait_for_previous().await?;
         self.producer.producer.send(record).await
     }
 
@@ -59,8 +59,8 @@ impl OwnedTransaction {
         member: &GroupMember,
         offsets: BTreeMap<PartitionKey, i64>,
     ) -> Result<(), ProduceError> {
-        self.take_turn().await?;
-        let order = self.producer.order(Work::CommitOffsets(member.clone(), offsets));
+        self.wait_for_previous().await?;
+        let order = self.producer.send_command(Command::CommitOffsets(member.clone(), offsets));
         self.producer.outcome_of(order).await
     }
 
@@ -90,21 +90,21 @@ impl OwnedTransaction {
         if self.producer.is_open { Ok(()) } else { self.producer.last_commit.clone() }
     }
 
-    async fn take_turn(&mut self) -> Result<(), ProduceError> {
-        if !self.has_turn {
+    async fn wait_for_previous(&mut self) -> Result<(), ProduceError> {
+        if !self.is_ready {
             self.open()?;
-            unless_away(self.producer.outage.clone(), self.producer.turn())
+            unless_outage(self.producer.outage.clone(), self.producer.wait_for_previous())
                 .await
                 .map_err(abortable)??;
-            self.has_turn = true;
+            self.is_ready = true;
         }
         Ok(())
     }
 
     fn end(&mut self) -> Result<Transaction<'_>, ProduceError> {
-        self.has_turn = false;
+        self.is_ready = false;
         self.open()?;
-        Ok(Transaction { producer: &mut self.producer, turn: Ok(()).into() })
+        Ok(Transaction { producer: &mut self.producer, previous_ended: Ok(()).into() })
     }
 }
 

@@ -5,7 +5,7 @@
 #[path = "../../../../client/tests/fake/mod.rs"]
 mod fake;
 
-use fake::{Asked, Memory, Reply, api_versions, handler};
+use fake::{MemoryTransport, ReceivedRequest, Reply, api_versions, handler};
 use headwater_client::core::admin::{CreateTopics, NewTopic};
 use headwater_client::{AdminClient, Client, ClientConfig, parse_bootstrap};
 use headwater_producer::{
@@ -37,19 +37,20 @@ const APIS: &[ApiKey] = &[
 ];
 
 /// Broker 1 answers `api` with `code`, or not at all.
-fn cluster(api: ApiKey, code: Option<ErrorCode>) -> Box<Memory> {
-    let cut_off = handler(move |asked| match code {
-        _ if asked.api != api => answer(1, asked, 0),
-        Some(code) => answer(1, asked, code.code()),
+fn cluster(api: ApiKey, code: Option<ErrorCode>) -> Box<MemoryTransport> {
+    let cut_off = handler(move |received| match code {
+        _ if received.api != api => answer(1, received, 0),
+        Some(code) => answer(1, received, code.code()),
         None => Reply::Silence,
     });
-    let brokers = Memory::default().with("broker:1", cut_off.clone()).with("alias:1", cut_off);
-    Box::new(brokers.with("broker:2", handler(|asked| answer(2, asked, 0))))
+    let brokers =
+        MemoryTransport::default().with("broker:1", cut_off.clone()).with("alias:1", cut_off);
+    Box::new(brokers.with("broker:2", handler(|received| answer(2, received, 0))))
 }
 
 /// A broker's id is also its port, its leader epoch, and the offset of each record that it takes.
-fn answer(id: i32, asked: &Asked, error_code: i16) -> Reply {
-    match asked.api {
+fn answer(id: i32, received: &ReceivedRequest, error_code: i16) -> Reply {
+    match received.api {
         ApiKey::Metadata => {
             let broker = |id| MetadataResponseBroker {
                 node_id: id,
@@ -63,7 +64,7 @@ fn answer(id: i32, asked: &Asked, error_code: i16) -> Reply {
                 ..Default::default()
             }];
             let name = Some("t".into());
-            asked.answer(&MetadataResponse {
+            received.respond(&MetadataResponse {
                 brokers: vec![broker(1), broker(2)],
                 controller_id: id,
                 topics: vec![MetadataResponseTopic { name, partitions, ..Default::default() }],
@@ -78,27 +79,27 @@ fn answer(id: i32, asked: &Asked, error_code: i16) -> Reply {
                 partition_responses: vec![one],
                 ..Default::default()
             }];
-            asked.answer(&ProduceResponse { responses, ..Default::default() })
+            received.respond(&ProduceResponse { responses, ..Default::default() })
         }
-        ApiKey::InitProducerId => asked.answer(&InitProducerIdResponse {
+        ApiKey::InitProducerId => received.respond(&InitProducerIdResponse {
             error_code,
             producer_id: 7,
             ..Default::default()
         }),
         ApiKey::FindCoordinator => {
             let coordinators = vec![Coordinator { node_id: id, ..Default::default() }];
-            asked.answer(&FindCoordinatorResponse { coordinators, ..Default::default() })
+            received.respond(&FindCoordinatorResponse { coordinators, ..Default::default() })
         }
         ApiKey::CreateTopics => {
             let topic = CreatableTopicResult { name: "t".into(), error_code, ..Default::default() };
-            asked.answer(&CreateTopicsResponse { topics: vec![topic], ..Default::default() })
+            received.respond(&CreateTopicsResponse { topics: vec![topic], ..Default::default() })
         }
-        _ => api_versions(asked, APIS),
+        _ => api_versions(received, APIS),
     }
 }
 
 /// Writes one record and returns its offset. At most one request may time out.
-async fn write(bootstrap: &str, brokers: Box<Memory>) -> i64 {
+async fn write(bootstrap: &str, brokers: Box<MemoryTransport>) -> i64 {
     let (config, began) = (ProducerConfig::new(bootstrap), Instant::now());
     let patience = config.request_timeout + Duration::from_secs(5);
     let producer = Producer::with_transport(config, brokers).unwrap();

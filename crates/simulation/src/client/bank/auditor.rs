@@ -1,14 +1,14 @@
 //! Reads the bank topic with `read_committed`, and verifies all transfers once the tellers have stopped.
 
 use super::{
-    GROUP, IDS, PARTITIONS, RETRY_MS, TOPIC, TRANSACTION_TIMEOUT_MS, found, search,
-    stable_offset_of, turn_to_leader,
+    GROUP, IDS, PARTITIONS, RETRY_MS, TOPIC, TRANSACTION_TIMEOUT_MS, coordinator_in,
+    find_coordinator_request, offset_fetch_request, route_to_leader,
 };
 use crate::agenda::{MS, Micros};
-use crate::client::desk::{Desk, Role, Workload};
+use crate::client::workload::{Role, Workload, WorkloadContext};
 use crate::invariants::TransactionsEnd;
 use crate::network::MachineId;
-use headwater_client::core::Answer;
+use headwater_client::core::RawResponse;
 use headwater_protocol::messages::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData,
 };
@@ -26,22 +26,22 @@ const PAUSE_MS: u64 = 300;
 /// The auditor.
 #[derive(Debug, Default)]
 pub struct Auditor {
-    places: BTreeMap<i32, Place>,
+    partitions: BTreeMap<i32, FetchState>,
     ends: TransactionsEnd,
     /// The partition of the last fetch.
-    turn: i32,
-    under_way: Option<Task>,
+    last_partition: i32,
+    in_flight: Option<Task>,
     /// The coordinator of the next group whose offset is compared.
     coordinator: Option<MachineId>,
     /// How many groups have the right offset.
     compared: usize,
     /// The reason why the final audit has not finished.
-    open_item: Option<String>,
+    pending_reason: Option<String>,
     winding_down: bool,
 }
 
 #[derive(Debug, Default)]
-struct Place {
+struct FetchState {
     position: i64,
     /// Whether the last response since the tellers stopped showed no open transaction and no more records.
     is_settled: bool,
@@ -54,18 +54,18 @@ enum Task {
         is_last: bool,
     },
     /// A fetch with `read_uncommitted`, whose records do not count.
-    Peek,
-    Find,
-    Offset(&'static str),
+    FetchUncommitted,
+    FindCoordinator,
+    OffsetFetch(&'static str),
 }
 
 impl Auditor {
-    fn begin(&mut self, desk: &mut Desk<'_>) -> Option<Task> {
-        let open_item = desk.oracle.books().open_item();
+    fn send_next(&mut self, context: &mut WorkloadContext<'_>) -> Option<Task> {
+        let open_item = context.oracle.ledger().pending_reason();
         let unsettled = (0..PARTITIONS)
-            .find(|index| self.places.get(index).is_none_or(|place| !place.is_settled));
+            .find(|index| self.partitions.get(index).is_none_or(|state| !state.is_settled));
         let is_last = self.winding_down && open_item.is_none();
-        if is_last && desk.oracle.books().is_empty() {
+        if is_last && context.oracle.ledger().is_empty() {
             // The topic may not exist.
             self.compared = IDS.len();
             return None;
@@ -73,33 +73,35 @@ impl Auditor {
         if let Some(item) = open_item
             .or(unsettled.map(|index| format!("the end of all transactions in partition {index}")))
         {
-            self.open_item = Some(item);
-            return self.fetch(is_last, desk);
+            self.pending_reason = Some(item);
+            return self.fetch(is_last, context);
         }
         let id = *IDS.get(self.compared)?;
         let Some(coordinator) = self.coordinator else {
-            desk.turn_home();
-            desk.version::<OffsetFetchRequest>()?;
-            return desk.send(&search(GROUP, id), 4, 0).then_some(Task::Find);
+            context.route_to_default();
+            context.version::<OffsetFetchRequest>()?;
+            return context
+                .send(&find_coordinator_request(GROUP, id), 4, 0)
+                .then_some(Task::FindCoordinator);
         };
-        desk.turn_to(coordinator);
-        desk.version::<OffsetFetchRequest>()?;
-        desk.send(&stable_offset_of(id), 7, 0).then_some(Task::Offset(id))
+        context.route_to(coordinator);
+        context.version::<OffsetFetchRequest>()?;
+        context.send(&offset_fetch_request(id), 7, 0).then_some(Task::OffsetFetch(id))
     }
 
-    fn fetch(&mut self, is_last: bool, desk: &mut Desk<'_>) -> Option<Task> {
-        self.turn = (self.turn + 1) % PARTITIONS;
-        let partition = self.turn;
-        turn_to_leader(partition, desk).then_some(())?;
-        desk.version::<FetchRequest>()?;
+    fn fetch(&mut self, is_last: bool, context: &mut WorkloadContext<'_>) -> Option<Task> {
+        self.last_partition = (self.last_partition + 1) % PARTITIONS;
+        let partition = self.last_partition;
+        route_to_leader(partition, context).then_some(())?;
+        context.version::<FetchRequest>()?;
         let partitions = vec![FetchPartition {
             partition,
-            fetch_offset: self.places.entry(partition).or_default().position,
-            partition_max_bytes: i32::try_from(desk.random.between(100, 5_000)).ok()?,
+            fetch_offset: self.partitions.entry(partition).or_default().position,
+            partition_max_bytes: i32::try_from(context.random.between(100, 5_000)).ok()?,
             ..FetchPartition::default()
         }];
         let topics = vec![FetchTopic { topic: TOPIC.into(), partitions, ..FetchTopic::default() }];
-        let peeks = desk.random.per_mille(50);
+        let peeks = context.random.per_mille(50);
         let request = FetchRequest {
             replica_id: -1,
             isolation_level: (!peeks).into(),
@@ -107,25 +109,26 @@ impl Auditor {
             topics,
             ..Default::default()
         };
-        desk.send(&request, 12, 0).then_some(if peeks {
-            Task::Peek
+        context.send(&request, 12, 0).then_some(if peeks {
+            Task::FetchUncommitted
         } else {
             Task::Fetch { partition, is_last }
         })
     }
 
-    fn fetched(
+    fn handle_fetch(
         &mut self,
         partition: i32,
         is_last: bool,
         data: PartitionData,
-        desk: &mut Desk<'_>,
+        context: &mut WorkloadContext<'_>,
     ) -> Result<(), String> {
-        let place = self.places.entry(partition).or_default();
+        let state = self.partitions.entry(partition).or_default();
         let stable = data.last_stable_offset;
-        let held = self.ends.see(partition, stable, data.high_watermark, desk.now());
-        if held > OPEN_MAX && desk.oracle.is_calm_for(OPEN_MAX) {
-            desk.oracle
+        let held = self.ends.observe(partition, stable, data.high_watermark, context.now());
+        if held > OPEN_MAX && context.oracle.is_calm_for(OPEN_MAX) {
+            context
+                .oracle
                 .violated(TransactionsEnd::RULE, format!("partition {partition} at {stable}"));
         }
         let mut aborted = data.aborted_transactions.unwrap_or_default();
@@ -142,7 +145,7 @@ impl Auditor {
             }
             let begun = aborted.extract_if(.., |one| one.first_offset <= header.base_offset.0);
             aborting.extend(begun.map(|one| one.producer_id));
-            place.position = header.end_offset().0;
+            state.position = header.end_offset().0;
             if header.attributes.is_control() {
                 aborting.remove(&header.producer_id.0);
             } else if header.attributes.is_transactional()
@@ -156,27 +159,32 @@ impl Auditor {
                     let number = number
                         .and_then(|number| usize::try_from(number).ok())
                         .ok_or("a record without a number")?;
-                    desk.oracle.books().read(number, partition)?;
+                    context.oracle.ledger().record_read(number, partition)?;
                 }
             }
         }
-        place.is_settled = is_last && place.position == data.high_watermark;
+        state.is_settled = is_last && state.position == data.high_watermark;
         Ok(())
     }
 
-    fn compare(&mut self, id: &str, response: &OffsetFetchResponse, desk: &mut Desk<'_>) {
+    fn check_offset(
+        &mut self,
+        id: &str,
+        response: &OffsetFetchResponse,
+        context: &mut WorkloadContext<'_>,
+    ) {
         self.coordinator = None;
         let partition = response.topics.first().and_then(|topic| topic.partitions.first());
         let told = partition
             .filter(|one| one.error_code == 0 && response.error_code == 0)
             .map(|one| one.committed_offset);
-        let expected = desk.oracle.books().offset_of(id);
+        let expected = context.oracle.ledger().offset_of(id);
         if told == Some(expected) {
             self.compared += 1;
         } else {
             // The last transfer may have been committed since the partitions were read.
-            self.places.values_mut().for_each(|place| place.is_settled = false);
-            self.open_item = Some(format!("offset {expected} of {id}, not {told:?}"));
+            self.partitions.values_mut().for_each(|state| state.is_settled = false);
+            self.pending_reason = Some(format!("offset {expected} of {id}, not {told:?}"));
         }
     }
 }
@@ -190,12 +198,12 @@ impl Workload for Auditor {
         Role::Changes
     }
 
-    fn ready(&mut self, _: &mut Desk<'_>) {}
+    fn ready(&mut self, _: &mut WorkloadContext<'_>) {}
 
-    fn answered(&mut self, _: u64, answer: Answer, desk: &mut Desk<'_>) {
-        match self.under_way.take() {
+    fn answered(&mut self, _: u64, answer: RawResponse, context: &mut WorkloadContext<'_>) {
+        match self.in_flight.take() {
             Some(Task::Fetch { partition, is_last }) => {
-                let topics = desk
+                let topics = context
                     .read::<FetchResponse>(answer)
                     .map(|response| response.responses)
                     .unwrap_or_default();
@@ -204,45 +212,49 @@ impl Workload for Auditor {
                     .flat_map(|topic| topic.partitions)
                     .find(|data| data.error_code == 0);
                 if let Some(Err(wrong)) =
-                    data.map(|data| self.fetched(partition, is_last, data, desk))
+                    data.map(|data| self.handle_fetch(partition, is_last, data, context))
                 {
-                    desk.oracle.violated("only committed transactions are read, and once", wrong);
+                    context
+                        .oracle
+                        .violated("only committed transactions are read, and once", wrong);
                 }
             }
-            Some(Task::Peek) => {
-                let topics = desk.read::<FetchResponse>(answer).unwrap_or_default().responses;
+            Some(Task::FetchUncommitted) => {
+                let topics = context.read::<FetchResponse>(answer).unwrap_or_default().responses;
                 let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
                 if let Some(data) = partitions
                     .find(|data| data.error_code == 0 && data.aborted_transactions.is_some())
                 {
                     let told = format!("partition {}", data.partition_index);
-                    desk.oracle.violated(
+                    context.oracle.violated(
                         "only `read_committed` gets a list of aborted transactions",
                         told,
                     );
                 }
             }
-            Some(Task::Find) => self.coordinator = desk.read(answer).as_ref().and_then(found),
-            Some(Task::Offset(id)) => {
-                let response = desk.read(answer).unwrap_or_default();
-                self.compare(id, &response, desk);
+            Some(Task::FindCoordinator) => {
+                self.coordinator = context.read(answer).as_ref().and_then(coordinator_in)
+            }
+            Some(Task::OffsetFetch(id)) => {
+                let response = context.read(answer).unwrap_or_default();
+                self.check_offset(id, &response, context);
             }
             None => {}
         }
     }
 
-    fn failed(&mut self, _: u64, _: &mut Desk<'_>) {
-        (self.under_way, self.coordinator) = (None, None);
+    fn failed(&mut self, _: u64, _: &mut WorkloadContext<'_>) {
+        (self.in_flight, self.coordinator) = (None, None);
     }
 
-    fn wake(&mut self, desk: &mut Desk<'_>) {
+    fn wake(&mut self, context: &mut WorkloadContext<'_>) {
         if self.is_done() {
             return;
         }
-        if self.under_way.is_none() {
-            self.under_way = self.begin(desk);
+        if self.in_flight.is_none() {
+            self.in_flight = self.send_next(context);
         }
-        desk.wake_after_ms(if self.winding_down { RETRY_MS } else { PAUSE_MS });
+        context.wake_after_ms(if self.winding_down { RETRY_MS } else { PAUSE_MS });
     }
 
     fn wind_down(&mut self) {
@@ -250,6 +262,6 @@ impl Workload for Auditor {
     }
 
     fn missing(&self) -> Option<String> {
-        (self.compared < IDS.len()).then(|| self.open_item.clone().unwrap_or_default())
+        (self.compared < IDS.len()).then(|| self.pending_reason.clone().unwrap_or_default())
     }
 }

@@ -1,20 +1,20 @@
 //! A bank whose transfers are transactions: each writes to several partitions, and commits an offset with them.
 //!
 //! [`Teller`]s make the transfers, and two of them fence each other. The [`Auditor`] reads with `read_committed`. The
-//! [`Books`] know how each transfer has ended for its teller. The [`Passerby`] checks the expiry of producers.
+//! [`Ledger`] know how each transfer has ended for its teller. The [`OneShotProducer`] checks the expiry of producers.
 
 mod auditor;
-mod books;
-mod passerby;
+mod ledger;
+mod one_shot;
 mod teller;
 
 pub use auditor::Auditor;
-pub use books::Books;
-pub use passerby::Passerby;
+pub use ledger::Ledger;
+pub use one_shot::OneShotProducer;
 pub use teller::Teller;
 
 use super::administrator::TIMEOUT_MS;
-use super::desk::Desk;
+use super::workload::WorkloadContext;
 use crate::machine::Clock;
 use crate::network::MachineId;
 use headwater_protocol::messages::find_coordinator::{
@@ -51,8 +51,8 @@ pub(super) const GROUP: i8 = 0;
 pub(super) const TRANSACTION: i8 = 1;
 
 /// Directs the following requests to the leader of a partition of the bank topic. Returns false if it has no leader.
-fn turn_to_leader(partition: i32, desk: &mut Desk<'_>) -> bool {
-    desk.turn_to_leader_of(TOPIC, partition).is_some()
+fn route_to_leader(partition: i32, context: &mut WorkloadContext<'_>) -> bool {
+    context.route_to_leader_of(TOPIC, partition).is_some()
 }
 
 /// A request that writes one record with a transfer's number.
@@ -60,10 +60,10 @@ fn one_record(
     index: i32,
     options: BatchOptions,
     transfer: usize,
-    desk: &Desk<'_>,
+    context: &WorkloadContext<'_>,
 ) -> Option<ProduceRequest> {
     let mut batch = BatchBuilder::new(options);
-    let timestamp = Clock::default().now(desk.now()).wall_ms - EVENT_AGE_MS;
+    let timestamp = Clock::default().now(context.now()).wall_ms - EVENT_AGE_MS;
     let value = (transfer as u64).to_be_bytes();
     batch.push(NewRecord { timestamp, value: Some(&value), ..NewRecord::default() }).ok()?;
     let records = Some(Records::in_memory(batch.finish().ok()?.into_bytes()));
@@ -73,17 +73,17 @@ fn one_record(
     Some(ProduceRequest { acks: -1, timeout_ms: TIMEOUT_MS, topic_data, ..Default::default() })
 }
 
-pub(super) fn search(key_type: i8, id: &'static str) -> FindCoordinatorRequest {
+pub(super) fn find_coordinator_request(key_type: i8, id: &'static str) -> FindCoordinatorRequest {
     FindCoordinatorRequest { key_type, coordinator_keys: vec![id.into()], ..Default::default() }
 }
 
-pub(super) fn found(response: &FindCoordinatorResponse) -> Option<MachineId> {
+pub(super) fn coordinator_in(response: &FindCoordinatorResponse) -> Option<MachineId> {
     let coordinator = response.coordinators.first().filter(|one| one.error_code == 0)?;
     Some(MachineId::of_host(&coordinator.host).unwrap_or(MachineId(0)))
 }
 
 /// Builds an OffsetFetch request (version 7) for the stable offsets of a transactional id's group.
-fn stable_offset_of(id: &str) -> OffsetFetchRequest {
+fn offset_fetch_request(id: &str) -> OffsetFetchRequest {
     let topic = OffsetFetchRequestTopic {
         name: TOPIC.into(),
         partition_indexes: OFFSET_PARTITIONS.into(),

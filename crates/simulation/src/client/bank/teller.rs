@@ -3,14 +3,15 @@
 
 use super::{
     GROUP, IDS, OFFSET_PARTITIONS, PARTITIONS, RETRY_MS, TOPIC, TRANSACTION,
-    TRANSACTION_TIMEOUT_MS, found, one_record, search, stable_offset_of, turn_to_leader,
+    TRANSACTION_TIMEOUT_MS, coordinator_in, find_coordinator_request, offset_fetch_request,
+    one_record, route_to_leader,
 };
 use crate::agenda::Micros;
-use crate::client::administrator::creation;
-use crate::client::desk::{Desk, Role, Workload};
+use crate::client::administrator::create_topics_request;
+use crate::client::workload::{Role, Workload, WorkloadContext};
 use crate::faults::Hazard;
 use crate::network::MachineId;
-use headwater_client::core::Answer;
+use headwater_client::core::RawResponse;
 use headwater_protocol::Request;
 use headwater_protocol::messages::add_offsets_to_txn::{
     AddOffsetsToTxnRequest, AddOffsetsToTxnResponse,
@@ -59,7 +60,7 @@ const LAST_EPOCH: i16 = i16::MAX - 1;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     Create,
-    Find(i8),
+    FindCoordinator(i8),
     Init,
     /// After a stall, requests a bump of the teller's current epoch. This must still work after a transaction timeout.
     Resume,
@@ -71,11 +72,11 @@ enum Step {
     WriteLate(i32),
     /// A late marker of the previous transaction, sent after a write in protocol V2. It must not end the current
     /// transaction.
-    MarkLate(i32),
+    LateMarker(i32),
     /// A late EndTxn of the previous transaction, which must not end the current one either (KAFKA-17754).
     EndLate,
     /// Commits a non-transactional offset that expires at once. Its expiry must not delete the transaction's offset.
-    CommitBriefly,
+    CommitExpiringOffset,
     AddOffsets,
     CommitOffset,
     End {
@@ -84,7 +85,7 @@ enum Step {
     /// Fetches the group's offset after a commit. The coordinator must not return an older offset.
     FetchOffset,
     /// Sends no request, and lets the transaction time out.
-    FallSilent,
+    Stall,
 }
 
 /// A transactional producer that makes transfers.
@@ -95,24 +96,24 @@ pub struct Teller {
     pause_max_ms: u64,
     /// The remaining steps. The first one is in flight or being retried.
     steps: VecDeque<Step>,
-    waits: bool,
+    is_in_flight: bool,
     not_before: Micros,
     misses: u32,
     /// The coordinator for each key type.
     coordinators: BTreeMap<i8, MachineId>,
     producer: (i64, i16),
-    is_second_protocol: bool,
+    is_v2: bool,
     /// The producer id and epoch of the newest transfer.
     writer: (i64, i16),
     /// The next sequence number for each partition.
     sequences: BTreeMap<i32, i32>,
     /// When the teller sent its last request.
-    asked_at: Micros,
+    sent_at: Micros,
     transfer: usize,
     /// When the transfer began, unless the teller has given a reason to fence it since.
-    sound_since: Option<Micros>,
+    valid_since: Option<Micros>,
     /// When the coordinator began to respond with `CONCURRENT_TRANSACTIONS`.
-    held_since: Option<Micros>,
+    blocked_since: Option<Micros>,
     winding_down: bool,
 }
 
@@ -123,19 +124,25 @@ impl Teller {
             number,
             hazard,
             pause_max_ms: PAUSE_MAX_MS * slowdown,
-            steps: [Step::Create, Step::Find(GROUP), Step::Find(TRANSACTION), Step::Init].into(),
-            waits: false,
+            steps: [
+                Step::Create,
+                Step::FindCoordinator(GROUP),
+                Step::FindCoordinator(TRANSACTION),
+                Step::Init,
+            ]
+            .into(),
+            is_in_flight: false,
             not_before: 0,
             misses: 0,
             coordinators: BTreeMap::new(),
             producer: (-1, -1),
             writer: (-1, -1),
-            is_second_protocol: false,
+            is_v2: false,
             sequences: BTreeMap::new(),
-            asked_at: 0,
+            sent_at: 0,
             transfer: 0,
-            sound_since: None,
-            held_since: None,
+            valid_since: None,
+            blocked_since: None,
             winding_down: false,
         }
     }
@@ -145,49 +152,53 @@ impl Teller {
         if self.number == 0 { alone } else { shared }
     }
 
-    fn begin_transfer(&mut self, desk: &mut Desk<'_>) {
+    fn begin_transfer(&mut self, context: &mut WorkloadContext<'_>) {
         let mut draw =
-            |_| i32::try_from(desk.random.below(PARTITIONS.unsigned_abs().into())).unwrap_or(0);
+            |_| i32::try_from(context.random.below(PARTITIONS.unsigned_abs().into())).unwrap_or(0);
         let partitions: BTreeSet<i32> = (0..PARTITIONS).map(&mut draw).collect();
-        let adds = !self.is_second_protocol;
+        let adds = !self.is_v2;
         let first = partitions.first().copied().unwrap_or(0);
         // A partition that joins the transaction, and may get no record.
         self.steps
-            .extend((adds && desk.random.per_mille(100)).then_some(Step::Add(PARTITIONS - 1)));
+            .extend((adds && context.random.per_mille(100)).then_some(Step::Add(PARTITIONS - 1)));
         for partition in &partitions {
             self.steps.extend(
                 adds.then_some(Step::Add(*partition)).into_iter().chain([Step::Write(*partition)]),
             );
         }
-        self.steps.extend(desk.random.per_mille(20).then_some(Step::WriteWithoutId(first)));
-        self.steps.extend((!adds && desk.random.per_mille(50)).then_some(Step::MarkLate(first)));
+        self.steps.extend(context.random.per_mille(20).then_some(Step::WriteWithoutId(first)));
+        self.steps
+            .extend((!adds && context.random.per_mille(50)).then_some(Step::LateMarker(first)));
         let has_forerunner = !adds && self.producer.1 > 0;
-        self.steps.extend((has_forerunner && desk.random.per_mille(50)).then_some(Step::EndLate));
+        self.steps
+            .extend((has_forerunner && context.random.per_mille(50)).then_some(Step::EndLate));
         self.steps.extend(
-            (self.number == 0 && desk.random.per_mille(200)).then_some(Step::CommitBriefly),
+            (self.number == 0 && context.random.per_mille(200))
+                .then_some(Step::CommitExpiringOffset),
         );
         self.steps.extend(adds.then_some(Step::AddOffsets).into_iter().chain([Step::CommitOffset]));
-        self.plan_end(first, desk);
+        self.plan_end(first, context);
         self.writer = self.producer;
-        self.transfer = desk.oracle.books().begin(self.id(), partitions);
-        self.sound_since = (self.number == 0).then_some(desk.now());
+        self.transfer = context.oracle.ledger().begin(self.id(), partitions);
+        self.valid_since = (self.number == 0).then_some(context.now());
     }
 
     /// Randomly chooses how the transfer ends. `partition` is one that it writes to.
-    fn plan_end(&mut self, partition: i32, desk: &mut Desk<'_>) {
+    fn plan_end(&mut self, partition: i32, context: &mut WorkloadContext<'_>) {
         // Make the rare endings more likely just before the epoch overflows.
         let weight = if self.producer.1 == LAST_EPOCH { 6 } else { 1 };
-        if desk.random.per_mille(30 * weight) {
-            self.steps.push_back(Step::FallSilent);
-            let level = desk.oracle.image().map(|image| image.feature_level("transaction.version"));
+        if context.random.per_mille(30 * weight) {
+            self.steps.push_back(Step::Stall);
+            let level =
+                context.oracle.image().map(|image| image.feature_level("transaction.version"));
             if self.number == 0
                 && level.is_none_or(|level| level == 2)
-                && desk.random.per_mille(500)
+                && context.random.per_mille(500)
             {
                 return self.steps.push_back(Step::Resume);
             }
         }
-        let draw = desk.random.below(20);
+        let draw = context.random.below(20);
         if draw == 0 {
             return self.steps.push_back(Step::Init);
         }
@@ -195,84 +206,86 @@ impl Teller {
         self.steps.push_back(end);
         if draw > 4 {
             // Sometimes repeat the commit, as if the first response were lost.
-            self.steps.extend(desk.random.per_mille(100 * weight).then_some(end));
-            self.steps.extend(desk.random.per_mille(300).then_some(Step::FetchOffset));
+            self.steps.extend(context.random.per_mille(100 * weight).then_some(end));
+            self.steps.extend(context.random.per_mille(300).then_some(Step::FetchOffset));
         }
-        let is_late = self.is_second_protocol && desk.random.per_mille(50 * weight);
+        let is_late = self.is_v2 && context.random.per_mille(50 * weight);
         self.steps.extend(is_late.then_some(Step::WriteLate(partition)));
     }
 
-    fn turn(&mut self, desk: &mut Desk<'_>) {
-        if self.waits || desk.now() < self.not_before {
+    fn send_next(&mut self, context: &mut WorkloadContext<'_>) {
+        if self.is_in_flight || context.now() < self.not_before {
             return;
         }
-        self.asked_at = desk.now();
+        self.sent_at = context.now();
         if self.steps.is_empty() {
-            self.begin_transfer(desk);
+            self.begin_transfer(context);
         }
         let Some(step) = self.steps.front().copied() else { return };
-        self.waits = self.send(step, desk).unwrap_or(false);
-        self.misses = if self.waits { 0 } else { self.misses + 1 };
+        self.is_in_flight = self.send(step, context).unwrap_or(false);
+        self.misses = if self.is_in_flight { 0 } else { self.misses + 1 };
         if self.misses > MISSES_MAX {
-            self.look_again(step);
+            self.rediscover_coordinator(step);
         }
     }
 
     /// Looks up the step's coordinator again, because it may have moved.
-    fn look_again(&mut self, step: Step) {
+    fn rediscover_coordinator(&mut self, step: Step) {
         self.misses = 0;
         match step {
-            Step::CommitBriefly | Step::CommitOffset | Step::FetchOffset => {
-                self.steps.push_front(Step::Find(GROUP))
+            Step::CommitExpiringOffset | Step::CommitOffset | Step::FetchOffset => {
+                self.steps.push_front(Step::FindCoordinator(GROUP))
             }
             Step::Init
             | Step::Resume
             | Step::Add(_)
             | Step::AddOffsets
             | Step::EndLate
-            | Step::End { .. } => self.steps.push_front(Step::Find(TRANSACTION)),
+            | Step::End { .. } => self.steps.push_front(Step::FindCoordinator(TRANSACTION)),
             _ => {}
         }
     }
 
     /// Returns whether a request is in flight.
-    fn send(&mut self, step: Step, desk: &mut Desk<'_>) -> Option<bool> {
+    fn send(&mut self, step: Step, context: &mut WorkloadContext<'_>) -> Option<bool> {
         let (transactional_id, (producer_id, producer_epoch)) = (self.id().into(), self.producer);
         // The last API version of transaction protocol V1, or the first of V2.
-        let version = |last_of_first: i16| last_of_first + i16::from(self.is_second_protocol);
+        let version = |last_of_first: i16| last_of_first + i16::from(self.is_v2);
         match step {
-            Step::Create | Step::Find(_) | Step::FallSilent => desk.turn_home(),
+            Step::Create | Step::FindCoordinator(_) | Step::Stall => context.route_to_default(),
             Step::Write(partition)
             | Step::WriteWithoutId(partition)
-            | Step::MarkLate(partition)
-            | Step::WriteLate(partition) => turn_to_leader(partition, desk).then_some(())?,
-            Step::CommitBriefly | Step::CommitOffset | Step::FetchOffset => {
-                desk.turn_to(*self.coordinators.get(&GROUP)?)
+            | Step::LateMarker(partition)
+            | Step::WriteLate(partition) => route_to_leader(partition, context).then_some(())?,
+            Step::CommitExpiringOffset | Step::CommitOffset | Step::FetchOffset => {
+                context.route_to(*self.coordinators.get(&GROUP)?)
             }
-            _ => desk.turn_to(*self.coordinators.get(&TRANSACTION)?),
+            _ => context.route_to(*self.coordinators.get(&TRANSACTION)?),
         }
         match step {
             Step::Create => {
                 let copies = self.hazard.map_or(1, Hazard::copies_min).to_string();
-                let replicas = desk.oracle.machines().min(3);
-                ask(
-                    &creation(
+                let replicas = context.oracle.machines().min(3);
+                send_request(
+                    &create_topics_request(
                         TOPIC,
                         PARTITIONS.unsigned_abs().into(),
                         replicas,
                         vec![("min.insync.replicas", copies)],
                     ),
                     7,
-                    desk,
+                    context,
                 )
             }
-            Step::Find(key_type) => ask(&search(key_type, self.id()), 4, desk),
+            Step::FindCoordinator(key_type) => {
+                send_request(&find_coordinator_request(key_type, self.id()), 4, context)
+            }
             Step::Init | Step::Resume => {
                 let (producer_id, producer_epoch) =
                     if step == Step::Init { (-1, -1) } else { self.producer };
                 let transaction_timeout_ms = i32::try_from(TRANSACTION_TIMEOUT_MS).ok()?;
                 let transactional_id = Some(transactional_id);
-                ask(
+                send_request(
                     &InitProducerIdRequest {
                         transactional_id,
                         transaction_timeout_ms,
@@ -281,7 +294,7 @@ impl Teller {
                         ..Default::default()
                     },
                     5,
-                    desk,
+                    context,
                 )
             }
             Step::Add(partition) => {
@@ -297,22 +310,24 @@ impl Teller {
                     v3_and_below_topics: vec![topic],
                     ..Default::default()
                 };
-                ask(&request, 3, desk)
+                send_request(&request, 3, context)
             }
             Step::Write(partition) | Step::WriteLate(partition) => {
-                ask(&self.record(partition, desk)?, version(11), desk)
+                send_request(&self.produce_request(partition, context)?, version(11), context)
             }
             Step::WriteWithoutId(partition) => {
-                let request =
-                    ProduceRequest { transactional_id: None, ..self.record(partition, desk)? };
-                ask(&request, version(11), desk)
+                let request = ProduceRequest {
+                    transactional_id: None,
+                    ..self.produce_request(partition, context)?
+                };
+                send_request(&request, version(11), context)
             }
-            Step::MarkLate(partition) => ask(&self.late_marker(partition), 2, desk),
+            Step::LateMarker(partition) => send_request(&self.late_marker(partition), 2, context),
             // Version 4 is the last one with a retention time.
-            Step::CommitBriefly => ask(&self.brief_offset(), 4, desk),
+            Step::CommitExpiringOffset => send_request(&self.expiring_offset_commit(), 4, context),
             Step::AddOffsets => {
                 let group_id = self.id().into();
-                ask(
+                send_request(
                     &AddOffsetsToTxnRequest {
                         transactional_id,
                         producer_id,
@@ -321,14 +336,14 @@ impl Teller {
                         ..Default::default()
                     },
                     4,
-                    desk,
+                    context,
                 )
             }
-            Step::CommitOffset => ask(&self.offset()?, version(4), desk),
-            Step::FetchOffset => ask(&stable_offset_of(self.id()), 7, desk),
+            Step::CommitOffset => send_request(&self.txn_offset_commit()?, version(4), context),
+            Step::FetchOffset => send_request(&offset_fetch_request(self.id()), 7, context),
             Step::EndLate => {
                 let producer_epoch = producer_epoch - 1;
-                ask(
+                send_request(
                     &EndTxnRequest {
                         transactional_id,
                         producer_id,
@@ -336,7 +351,7 @@ impl Teller {
                         ..Default::default()
                     },
                     5,
-                    desk,
+                    context,
                 )
             }
             Step::End { commit: committed } => {
@@ -347,27 +362,27 @@ impl Teller {
                     committed,
                     ..Default::default()
                 };
-                let is_sent = ask(&request, version(4), desk)?;
+                let is_sent = send_request(&request, version(4), context)?;
                 if is_sent && committed {
-                    desk.oracle.books().note_commit(self.transfer, false);
+                    context.oracle.ledger().record_commit(self.transfer, false);
                 }
                 Some(is_sent)
             }
-            Step::FallSilent => {
+            Step::Stall => {
                 self.steps.pop_front();
-                self.sound_since.take_if(|_| self.steps.front() != Some(&Step::Resume));
-                self.pause(2 * TRANSACTION_TIMEOUT_MS, desk);
+                self.valid_since.take_if(|_| self.steps.front() != Some(&Step::Resume));
+                self.pause(2 * TRANSACTION_TIMEOUT_MS, context);
                 None
             }
         }
     }
 
-    fn record(&self, index: i32, desk: &Desk<'_>) -> Option<ProduceRequest> {
+    fn produce_request(&self, index: i32, context: &WorkloadContext<'_>) -> Option<ProduceRequest> {
         let base_sequence = self.sequences.get(&index).copied().unwrap_or(0);
         let (id, epoch) = (ProducerId(self.writer.0), ProducerEpoch(self.writer.1));
         let producer = Some(ProducerStamp { id, epoch, base_sequence });
         let options = BatchOptions { producer, transactional: true, ..Default::default() };
-        let request = one_record(index, options, self.transfer, desk)?;
+        let request = one_record(index, options, self.transfer, context)?;
         Some(ProduceRequest { transactional_id: Some(self.id().into()), ..request })
     }
 
@@ -386,7 +401,7 @@ impl Teller {
         WriteTxnMarkersRequest { markers: vec![marker], ..Default::default() }
     }
 
-    fn brief_offset(&self) -> OffsetCommitRequest {
+    fn expiring_offset_commit(&self) -> OffsetCommitRequest {
         let [_, partition_index] = OFFSET_PARTITIONS;
         let partitions =
             vec![OffsetCommitRequestPartition { partition_index, ..Default::default() }];
@@ -400,7 +415,7 @@ impl Teller {
         }
     }
 
-    fn offset(&self) -> Option<TxnOffsetCommitRequest> {
+    fn txn_offset_commit(&self) -> Option<TxnOffsetCommitRequest> {
         let committed_offset = i64::try_from(self.transfer).ok()?;
         let partitions = OFFSET_PARTITIONS.map(|partition_index| TxnOffsetCommitRequestPartition {
             partition_index,
@@ -422,15 +437,20 @@ impl Teller {
     }
 
     /// Handles the response to a step, and returns its error code.
-    fn read(&mut self, step: Step, answer: Answer, desk: &mut Desk<'_>) -> Option<i16> {
+    fn handle_response(
+        &mut self,
+        step: Step,
+        answer: RawResponse,
+        context: &mut WorkloadContext<'_>,
+    ) -> Option<i16> {
         Some(match step {
             Step::Create => {
-                let code = desk.read::<CreateTopicsResponse>(answer)?.topics.first()?.error_code;
+                let code = context.read::<CreateTopicsResponse>(answer)?.topics.first()?.error_code;
                 let is_there = code == 0 || code == ErrorCode::TopicAlreadyExists.code();
                 // Retry any other error, because some brokers may not be up yet.
                 if is_there { 0 } else { ErrorCode::RequestTimedOut.code() }
             }
-            Step::Find(key_type) => match found(&desk.read(answer)?) {
+            Step::FindCoordinator(key_type) => match coordinator_in(&context.read(answer)?) {
                 Some(machine) => {
                     self.coordinators.insert(key_type, machine);
                     0
@@ -438,15 +458,15 @@ impl Teller {
                 None => ErrorCode::CoordinatorNotAvailable.code(),
             },
             Step::Init | Step::Resume => {
-                let response = desk.read::<InitProducerIdResponse>(answer)?;
+                let response = context.read::<InitProducerIdResponse>(answer)?;
                 if response.error_code == 0 {
-                    self.enter_epoch((response.producer_id, response.producer_epoch), desk);
-                    self.is_second_protocol = desk.random.per_mille(600);
+                    self.enter_epoch((response.producer_id, response.producer_epoch), context);
+                    self.is_v2 = context.random.per_mille(600);
                 }
                 response.error_code
             }
             Step::Add(_) => {
-                let response = desk.read::<AddPartitionsToTxnResponse>(answer)?;
+                let response = context.read::<AddPartitionsToTxnResponse>(answer)?;
                 response
                     .results_by_topic_v3_and_below
                     .first()?
@@ -455,27 +475,28 @@ impl Teller {
                     .partition_error_code
             }
             Step::Write(partition) => {
-                let code = code_of(&desk.read(answer)?)?;
+                let code = code_of(&context.read(answer)?)?;
                 *self.sequences.entry(partition).or_default() += i32::from(code == 0);
                 code
             }
             Step::WriteWithoutId(_) => {
-                let code = code_of(&desk.read(answer)?)?;
+                let code = code_of(&context.read(answer)?)?;
                 if code == 0 {
-                    desk.oracle.violated("a transactional batch needs its id", self.name());
+                    context.oracle.violated("a transactional batch needs its id", self.name());
                 }
                 0
             }
             // Before the marker the batch is a duplicate, and after the marker its epoch is stale.
-            Step::WriteLate(_) => match code_of(&desk.read(answer)?)? {
+            Step::WriteLate(_) => match code_of(&context.read(answer)?)? {
                 code if code == ErrorCode::InvalidProducerEpoch.code() => 0,
                 code => code,
             },
             // Ignore these responses. A later step or the auditor detects any harm.
-            Step::MarkLate(_) | Step::EndLate | Step::CommitBriefly => 0,
-            Step::AddOffsets => desk.read::<AddOffsetsToTxnResponse>(answer)?.error_code,
+            Step::LateMarker(_) | Step::EndLate | Step::CommitExpiringOffset => 0,
+            Step::AddOffsets => context.read::<AddOffsetsToTxnResponse>(answer)?.error_code,
             Step::CommitOffset => {
-                desk.read::<TxnOffsetCommitResponse>(answer)?
+                context
+                    .read::<TxnOffsetCommitResponse>(answer)?
                     .topics
                     .first()?
                     .partitions
@@ -483,30 +504,34 @@ impl Teller {
                     .error_code
             }
             Step::End { commit } => {
-                let response = desk.read::<EndTxnResponse>(answer)?;
+                let response = context.read::<EndTxnResponse>(answer)?;
                 if response.error_code == 0 && commit {
-                    desk.oracle.books().note_commit(self.transfer, true);
+                    context.oracle.ledger().record_commit(self.transfer, true);
                 }
                 let is_repeated = self.steps.get(1) == Some(&step);
                 if response.error_code == 0 && !is_repeated {
-                    desk.oracle.count(if commit {
+                    context.oracle.count(if commit {
                         "transactions committed"
                     } else {
                         "transactions aborted"
                     });
-                    if self.is_second_protocol {
-                        self.enter_epoch((response.producer_id, response.producer_epoch), desk);
+                    if self.is_v2 {
+                        self.enter_epoch((response.producer_id, response.producer_epoch), context);
                     }
                 }
                 response.error_code
             }
-            Step::FetchOffset => self.check_offset(&desk.read(answer)?, desk)?,
-            Step::FallSilent => return None,
+            Step::FetchOffset => self.check_offset(&context.read(answer)?, context)?,
+            Step::Stall => return None,
         })
     }
 
     /// Checks the fetched offsets, and returns the response's error code.
-    fn check_offset(&self, response: &OffsetFetchResponse, desk: &mut Desk<'_>) -> Option<i16> {
+    fn check_offset(
+        &self,
+        response: &OffsetFetchResponse,
+        context: &mut WorkloadContext<'_>,
+    ) -> Option<i16> {
         if response.error_code != 0 {
             return Some(response.error_code);
         }
@@ -515,60 +540,66 @@ impl Teller {
         let found =
             partitions.iter().find(|one| is_old(one.committed_offset)).or(partitions.first())?;
         // A deposed coordinator may return an old offset.
-        if found.error_code == 0 && is_old(found.committed_offset) && self.is_undisturbed(desk) {
+        if found.error_code == 0 && is_old(found.committed_offset) && self.is_undisturbed(context) {
             let told = format!(
                 "offset {} after the commit of transfer {}",
                 found.committed_offset, self.transfer
             );
-            desk.oracle.violated("a stable offset has all confirmed commits", told);
+            context.oracle.violated("a stable offset has all confirmed commits", told);
         }
         Some(found.error_code)
     }
 
     /// Whether neither a fault nor another teller has affected the transfer.
-    fn is_undisturbed(&self, desk: &Desk<'_>) -> bool {
-        self.sound_since.is_some_and(|since| {
-            desk.oracle.is_calm_for(desk.now() - since) && !desk.oracle.may_time_out_early(since)
+    fn is_undisturbed(&self, context: &WorkloadContext<'_>) -> bool {
+        self.valid_since.is_some_and(|since| {
+            context.oracle.is_calm_for(context.now() - since)
+                && !context.oracle.may_time_out_early(since)
         })
     }
 
-    fn enter_epoch(&mut self, producer: (i64, i16), desk: &mut Desk<'_>) {
+    fn enter_epoch(&mut self, producer: (i64, i16), context: &mut WorkloadContext<'_>) {
         if self.producer.1 == LAST_EPOCH && producer.0 != self.producer.0 {
-            desk.oracle.count("overflows of producer epochs");
+            context.oracle.count("overflows of producer epochs");
         }
-        desk.oracle.books().note_producer(self.id(), producer.0);
+        context.oracle.ledger().record_producer(self.id(), producer.0);
         self.producer = producer;
         self.sequences.clear();
     }
 
     /// Abandons the transfer, like a program that restarts.
-    fn start_again(&mut self) {
-        self.steps = [Step::Find(TRANSACTION), Step::Init].into();
+    fn restart(&mut self) {
+        self.steps = [Step::FindCoordinator(TRANSACTION), Step::Init].into();
     }
 
-    fn pause(&mut self, max_ms: u64, desk: &mut Desk<'_>) {
-        self.not_before = desk.now() + desk.random.below(max_ms) * crate::agenda::MS;
+    fn pause(&mut self, max_ms: u64, context: &mut WorkloadContext<'_>) {
+        self.not_before = context.now() + context.random.below(max_ms) * crate::agenda::MS;
     }
 
-    fn refused(&mut self, step: Step, error: Option<ErrorCode>, desk: &mut Desk<'_>) {
+    fn handle_error(
+        &mut self,
+        step: Step,
+        error: Option<ErrorCode>,
+        context: &mut WorkloadContext<'_>,
+    ) {
         let told = format!("{}: {step:?} of transfer {}: {error:?}", self.name(), self.transfer);
-        let is_replaced = desk.oracle.books().has_replaced(self.id(), self.producer.0);
+        let is_replaced = context.oracle.ledger().has_replaced(self.id(), self.producer.0);
         match error {
             // A coordinator remembers only the last two producer ids. The tellers may have seen only one of them.
-            Some(ErrorCode::InvalidProducerIdMapping) if is_replaced => self.start_again(),
+            Some(ErrorCode::InvalidProducerIdMapping) if is_replaced => self.restart(),
             // A deposed coordinator does not know the ids that its successor has given out.
             Some(ErrorCode::InvalidProducerIdMapping)
-                if desk.oracle.had_deposed_coordinator(self.asked_at) =>
+                if context.oracle.had_deposed_coordinator(self.sent_at) =>
             {
-                self.start_again()
+                self.restart()
             }
             Some(ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable) => {
-                self.look_again(step)
+                self.rediscover_coordinator(step)
             }
             Some(ErrorCode::ConcurrentTransactions) => {
-                let held = desk.now() - *self.held_since.get_or_insert(desk.now());
-                if held > MARKERS_MAX && desk.oracle.is_calm_for(MARKERS_MAX) {
-                    desk.oracle.violated("a decided transaction is completed soon", told);
+                let held = context.now() - *self.blocked_since.get_or_insert(context.now());
+                if held > MARKERS_MAX && context.oracle.is_calm_for(MARKERS_MAX) {
+                    context.oracle.violated("a decided transaction is completed soon", told);
                 }
             }
             Some(error) if error.is_retriable() => {}
@@ -578,22 +609,22 @@ impl Teller {
                 | ErrorCode::InvalidProducerEpoch
                 | ErrorCode::InvalidTxnState
                 | ErrorCode::TransactionAbortable,
-            ) if !self.is_undisturbed(desk) => {
-                self.start_again();
-                return self.pause(FENCED_PAUSE_MAX_MS, desk);
+            ) if !self.is_undisturbed(context) => {
+                self.restart();
+                return self.pause(FENCED_PAUSE_MAX_MS, context);
             }
             // The log does not keep the epoch from before a timeout, as in Apache Kafka.
             Some(ErrorCode::ProducerFenced)
                 if step == Step::Resume
-                    && self.sound_since.is_some_and(|since| {
-                        desk.oracle.has_coordinator_moved(self.id(), since)
+                    && self.valid_since.is_some_and(|since| {
+                        context.oracle.has_coordinator_moved(self.id(), since)
                     }) =>
             {
-                self.start_again()
+                self.restart()
             }
-            _ => desk.oracle.violated("a sound transaction is not refused", told),
+            _ => context.oracle.violated("a sound transaction is not refused", told),
         }
-        self.pause(2 * RETRY_MS, desk);
+        self.pause(2 * RETRY_MS, context);
     }
 }
 
@@ -601,9 +632,13 @@ fn code_of(response: &ProduceResponse) -> Option<i16> {
     Some(response.responses.first()?.partition_responses.first()?.error_code)
 }
 
-fn ask<R: Request>(request: &R, version: i16, desk: &mut Desk<'_>) -> Option<bool> {
-    desk.version::<R>()?;
-    Some(desk.send(request, version, 0))
+fn send_request<R: Request>(
+    request: &R,
+    version: i16,
+    context: &mut WorkloadContext<'_>,
+) -> Option<bool> {
+    context.version::<R>()?;
+    Some(context.send(request, version, 0))
 }
 
 impl Workload for Teller {
@@ -615,43 +650,43 @@ impl Workload for Teller {
         Role::Changes
     }
 
-    fn ready(&mut self, _: &mut Desk<'_>) {}
+    fn ready(&mut self, _: &mut WorkloadContext<'_>) {}
 
-    fn answered(&mut self, _: u64, answer: Answer, desk: &mut Desk<'_>) {
-        self.waits = false;
-        desk.oracle.count_operation();
+    fn answered(&mut self, _: u64, response: RawResponse, context: &mut WorkloadContext<'_>) {
+        self.is_in_flight = false;
+        context.oracle.count_operation();
         let Some(step) = self.steps.front().copied() else { return };
-        let error = self.read(step, answer, desk).and_then(ErrorCode::from_code);
-        self.held_since.take_if(|_| error != Some(ErrorCode::ConcurrentTransactions));
+        let error = self.handle_response(step, response, context).and_then(ErrorCode::from_code);
+        self.blocked_since.take_if(|_| error != Some(ErrorCode::ConcurrentTransactions));
         match error {
             Some(ErrorCode::None) => drop(self.steps.pop_front()),
-            error => self.refused(step, error, desk),
+            error => self.handle_error(step, error, context),
         }
-        if self.steps.is_empty() && desk.random.per_mille(500) {
-            self.pause(self.pause_max_ms, desk);
+        if self.steps.is_empty() && context.random.per_mille(500) {
+            self.pause(self.pause_max_ms, context);
         }
-        desk.wake_after_ms(0);
+        context.wake_after_ms(0);
     }
 
-    fn failed(&mut self, _: u64, _: &mut Desk<'_>) {
-        self.waits = false;
+    fn failed(&mut self, _: u64, _: &mut WorkloadContext<'_>) {
+        self.is_in_flight = false;
         let Some(step) = self.steps.front().copied() else { return };
         match step {
-            Step::Create | Step::Find(_) => {}
+            Step::Create | Step::FindCoordinator(_) => {}
             // In protocol V1 a late request could join or end the next transaction (KAFKA-17754).
-            _ if !self.is_second_protocol => self.start_again(),
-            step => self.look_again(step),
+            _ if !self.is_v2 => self.restart(),
+            step => self.rediscover_coordinator(step),
         }
     }
 
     /// A teller may stop in the middle of a transfer, and let its transaction time out.
-    fn wake(&mut self, desk: &mut Desk<'_>) {
-        desk.oracle.books().note_teller(self.number, !self.is_done());
+    fn wake(&mut self, context: &mut WorkloadContext<'_>) {
+        context.oracle.ledger().record_teller(self.number, !self.is_done());
         if !self.winding_down {
-            self.turn(desk);
+            self.send_next(context);
         }
         if !self.is_done() {
-            desk.wake_after_ms(RETRY_MS);
+            context.wake_after_ms(RETRY_MS);
         }
     }
 
@@ -660,6 +695,6 @@ impl Workload for Teller {
     }
 
     fn missing(&self) -> Option<String> {
-        (!self.winding_down || self.waits).then(|| "an answer".to_owned())
+        (!self.winding_down || self.is_in_flight).then(|| "an answer".to_owned())
     }
 }

@@ -4,16 +4,16 @@
 mod rules;
 
 use super::super::records::content;
+use super::connections::ConnectionPool;
 use super::producer::client_config;
-use super::wires::Wires;
-use super::{Program, Scene};
+use super::{Program, ProgramContext};
 use crate::agenda::{MS, Micros, SECOND};
-use crate::invariants::Sight;
+use crate::invariants::Observation;
 use crate::oracle::{Partition, TopicKind};
-use headwater_client::calls::{Brokers, UnderWay};
+use headwater_client::calls::{Brokers, InFlightCalls};
 use headwater_client::core::admin::PartitionKey;
 use headwater_client::core::{AdminError, CallError, Disposition, Unroutable};
-use headwater_consumer::calls::{Lanes, carry_out};
+use headwater_consumer::calls::{Connections, execute};
 use headwater_consumer::core::{
     Action, Call, CommitId, Consumer, Next, Outcome, Pattern, Rebalance, Topics,
 };
@@ -28,7 +28,7 @@ use std::task::{Context, Poll, Waker};
 
 /// How long an operation may take in the absence of faults. A client may have several connections to a machine that
 /// vanished silently, and it detects each dead one only when it uses it.
-const PATIENCE: Micros = 12 * SECOND;
+const OPERATION_TIME_MAX: Micros = 12 * SECOND;
 /// How long a commit or a close may take. Each has its own timeout of 30 s, and retries until then.
 const COMMIT_TIME_MAX: Micros = 80 * SECOND;
 /// The maximum number of manually assigned partitions.
@@ -69,22 +69,22 @@ const POLL_TIME_MAX: Micros = 60 * SECOND;
 
 /// What the program does with its consumer.
 #[derive(Debug)]
-enum Doing {
+enum Activity {
     /// Waits for records, at most until `until`.
-    Polls { operation: OperationId, since: Micros, until: Micros, rebalanced: Vec<Key> },
+    Polling { operation: OperationId, since: Micros, until: Micros, rebalanced: Vec<Key> },
     /// Processes the polled records until `until`.
-    Works { until: Micros },
+    Processing { until: Micros },
     /// Waits for a commit.
-    Commits { id: CommitId, since: Micros },
+    Committing { id: CommitId, since: Micros },
     /// Waits for the consumer to be closed.
-    Closes { since: Micros },
+    Closing { since: Micros },
     /// Has ended.
-    Over,
+    Finished,
 }
 
 /// A record that takes longer to process than the rest of its batch.
 #[derive(Debug)]
-struct Held {
+struct HeldRecord {
     partition: TopicPartition,
     generation: u64,
     key: Key,
@@ -94,7 +94,7 @@ struct Held {
 
 /// An offset commit in flight.
 #[derive(Clone, Copy, Debug)]
-struct Committing {
+struct PendingCommit {
     key: Key,
     next: i64,
     floor: i64,
@@ -103,17 +103,17 @@ struct Committing {
 /// The program.
 pub struct ConsumerProgram {
     plan: ConsumerPlan,
-    wires: Wires,
+    connections: ConnectionPool,
     core: Consumer,
-    under_way: UnderWay<Outcome>,
-    doing: Doing,
+    in_flight: InFlightCalls<Outcome>,
+    activity: Activity,
     /// The batch being processed.
-    given: Vec<(Key, i64)>,
-    held: Vec<Held>,
+    polled: Vec<(Key, i64)>,
+    held: Vec<HeldRecord>,
     /// The offsets that were polled but not yet processed, by partition.
     unfinished: BTreeMap<Key, BTreeSet<i64>>,
     /// The offset commits in flight, each with a lower bound of the group's offset when it was sent.
-    committing: BTreeMap<PartitionKey, Committing>,
+    committing: BTreeMap<PartitionKey, PendingCommit>,
     /// For each offset fetch, by ticket: lower bounds of the group's offsets when the request was sent.
     floors: BTreeMap<u64, BTreeMap<PartitionKey, i64>>,
     /// Whether a consumer is open. False before the first start and after a close.
@@ -126,14 +126,14 @@ pub struct ConsumerProgram {
 impl ConsumerProgram {
     /// A program that has not begun.
     pub fn new(plan: ConsumerPlan, seed: u64) -> Self {
-        let wires = Wires::new(client_config(8_000, plan.machines), seed, 0);
+        let connections = ConnectionPool::new(client_config(8_000, plan.machines), seed, 0);
         Self {
             core: Consumer::new(settings(&plan, seed), 0),
-            wires,
-            under_way: UnderWay::default(),
+            connections,
+            in_flight: InFlightCalls::default(),
             // Start by waiting until there is something to read.
-            doing: Doing::Works { until: 2 * SECOND },
-            given: Vec::new(),
+            activity: Activity::Processing { until: 2 * SECOND },
+            polled: Vec::new(),
             held: Vec::new(),
             unfinished: BTreeMap::new(),
             committing: BTreeMap::new(),
@@ -153,163 +153,167 @@ impl ConsumerProgram {
     }
 
     /// Starts or restarts the program.
-    fn start(&mut self, scene: &mut Scene<'_>) {
-        scene.oracle.history().crash(self.plan.process);
-        let seed = scene.random.draw().max(1);
-        self.wires.start_again(seed);
-        self.core = Consumer::new(settings(&self.plan, seed), scene.now / MS);
-        self.under_way = UnderWay::default();
+    fn start(&mut self, context: &mut ProgramContext<'_>) {
+        context.oracle.history().crash(self.plan.process);
+        let seed = context.random.draw().max(1);
+        self.connections.restart(seed);
+        self.core = Consumer::new(settings(&self.plan, seed), context.now / MS);
+        self.in_flight = InFlightCalls::default();
         (self.is_open, self.finished) = (true, false);
-        self.given.clear();
+        self.polled.clear();
         self.held.clear();
         self.unfinished.clear();
         self.committing.clear();
         self.floors.clear();
         match &self.plan.membership {
-            Membership::Assigned => self.assign(scene),
+            Membership::Assigned => self.assign(context),
             Membership::Group(_) => {
                 let stable = TopicKind::Stable.prefix();
-                let topics = scene.oracle.topics().filter(|topic| topic.kind == TopicKind::Stable);
+                let topics =
+                    context.oracle.topics().filter(|topic| topic.kind == TopicKind::Stable);
                 let names = topics.map(|topic| Arc::from(topic.name.as_str())).collect();
                 let topics = match Pattern::new(format!("{stable}.*")) {
-                    Ok(pattern) if scene.random.per_mille(500) => Topics::Pattern(pattern),
+                    Ok(pattern) if context.random.per_mille(500) => Topics::Pattern(pattern),
                     _ => Topics::Names(names),
                 };
-                if let Err(error) = self.core.subscribe(scene.now / MS, topics) {
-                    self.complain("a sound consumer is not refused", &error, scene);
+                if let Err(error) = self.core.subscribe(context.now / MS, topics) {
+                    self.report_violation("a sound consumer is not refused", &error, context);
                 }
             }
         }
     }
 
-    fn assign(&mut self, scene: &mut Scene<'_>) {
+    fn assign(&mut self, context: &mut ProgramContext<'_>) {
         let stays =
             |place: &&Partition| !matches!(place.kind, TopicKind::Passing | TopicKind::Victim);
-        let mut known: Vec<Partition> = scene.oracle.partitions().filter(stays).cloned().collect();
+        let mut known: Vec<Partition> =
+            context.oracle.partitions().filter(stays).cloned().collect();
         while known.len() > ASSIGNED_MAX {
-            let at = usize::try_from(scene.random.below(known.len() as u64)).unwrap_or(0);
+            let at = usize::try_from(context.random.below(known.len() as u64)).unwrap_or(0);
             known.swap_remove(at);
         }
         let partition = |place: &Partition| TopicPartition::new(place.topic.as_str(), place.index);
         let places = known.iter().map(|place| (partition(place), StartAt::Earliest));
         self.core.assign(places);
         let keys = known.iter().map(|place| place.key);
-        scene.oracle.history().assign(self.plan.process, keys, Start::Beginning);
+        context.oracle.history().assign(self.plan.process, keys, Start::Beginning);
     }
 
     /// Runs the application's side. Returns whether it made progress.
-    fn apply(&mut self, scene: &mut Scene<'_>) -> bool {
-        self.release(scene);
-        match &self.doing {
-            Doing::Over => false,
-            Doing::Works { until } if *until > scene.now => {
-                self.wires.wake_at_ms(until.div_ceil(MS));
+    fn run_application(&mut self, context: &mut ProgramContext<'_>) -> bool {
+        self.release(context);
+        match &self.activity {
+            Activity::Finished => false,
+            Activity::Processing { until } if *until > context.now => {
+                self.connections.wake_at_ms(until.div_ceil(MS));
                 false
             }
-            Doing::Works { .. } => {
-                self.choose(scene);
+            Activity::Processing { .. } => {
+                self.choose_activity(context);
                 true
             }
-            Doing::Polls { .. } => self.take(scene),
-            Doing::Commits { since, .. } | Doing::Closes { since } => {
+            Activity::Polling { .. } => self.take_poll_result(context),
+            Activity::Committing { since, .. } | Activity::Closing { since } => {
                 let since = *since;
-                if matches!(self.doing, Doing::Closes { .. }) && self.finished {
-                    self.doing = match self.winding_down {
-                        true => Doing::Over,
-                        false => Doing::Works { until: scene.now + scene.random.below(SECOND) },
+                if matches!(self.activity, Activity::Closing { .. }) && self.finished {
+                    self.activity = match self.winding_down {
+                        true => Activity::Finished,
+                        false => Activity::Processing {
+                            until: context.now + context.random.below(SECOND),
+                        },
                     };
                     self.is_open = false;
-                    self.wires.start_again(0);
+                    self.connections.restart(0);
                     return true;
                 }
-                if scene.now > since + COMMIT_TIME_MAX {
-                    let what = format!("{}: {:?}", self.name(), self.doing);
-                    scene.oracle.violated("a commit and a close end", what);
+                if context.now > since + COMMIT_TIME_MAX {
+                    let what = format!("{}: {:?}", self.name(), self.activity);
+                    context.oracle.violated("a commit and a close end", what);
                 }
-                self.wires.wake_at_ms((since + COMMIT_TIME_MAX).div_ceil(MS) + 1);
+                self.connections.wake_at_ms((since + COMMIT_TIME_MAX).div_ceil(MS) + 1);
                 false
             }
         }
     }
 
     /// Chooses the next activity after processing has finished.
-    fn choose(&mut self, scene: &mut Scene<'_>) {
+    fn choose_activity(&mut self, context: &mut ProgramContext<'_>) {
         if !self.is_open {
-            if scene.oracle.topics().all(|topic| topic.kind != TopicKind::Stable) {
-                self.doing = Doing::Works { until: scene.now + SECOND };
+            if context.oracle.topics().all(|topic| topic.kind != TopicKind::Stable) {
+                self.activity = Activity::Processing { until: context.now + SECOND };
                 return;
             }
-            self.start(scene);
-            return self.poll(scene);
+            self.start(context);
+            return self.poll(context);
         }
-        if self.winding_down && self.has_read_all(scene) {
-            return self.close(scene);
+        if self.winding_down && self.has_read_all(context) {
+            return self.close(context);
         }
-        let chance = if self.winding_down { 1_000 } else { scene.random.below(1_000) };
+        let chance = if self.winding_down { 1_000 } else { context.random.below(1_000) };
         match chance {
             0..5 => {
                 // Crash. The records in progress stay unprocessed until a consumer polls them again.
-                self.start(scene);
-                self.poll(scene);
+                self.start(context);
+                self.poll(context);
             }
-            5..12 => self.close(scene),
+            5..12 => self.close(context),
             12..20 => {
                 // Stall for about the poll interval, so that the group may reassign the partitions.
-                let time = scene.random.between(1, 2 * self.plan.poll_interval_max_ms);
-                self.doing = Doing::Works { until: scene.now + time * MS };
+                let time = context.random.between(1, 2 * self.plan.poll_interval_max_ms);
+                self.activity = Activity::Processing { until: context.now + time * MS };
             }
             _ if self.group().is_some()
                 && self.plan.auto_commit_ms.is_none()
-                && !self.given.is_empty() =>
+                && !self.polled.is_empty() =>
             {
-                self.finish_given(scene);
-                self.core.settle();
+                self.finish_polled(context);
+                self.core.mark_processed();
                 match self.core.commit() {
-                    Ok(id) => self.doing = Doing::Commits { id, since: scene.now },
+                    Ok(id) => self.activity = Activity::Committing { id, since: context.now },
                     Err(error) => {
-                        self.complain("a sound commit is not refused", &error, scene);
+                        self.report_violation("a sound commit is not refused", &error, context);
                     }
                 }
             }
-            _ => self.poll(scene),
+            _ => self.poll(context),
         }
     }
 
-    fn poll(&mut self, scene: &mut Scene<'_>) {
-        self.finish_given(scene);
-        self.core.come();
+    fn poll(&mut self, context: &mut ProgramContext<'_>) {
+        self.finish_polled(context);
+        self.core.begin_poll();
         let operation = Operation::poll();
         let operation = if self.group().is_some() { operation.subscribed() } else { operation };
-        let operation = scene.oracle.invoke(self.plan.process, operation);
-        let patience = if self.winding_down { SECOND } else { scene.random.around(10 * SECOND) };
-        let (since, until) = (scene.now, scene.now + patience.clamp(MS, POLL_TIME_MAX));
-        self.doing = Doing::Polls { operation, since, until, rebalanced: Vec::new() };
+        let operation = context.oracle.invoke(self.plan.process, operation);
+        let patience = if self.winding_down { SECOND } else { context.random.around(10 * SECOND) };
+        let (since, until) = (context.now, context.now + patience.clamp(MS, POLL_TIME_MAX));
+        self.activity = Activity::Polling { operation, since, until, rebalanced: Vec::new() };
     }
 
-    fn close(&mut self, scene: &mut Scene<'_>) {
-        self.finish_given(scene);
-        self.core.settle();
-        if self.core.commits_by_itself()
+    fn close(&mut self, context: &mut ProgramContext<'_>) {
+        self.finish_polled(context);
+        self.core.mark_processed();
+        if self.core.is_auto_commit_enabled()
             && let Err(error) = self.core.commit()
         {
-            self.complain("a sound commit is not refused", &error, scene);
+            self.report_violation("a sound commit is not refused", &error, context);
         }
         self.core.close();
-        self.doing = Doing::Closes { since: scene.now };
+        self.activity = Activity::Closing { since: context.now };
     }
 
     /// Takes the core's next result during a poll.
-    fn take(&mut self, scene: &mut Scene<'_>) -> bool {
+    fn take_poll_result(&mut self, context: &mut ProgramContext<'_>) -> bool {
         match self.core.take_next() {
             Next::Nothing => {
-                self.must_not_starve(scene);
-                let Doing::Polls { until, .. } = self.doing else { return false };
-                if until <= scene.now {
+                self.check_not_starved(context);
+                let Activity::Polling { until, .. } = self.activity else { return false };
+                if until <= context.now {
                     // Cancel the poll, as if its future were dropped.
-                    self.end_poll(Vec::new(), scene);
+                    self.end_poll(Vec::new(), context);
                     return true;
                 }
-                self.wires.wake_at_ms(until.div_ceil(MS));
+                self.connections.wake_at_ms(until.div_ceil(MS));
                 false
             }
             Next::Records(broker, mut fetched) => {
@@ -320,43 +324,43 @@ impl ConsumerProgram {
                     Ok(records) => {
                         self.core.read(broker, fetched);
                         if !records.is_empty() {
-                            self.got(&source, records, scene);
+                            self.handle_records(&source, records, context);
                         }
                     }
                     Err(cause) => {
                         self.core.damaged(&source);
                         let what = format!("{}: {source}: {cause}", self.name());
-                        scene.oracle.violated("every byte served is right", what);
+                        context.oracle.violated("every byte served is right", what);
                     }
                 }
                 true
             }
             Next::Rebalance(rebalance) => {
-                self.hear(&rebalance, scene);
-                self.core.heard();
+                self.handle_rebalance(&rebalance, context);
+                self.core.confirm_rebalance();
                 true
             }
             Next::Error(error) => {
                 // If the cluster was never reached, it may not exist, so the consumer reports that to the program.
                 let passes = error.disposition() == Disposition::Retriable
-                    || (scene.oracle.is_cluster() && is_not_known(&error))
-                    || (scene.oracle.may_report_damage() && is_corrupt(&error));
-                if !passes || scene.oracle.is_calm_for(PATIENCE) {
-                    self.complain("a sound consumer is not refused", &error, scene);
+                    || (context.oracle.is_cluster() && is_unknown_partition(&error))
+                    || (context.oracle.may_report_damage() && is_corrupt(&error));
+                if !passes || context.oracle.is_calm_for(OPERATION_TIME_MAX) {
+                    self.report_violation("a sound consumer is not refused", &error, context);
                 }
-                self.end_poll(Vec::new(), scene);
+                self.end_poll(Vec::new(), context);
                 true
             }
         }
     }
 
-    fn hear(&mut self, change: &Rebalance, scene: &mut Scene<'_>) {
+    fn handle_rebalance(&mut self, change: &Rebalance, context: &mut ProgramContext<'_>) {
         let (Rebalance::Assigned(partitions)
         | Rebalance::Revoked(partitions)
         | Rebalance::Lost(partitions)) = change;
         for partition in partitions {
-            let Some(place) = place_of(partition, scene) else { continue };
-            if let Doing::Polls { rebalanced, .. } = &mut self.doing {
+            let Some(place) = partition_of(partition, context) else { continue };
+            if let Activity::Polling { rebalanced, .. } = &mut self.activity {
                 rebalanced.push(place.key);
             }
             if !matches!(change, Rebalance::Assigned(_)) {
@@ -368,8 +372,13 @@ impl ConsumerProgram {
     }
 
     /// Checks the polled records, and starts processing them.
-    fn got(&mut self, source: &TopicPartition, records: Vec<Record>, scene: &mut Scene<'_>) {
-        let Some(place) = place_of(source, scene) else { return };
+    fn handle_records(
+        &mut self,
+        source: &TopicPartition,
+        records: Vec<Record>,
+        context: &mut ProgramContext<'_>,
+    ) {
+        let Some(place) = partition_of(source, context) else { return };
         let mut seen = Vec::new();
         for record in &records {
             let (key, offset) = (place.key, record.offset());
@@ -377,106 +386,116 @@ impl ConsumerProgram {
             let value = value.map(|bytes| u64::from_be_bytes(*bytes));
             let Some(value) = value.filter(|value| record.value() == Some(&content(*value))) else {
                 let what = format!("{}: {source} offset {offset}", self.name());
-                scene.oracle.violated("every byte served is right", what);
+                context.oracle.violated("every byte served is right", what);
                 continue;
             };
-            scene.oracle.see(&Sight::Record { key, offset, value });
+            context.oracle.observe(&Observation::Record { key, offset, value });
             seen.push(headwater_history::Record {
                 key,
                 offset: Offset(offset),
                 value: Value(value),
             });
             self.unfinished.entry(key).or_default().insert(offset);
-            if self.group().is_some() && scene.random.per_mille(5) {
+            if self.group().is_some() && context.random.per_mille(5) {
                 if let Some(generation) = self.core.hold(source, offset) {
-                    let until = scene.now + scene.random.below(2 * SECOND);
+                    let until = context.now + context.random.below(2 * SECOND);
                     let partition = source.clone();
-                    self.held.push(Held { partition, generation, key, offset, until });
+                    self.held.push(HeldRecord { partition, generation, key, offset, until });
                 }
             } else {
-                self.given.push((key, offset));
+                self.polled.push((key, offset));
             }
         }
-        self.end_poll(seen, scene);
+        self.end_poll(seen, context);
     }
 
-    fn end_poll(&mut self, seen: Vec<headwater_history::Record>, scene: &mut Scene<'_>) {
-        self.core.go(scene.now / MS);
-        let work = if self.winding_down { MS } else { scene.random.around(self.plan.work) };
-        let until = scene.now + work;
-        let before = std::mem::replace(&mut self.doing, Doing::Works { until });
-        if let Doing::Polls { operation, rebalanced, .. } = before {
+    fn end_poll(&mut self, seen: Vec<headwater_history::Record>, context: &mut ProgramContext<'_>) {
+        self.core.end_poll(context.now / MS);
+        let work = if self.winding_down { MS } else { context.random.around(self.plan.work) };
+        let until = context.now + work;
+        let before = std::mem::replace(&mut self.activity, Activity::Processing { until });
+        if let Activity::Polling { operation, rebalanced, .. } = before {
             let outcome = headwater_history::Outcome::polled(seen);
-            scene.oracle.complete(operation, headwater_history::Outcome { rebalanced, ..outcome });
+            context
+                .oracle
+                .complete(operation, headwater_history::Outcome { rebalanced, ..outcome });
         }
     }
 
     /// Marks the last batch as processed, except for the held records.
-    fn finish_given(&mut self, scene: &mut Scene<'_>) {
-        for (key, offset) in std::mem::take(&mut self.given) {
-            self.finish(key, offset, scene);
+    fn finish_polled(&mut self, context: &mut ProgramContext<'_>) {
+        for (key, offset) in std::mem::take(&mut self.polled) {
+            self.finish(key, offset, context);
         }
     }
 
-    fn finish(&mut self, key: Key, offset: i64, scene: &mut Scene<'_>) {
+    fn finish(&mut self, key: Key, offset: i64, context: &mut ProgramContext<'_>) {
         if let Some(unfinished) = self.unfinished.get_mut(&key) {
             unfinished.remove(&offset);
         }
         if let Some(group) = self.group() {
-            scene.oracle.processed(group, key, offset);
+            context.oracle.processed(group, key, offset);
         }
     }
 
-    fn release(&mut self, scene: &mut Scene<'_>) {
+    fn release(&mut self, context: &mut ProgramContext<'_>) {
         let held = std::mem::take(&mut self.held);
         let (due, held): (Vec<_>, Vec<_>) =
-            held.into_iter().partition(|held| held.until <= scene.now);
+            held.into_iter().partition(|held| held.until <= context.now);
         self.held = held;
         for held in due {
-            self.finish(held.key, held.offset, scene);
+            self.finish(held.key, held.offset, context);
             self.core.release(&held.partition, held.generation, held.offset);
         }
         if let Some(next) = self.held.iter().map(|held| held.until).min() {
-            self.wires.wake_at_ms(next.div_ceil(MS));
+            self.connections.wake_at_ms(next.div_ceil(MS));
         }
     }
 
     /// Whether all records that are known to be committed were read.
-    fn has_read_all(&self, scene: &mut Scene<'_>) -> bool {
+    fn has_read_all(&self, context: &mut ProgramContext<'_>) -> bool {
         match self.group() {
             Some(group) => {
-                let stable = scene.oracle.partitions().filter(|one| one.kind == TopicKind::Stable);
+                let stable =
+                    context.oracle.partitions().filter(|one| one.kind == TopicKind::Stable);
                 let mut keys = stable.map(|place| place.key);
                 keys.all(|key| {
-                    scene.oracle.processed_before(group, key) >= scene.oracle.committed_before(key)
+                    context.oracle.processed_before(group, key)
+                        >= context.oracle.committed_before(key)
                 })
             }
             None => self.core.assignment().into_iter().all(|(partition, next)| {
-                place_of(&partition, scene).is_none_or(|place| {
-                    next.is_some_and(|next| next >= scene.oracle.committed_before(place.key))
+                partition_of(&partition, context).is_none_or(|place| {
+                    next.is_some_and(|next| next >= context.oracle.committed_before(place.key))
                 })
             }),
         }
     }
 
-    fn complain(&self, rule: &'static str, error: &ConsumerError, scene: &mut Scene<'_>) {
-        scene.oracle.violated(rule, format!("{}: {error}", self.name()));
+    fn report_violation(
+        &self,
+        rule: &'static str,
+        error: &ConsumerError,
+        context: &mut ProgramContext<'_>,
+    ) {
+        context.oracle.violated(rule, format!("{}: {error}", self.name()));
     }
 
     /// Acts as the shell, and carries out the core's actions. Returns whether it made progress, and when to poll the
     /// core again.
-    fn carry_out(&mut self, scene: &mut Scene<'_>) -> (bool, u64) {
+    fn run_actions(&mut self, context: &mut ProgramContext<'_>) -> (bool, u64) {
         let group_id = self.group().map(Arc::from);
         for step in 0.. {
-            let cluster = self.wires.cluster();
-            match self.core.poll(scene.now / MS, &cluster) {
+            let cluster = self.connections.cluster();
+            match self.core.poll(context.now / MS, &cluster) {
                 Action::Call(call) => {
                     match &call {
-                        Call::Commit(commit) => self.check_commit(commit, scene),
+                        Call::Commit(commit) => self.check_commit(commit, context),
                         Call::FetchOffsets { ticket, call } => {
                             let floor = |partition: &PartitionKey| {
-                                let place = place_of(&TopicPartition::from(partition), scene)?;
-                                let floor = scene.oracle.group_committed(&call.group, place.key);
+                                let place =
+                                    partition_of(&TopicPartition::from(partition), context)?;
+                                let floor = context.oracle.group_committed(&call.group, place.key);
                                 Some((partition.clone(), floor))
                             };
                             let floors = call.partitions.iter().filter_map(floor).collect();
@@ -484,16 +503,16 @@ impl ConsumerProgram {
                         }
                         _ => {}
                     }
-                    let lanes = Lanes {
-                        plain: self.wires.clone(),
-                        fetching: self.wires.for_purpose(1),
-                        group: self.wires.for_purpose(2),
+                    let lanes = Connections {
+                        plain: self.connections.clone(),
+                        fetching: self.connections.for_purpose(1),
+                        group: self.connections.for_purpose(2),
                         group_id: group_id.clone(),
                     };
-                    self.under_way.push(carry_out(lanes, call));
+                    self.in_flight.push(execute(lanes, call));
                 }
                 Action::Learn(hint) => {
-                    self.wires.update_cluster(|cluster| cluster.after_hint(&hint));
+                    self.connections.update_cluster(|cluster| cluster.after_hint(&hint));
                 }
                 Action::Wait { until_ms } => return (step > 0, until_ms),
                 Action::Finished => {
@@ -503,23 +522,23 @@ impl ConsumerProgram {
                 }
             }
             if step > STEPS_MAX {
-                scene.oracle.violated("a core comes to rest", self.name());
+                context.oracle.violated("a core comes to rest", self.name());
                 break;
             }
         }
         (false, u64::MAX)
     }
 
-    fn tell(&mut self, scene: &mut Scene<'_>) {
+    fn handle_commit_results(&mut self, context: &mut ProgramContext<'_>) {
         for (done, outcome) in self.core.take_committed() {
             if let Err(error) = &outcome
                 && !matches!(error, ConsumerError::Rebalanced)
-                && scene.oracle.is_calm_for(COMMIT_TIME_MAX)
+                && context.oracle.is_calm_for(COMMIT_TIME_MAX)
             {
-                self.complain("a commit arrives while nothing is wrong", error, scene);
+                self.report_violation("a commit arrives while nothing is wrong", error, context);
             }
-            if matches!(self.doing, Doing::Commits { id, .. } if id == done) {
-                self.doing = Doing::Works { until: scene.now };
+            if matches!(self.activity, Activity::Committing { id, .. } if id == done) {
+                self.activity = Activity::Processing { until: context.now };
             }
         }
     }
@@ -547,7 +566,7 @@ fn settings(plan: &ConsumerPlan, seed: u64) -> Settings {
 }
 
 /// A broker that is cut off from its controller does not know new topics and partitions.
-fn is_not_known(error: &ConsumerError) -> bool {
+fn is_unknown_partition(error: &ConsumerError) -> bool {
     let ConsumerError::Call(AdminError::Call(CallError::Unroutable(cause))) = error else {
         return false;
     };
@@ -558,9 +577,9 @@ fn is_corrupt(error: &ConsumerError) -> bool {
     matches!(error, ConsumerError::Refused(refusal) if refusal.code == ErrorCode::CorruptMessage.code())
 }
 
-fn place_of(partition: &TopicPartition, scene: &Scene<'_>) -> Option<Partition> {
-    let topic = scene.oracle.topic(&partition.topic)?;
-    scene.oracle.partition(topic.id, partition.partition).cloned()
+fn partition_of(partition: &TopicPartition, context: &ProgramContext<'_>) -> Option<Partition> {
+    let topic = context.oracle.topic(&partition.topic)?;
+    context.oracle.partition(topic.id, partition.partition).cloned()
 }
 
 impl Program for ConsumerProgram {
@@ -575,35 +594,36 @@ impl Program for ConsumerProgram {
     }
 
     fn missing(&self) -> Option<String> {
-        (!matches!(self.doing, Doing::Over)).then(|| format!("its end ({:?})", self.doing))
+        (!matches!(self.activity, Activity::Finished))
+            .then(|| format!("its end ({:?})", self.activity))
     }
 
     fn wind_down(&mut self) {
         self.winding_down = true;
     }
 
-    fn wires(&self) -> &Wires {
-        &self.wires
+    fn wires(&self) -> &ConnectionPool {
+        &self.connections
     }
 
-    fn go_on(&mut self, scene: &mut Scene<'_>) {
+    fn go_on(&mut self, scene: &mut ProgramContext<'_>) {
         let mut context = Context::from_waker(Waker::noop());
         loop {
-            let mut has_moved = self.apply(scene);
-            let (has_asked, until_ms) = self.carry_out(scene);
+            let mut has_moved = self.run_application(scene);
+            let (has_asked, until_ms) = self.run_actions(scene);
             has_moved |= has_asked;
-            self.tell(scene);
-            while let Poll::Ready(outcome) = self.under_way.poll_next(&mut context) {
+            self.handle_commit_results(scene);
+            while let Poll::Ready(outcome) = self.in_flight.poll_next(&mut context) {
                 has_moved = true;
                 if let Outcome::Fetched(_, Ok(response)) = &outcome {
-                    self.look_at(response, scene);
+                    self.observe_fetch(response, scene);
                 }
                 self.check_outcome(&outcome, scene);
-                self.core.answered(scene.now / MS, outcome);
-                self.tell(scene);
+                self.core.handle_response(scene.now / MS, outcome);
+                self.handle_commit_results(scene);
             }
             if !has_moved {
-                return self.wires.wake_at_ms(until_ms);
+                return self.connections.wake_at_ms(until_ms);
             }
         }
     }

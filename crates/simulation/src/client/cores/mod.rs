@@ -1,23 +1,29 @@
 //! Programs that use the client libraries. The cores of `headwater-producer` and `headwater-consumer` reach the
-//! simulated network through their crates' [`calls`](headwater_client::calls). [`Wires`] replaces the rest of the tokio
+//! simulated network through their crates' [`calls`](headwater_client::calls). [`ConnectionPool`] replaces the rest of the tokio
 //! shells: sockets, tasks and timers.
 
+mod connections;
 mod consumer;
 mod producer;
-mod wires;
 
+pub use connections::{ConnectionPool, PooledConnection};
 pub use consumer::{ConsumerPlan, ConsumerProgram, Membership};
 pub use producer::{ProducerProgram, ProgramPlan};
-pub use wires::{Wire, Wires};
 
-use super::{Client, Role, Wish};
+use super::{Client, NetworkAction, Role};
 use crate::agenda::Micros;
 use crate::network::PipeId;
 use crate::oracle::Oracle;
 use crate::random::Random;
 
+// Former names, which released programs use.
+pub use self::ConnectionPool as Wires;
+pub use self::PooledConnection as Wire;
+pub use self::ProgramContext as Scene;
+
 /// The context in which a program runs.
-pub struct Scene<'a> {
+#[doc(alias = "Scene")]
+pub struct ProgramContext<'a> {
     /// The current time.
     pub now: Micros,
     /// The random number generator.
@@ -38,10 +44,10 @@ pub trait Program {
     fn wind_down(&mut self);
 
     /// Its connections.
-    fn wires(&self) -> &Wires;
+    fn wires(&self) -> &ConnectionPool;
 
-    /// Does all work that is possible now, and schedules the next wake-up with the `Wires`.
-    fn go_on(&mut self, scene: &mut Scene<'_>);
+    /// Does all work that is possible now, and schedules the next wake-up with the `ConnectionPool`.
+    fn go_on(&mut self, context: &mut ProgramContext<'_>);
 }
 
 /// A program as a client of the simulation.
@@ -57,9 +63,9 @@ impl<P: Program> Running<P> {
         Self { program, random }
     }
 
-    fn go_on(&mut self, now: Micros, oracle: &mut Oracle) -> Vec<Wish> {
-        self.program.go_on(&mut Scene { now, random: &mut self.random, oracle });
-        self.program.wires().take_wishes()
+    fn advance(&mut self, now: Micros, oracle: &mut Oracle) -> Vec<NetworkAction> {
+        self.program.go_on(&mut ProgramContext { now, random: &mut self.random, oracle });
+        self.program.wires().take_actions()
     }
 }
 
@@ -84,22 +90,22 @@ impl<P: Program> Client for Running<P> {
         self.program.wires().wakes_at()
     }
 
-    fn wake(&mut self, now: Micros, oracle: &mut Oracle) -> Vec<Wish> {
-        let wires = self.program.wires();
-        wires.set_now(now);
-        wires.tick(&|| self.program.name(), oracle);
-        self.go_on(now, oracle)
+    fn wake(&mut self, now: Micros, oracle: &mut Oracle) -> Vec<NetworkAction> {
+        let connections = self.program.wires();
+        connections.set_now(now);
+        connections.tick(&|| self.program.name(), oracle);
+        self.advance(now, oracle)
     }
 
     fn connecting(&mut self, pipe: PipeId, _now: Micros) {
         self.program.wires().connecting(pipe);
     }
 
-    fn connected(&mut self, pipe: PipeId, now: Micros, oracle: &mut Oracle) -> Vec<Wish> {
-        let wires = self.program.wires();
-        wires.set_now(now);
-        wires.connected(pipe);
-        self.go_on(now, oracle)
+    fn connected(&mut self, pipe: PipeId, now: Micros, oracle: &mut Oracle) -> Vec<NetworkAction> {
+        let connections = self.program.wires();
+        connections.set_now(now);
+        connections.connected(pipe);
+        self.advance(now, oracle)
     }
 
     fn receive(
@@ -108,17 +114,17 @@ impl<P: Program> Client for Running<P> {
         bytes: &[u8],
         now: Micros,
         oracle: &mut Oracle,
-    ) -> Vec<Wish> {
-        let wires = self.program.wires();
-        wires.set_now(now);
-        wires.receive(pipe, bytes, &|| self.program.name(), oracle);
-        self.go_on(now, oracle)
+    ) -> Vec<NetworkAction> {
+        let connections = self.program.wires();
+        connections.set_now(now);
+        connections.receive(pipe, bytes, &|| self.program.name(), oracle);
+        self.advance(now, oracle)
     }
 
-    fn closed(&mut self, pipe: PipeId, now: Micros, oracle: &mut Oracle) -> Vec<Wish> {
-        let wires = self.program.wires();
-        wires.set_now(now);
-        wires.closed(pipe, &|| self.program.name(), oracle);
-        self.go_on(now, oracle)
+    fn closed(&mut self, pipe: PipeId, now: Micros, oracle: &mut Oracle) -> Vec<NetworkAction> {
+        let connections = self.program.wires();
+        connections.set_now(now);
+        connections.closed(pipe, &|| self.program.name(), oracle);
+        self.advance(now, oracle)
     }
 }

@@ -3,18 +3,18 @@
 
 use super::super::RECORD_KEYS;
 use super::super::records::content;
-use super::wires::Wires;
-use super::{Program, Scene};
+use super::connections::ConnectionPool;
+use super::{Program, ProgramContext};
 use crate::agenda::{MS, Micros, SECOND};
-use crate::invariants::Sight;
+use crate::invariants::Observation;
 use crate::network::MachineId;
 use crate::oracle::{Partition, TopicKind};
-use headwater_client::calls::{Brokers, UnderWay, refresh};
+use headwater_client::calls::{Brokers, InFlightCalls, refresh};
 use headwater_client::core::{Address, CallError, ClientConfig, MetadataRequestFor};
 use headwater_history::{Micro, Operation, OperationId, Outcome, Process, Seen, Value};
-use headwater_producer::calls::{Sent, identify, send};
+use headwater_producer::calls::{Sent, request_producer_id, send};
 use headwater_producer::core::{
-    Action, Answer, Dispatch, Identity, Opening, Producer, Refused, Written,
+    Action, Dispatch, Opening, ProduceOutcome, Producer, ProducerIdAndEpoch, Refused, Written,
 };
 use headwater_producer::{Acks, Compression, ProduceError, ProducerConfig, Record};
 use headwater_types::{BrokerId, Offset};
@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use super::wires::Wire;
+use super::connections::PooledConnection;
 
 /// The record timestamp at the start of a simulation.
 const BEGIN_WALL_MS: i64 = 1_700_000_000_000;
@@ -30,7 +30,7 @@ const BEGIN_WALL_MS: i64 = 1_700_000_000_000;
 const SLACK: Micros = 5 * MS;
 /// How long an operation may take beyond its configured waits in the absence of faults. A client may have several
 /// connections to a machine that vanished silently, and it detects each dead one only when it uses it.
-const PATIENCE: Micros = 12 * SECOND;
+const OPERATION_TIME_MAX: Micros = 12 * SECOND;
 
 /// The settings of a producer program.
 #[derive(Clone, Debug)]
@@ -93,59 +93,59 @@ pub(super) fn client_config(request_ms: u64, machines: usize) -> ClientConfig {
 }
 
 /// The result of a completed call.
-enum Ended {
-    Refreshed(Result<(), CallError>),
-    Identified(Result<Identity, ProduceError>),
-    Sent(Dispatch, Result<Sent<Wire>, CallError>),
-    Answered(Dispatch, Answer),
+enum Completion {
+    Metadata(Result<(), CallError>),
+    ProducerId(Result<ProducerIdAndEpoch, ProduceError>),
+    Sent(Dispatch, Result<Sent<PooledConnection>, CallError>),
+    Response(Dispatch, ProduceOutcome),
 }
 
 /// The send queue for one broker. Requests are handed to the connection one at a time.
 #[derive(Default)]
-struct Lane {
+struct SendQueue {
     waiting: VecDeque<Dispatch>,
     is_sending: bool,
 }
 
 /// A record whose outcome has not been reported yet.
-struct Untold {
+struct PendingRecord {
     operation: OperationId,
-    place: Partition,
-    taken_at: Micros,
+    partition: Partition,
+    accepted_at: Micros,
 }
 
 /// What the program does with its producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Doing {
+enum Activity {
     /// Sends now and then.
-    Sends,
+    Sending,
     /// Waits for `flush`.
-    Flushes { end: u64, since: Micros },
+    Flushing { end: u64, since: Micros },
     /// Waits for `close`, at most until `until`.
-    Closes { since: Micros, until: Micros },
+    Closing { since: Micros, until: Micros },
 }
 
 /// A record that waits for buffer space or for its topic's metadata.
-struct Draft {
+struct BlockedRecord {
     value: u64,
-    place: Partition,
+    partition: Partition,
     since: Micros,
 }
 
 /// The program.
 pub struct ProducerProgram {
     plan: ProgramPlan,
-    wires: Wires,
+    connections: ConnectionPool,
     core: Producer<u64>,
-    lanes: BTreeMap<BrokerId, Lane>,
-    under_way: UnderWay<Ended>,
+    queues: BTreeMap<BrokerId, SendQueue>,
+    in_flight: InFlightCalls<Completion>,
     /// The number of dispatches that have not been returned to the core.
     dispatched: usize,
     /// Keyed by batch token and index in the batch.
-    untold: BTreeMap<(u64, u32), Untold>,
+    pending: BTreeMap<(u64, u32), PendingRecord>,
     next_batch: u64,
-    draft: Option<Draft>,
-    doing: Doing,
+    blocked: Option<BlockedRecord>,
+    activity: Activity,
     next_at: Micros,
     winding_down: bool,
 }
@@ -154,15 +154,19 @@ impl ProducerProgram {
     /// A program that has not begun.
     pub fn new(plan: ProgramPlan, seed: u64) -> Self {
         Self {
-            wires: Wires::new(client_config(plan.request_ms, plan.machines), seed, 0),
+            connections: ConnectionPool::new(
+                client_config(plan.request_ms, plan.machines),
+                seed,
+                0,
+            ),
             core: Producer::new(plan.config(), seed),
-            lanes: BTreeMap::new(),
-            under_way: UnderWay::default(),
+            queues: BTreeMap::new(),
+            in_flight: InFlightCalls::default(),
             dispatched: 0,
-            untold: BTreeMap::new(),
+            pending: BTreeMap::new(),
             next_batch: 0,
-            draft: None,
-            doing: Doing::Sends,
+            blocked: None,
+            activity: Activity::Sending,
             next_at: 0,
             winding_down: false,
             plan,
@@ -170,91 +174,100 @@ impl ProducerProgram {
     }
 
     /// Restarts the program after a close or a crash.
-    fn start_again(&mut self, scene: &mut Scene<'_>) {
-        for (_, lost) in std::mem::take(&mut self.untold) {
-            scene.oracle.complete(lost.operation, Outcome::info());
+    fn restart(&mut self, context: &mut ProgramContext<'_>) {
+        for (_, lost) in std::mem::take(&mut self.pending) {
+            context.oracle.complete(lost.operation, Outcome::info());
         }
-        scene.oracle.history().crash(self.plan.process);
-        let seed = scene.random.draw();
-        self.wires.start_again(seed);
+        context.oracle.history().crash(self.plan.process);
+        let seed = context.random.draw();
+        self.connections.restart(seed);
         self.core = Producer::new(self.plan.config(), seed);
-        self.lanes.clear();
-        self.under_way = UnderWay::default();
+        self.queues.clear();
+        self.in_flight = InFlightCalls::default();
         self.dispatched = 0;
-        self.draft = None;
-        self.doing = Doing::Sends;
+        self.blocked = None;
+        self.activity = Activity::Sending;
     }
 
     /// Runs the application's side. Returns whether it made progress.
-    fn apply(&mut self, scene: &mut Scene<'_>) -> bool {
-        match self.doing {
-            Doing::Sends => self.send_some(scene),
-            Doing::Flushes { end, since } => {
+    fn run_application(&mut self, context: &mut ProgramContext<'_>) -> bool {
+        match self.activity {
+            Activity::Sending => self.send_some(context),
+            Activity::Flushing { end, since } => {
                 if !self.core.is_settled(end) {
-                    self.must_end("a flush ends", since, scene);
+                    self.check_ends_in_time("a flush ends", since, context);
                     return false;
                 }
-                self.doing = Doing::Sends;
+                self.activity = Activity::Sending;
                 true
             }
-            Doing::Closes { since, until } => {
+            Activity::Closing { since, until } => {
                 if !self.core.is_over() {
-                    self.must_end("a close ends", since, scene);
-                    if until > scene.now {
-                        self.wires.wake_at_ms(until.div_ceil(MS));
+                    self.check_ends_in_time("a close ends", since, context);
+                    if until > context.now {
+                        self.connections.wake_at_ms(until.div_ceil(MS));
                         return false;
                     }
                     self.core.abandon();
                     // Wait for the abandoned records' outcomes before restarting.
-                    self.doing = Doing::Closes { since, until: Micros::MAX };
+                    self.activity = Activity::Closing { since, until: Micros::MAX };
                     return true;
                 }
-                if !self.untold.is_empty() {
+                if !self.pending.is_empty() {
                     return false;
                 }
-                self.start_again(scene);
+                self.restart(context);
                 true
             }
         }
     }
 
     /// Checks that a flush or close ends within the delivery timeout, because each record that it waits for does.
-    fn must_end(&mut self, rule: &'static str, since: Micros, scene: &mut Scene<'_>) {
-        if scene.now > since + self.plan.delivery_ms * MS + SLACK {
-            scene.oracle.violated(rule, format!("{}: it began at {since} us", self.name()));
+    fn check_ends_in_time(
+        &mut self,
+        rule: &'static str,
+        since: Micros,
+        context: &mut ProgramContext<'_>,
+    ) {
+        if context.now > since + self.plan.delivery_ms * MS + SLACK {
+            context.oracle.violated(rule, format!("{}: it began at {since} us", self.name()));
         }
     }
 
-    fn send_some(&mut self, scene: &mut Scene<'_>) -> bool {
-        if let Some(draft) = self.draft.take() {
-            return self.push(draft, scene);
+    fn send_some(&mut self, context: &mut ProgramContext<'_>) -> bool {
+        if let Some(blocked) = self.blocked.take() {
+            return self.push(blocked, context);
         }
-        if self.winding_down || scene.now < self.next_at {
+        if self.winding_down || context.now < self.next_at {
             return false;
         }
-        self.next_at = scene.now + scene.random.around(self.plan.every).max(MS);
-        match scene.random.below(1_000) {
+        self.next_at = context.now + context.random.around(self.plan.every).max(MS);
+        match context.random.below(1_000) {
             0..6 => {
                 self.core.close();
-                let within = scene.random.between(0, 2 * self.plan.delivery_ms) * MS;
-                self.doing = Doing::Closes { since: scene.now, until: scene.now + within };
+                let within = context.random.between(0, 2 * self.plan.delivery_ms) * MS;
+                self.activity =
+                    Activity::Closing { since: context.now, until: context.now + within };
                 return true;
             }
             6..10 => {
-                self.start_again(scene);
+                self.restart(context);
                 return true;
             }
             10..40 => {
-                self.doing = Doing::Flushes { end: self.core.flush(), since: scene.now };
+                self.activity = Activity::Flushing { end: self.core.flush(), since: context.now };
                 return true;
             }
             _ => {}
         }
-        let Some(place) = choose(scene) else { return false };
-        for _ in 0..scene.random.between(1, self.plan.records_max + 1) {
-            let value = scene.oracle.draw_values(1);
-            self.push(Draft { value, place: place.clone(), since: scene.now }, scene);
-            if self.draft.is_some() {
+        let Some(partition) = choose_partition(context) else { return false };
+        for _ in 0..context.random.between(1, self.plan.records_max + 1) {
+            let value = context.oracle.draw_values(1);
+            self.push(
+                BlockedRecord { value, partition: partition.clone(), since: context.now },
+                context,
+            );
+            if self.blocked.is_some() {
                 break;
             }
         }
@@ -262,41 +275,47 @@ impl ProducerProgram {
     }
 
     /// Passes a record to the producer, or keeps it until there is buffer space. Returns false if it was kept.
-    fn push(&mut self, draft: Draft, scene: &mut Scene<'_>) -> bool {
-        let Draft { value, place, since } = &draft;
+    fn push(&mut self, blocked: BlockedRecord, context: &mut ProgramContext<'_>) -> bool {
+        let BlockedRecord { value, partition, since } = &blocked;
         let key = (value % RECORD_KEYS).to_be_bytes();
         let content = content(*value);
-        let record =
-            Record::to(&place.topic).partition(place.index).key(&key[..]).value(&content[..]);
-        let now_ms = BEGIN_WALL_MS + i64::try_from(scene.now / MS).unwrap_or(0);
+        let record = Record::to(&partition.topic)
+            .partition(partition.index)
+            .key(&key[..])
+            .value(&content[..]);
+        let now_ms = BEGIN_WALL_MS + i64::try_from(context.now / MS).unwrap_or(0);
         let token = self.next_batch;
-        let opening = || Opening { token, now_ms: scene.now / MS };
+        let opening = || Opening { token, now_ms: context.now / MS };
         match self.core.push(&record, now_ms, opening) {
             Ok(accepted) => {
                 self.next_batch += u64::from(accepted.token == token);
-                let weak = self.plan.acks != Acks::All || place.kind == TopicKind::Victim;
-                let micro = Micro::Send { key: place.key, value: Value(*value), weak };
+                let weak = self.plan.acks != Acks::All || partition.kind == TopicKind::Victim;
+                let micro = Micro::Send { key: partition.key, value: Value(*value), weak };
                 let mut operation = Operation { micros: vec![micro], ..Operation::default() };
                 operation.flags.idempotent = self.plan.idempotent;
-                let operation = scene.oracle.invoke(self.plan.process, operation);
-                let untold = Untold { operation, place: place.clone(), taken_at: scene.now };
-                self.untold.insert((accepted.token, accepted.index), untold);
+                let operation = context.oracle.invoke(self.plan.process, operation);
+                let pending = PendingRecord {
+                    operation,
+                    partition: partition.clone(),
+                    accepted_at: context.now,
+                };
+                self.pending.insert((accepted.token, accepted.index), pending);
                 true
             }
             Err(Refused::Full | Refused::NotKnown { .. }) => {
                 // Buffer memory is freed at the latest when the oldest records time out.
-                let time = (self.plan.delivery_ms + self.plan.request_ms) * MS + PATIENCE;
-                if scene.now > since + time && scene.oracle.is_calm_for(PATIENCE) {
-                    let what = format!("{}: since {since} us, {}", self.name(), place.topic);
-                    scene.oracle.violated("a record that waits for room is taken", what);
+                let time = (self.plan.delivery_ms + self.plan.request_ms) * MS + OPERATION_TIME_MAX;
+                if context.now > since + time && context.oracle.is_calm_for(OPERATION_TIME_MAX) {
+                    let what = format!("{}: since {since} us, {}", self.name(), partition.topic);
+                    context.oracle.violated("a record that waits for room is taken", what);
                 }
-                self.draft = Some(draft);
+                self.blocked = Some(blocked);
                 false
             }
             // The partition was added a moment ago.
             Err(Refused::Error(ProduceError::UnknownPartition { .. })) => true,
             Err(Refused::Error(error)) => {
-                scene
+                context
                     .oracle
                     .violated("a sound record is taken", format!("{}: {error}", self.name()));
                 true
@@ -305,36 +324,40 @@ impl ProducerProgram {
     }
 
     /// Carries out an action of the core.
-    fn act(&mut self, action: Action<u64>, scene: &mut Scene<'_>) {
+    fn run_action(&mut self, action: Action<u64>, context: &mut ProgramContext<'_>) {
         match action {
             Action::Send(dispatch) => {
                 let broker = dispatch.broker();
                 self.dispatched += 1;
-                self.lanes.entry(broker).or_default().waiting.push_back(dispatch);
-                self.hand_over(broker);
+                self.queues.entry(broker).or_default().waiting.push_back(dispatch);
+                self.send_next(broker);
             }
             Action::Refresh(topics) => {
-                let wires = self.wires.clone();
-                self.under_way.push(async move {
+                let connections = self.connections.clone();
+                self.in_flight.push(async move {
                     let topics = MetadataRequestFor::TopicsToWrite(topics);
-                    Ended::Refreshed(refresh(&wires, &topics).await)
+                    Completion::Metadata(refresh(&connections, &topics).await)
                 });
             }
             Action::Identify => {
-                let wires = self.wires.clone();
-                self.under_way.push(async move { Ended::Identified(identify(&wires).await) });
+                let connections = self.connections.clone();
+                self.in_flight.push(async move {
+                    Completion::ProducerId(request_producer_id(&connections).await)
+                });
             }
             Action::Hint(hint) => {
-                self.wires.update_cluster(|cluster| cluster.after_hint(&hint));
-                self.core.learned(scene.now / MS, &self.wires.cluster());
+                self.connections.update_cluster(|cluster| cluster.after_hint(&hint));
+                self.core.update_metadata(context.now / MS, &self.connections.cluster());
             }
             Action::Settle { token, records, outcome } => {
                 for index in records.clone() {
-                    match self.untold.remove(&(token, index)) {
-                        Some(untold) => self.tell(untold, index - records.start, &outcome, scene),
+                    match self.pending.remove(&(token, index)) {
+                        Some(pending) => {
+                            self.record_outcome(pending, index - records.start, &outcome, context)
+                        }
                         None => {
                             let what = format!("{}: batch {token}, record {index}", self.name());
-                            scene.oracle.violated("a record has one outcome", what);
+                            context.oracle.violated("a record has one outcome", what);
                         }
                     }
                 }
@@ -343,129 +366,139 @@ impl ProducerProgram {
     }
 
     /// Starts sending a broker's next request, once the previous one has been sent.
-    fn hand_over(&mut self, broker: BrokerId) {
-        let Some(lane) = self.lanes.get_mut(&broker).filter(|lane| !lane.is_sending) else {
+    fn send_next(&mut self, broker: BrokerId) {
+        let Some(queue) = self.queues.get_mut(&broker).filter(|queue| !queue.is_sending) else {
             return;
         };
-        let Some(mut dispatch) = lane.waiting.pop_front() else { return };
-        lane.is_sending = true;
-        let wires = self.wires.clone();
-        self.under_way.push(async move {
-            let sent = send(&wires, &mut dispatch).await;
-            Ended::Sent(dispatch, sent)
+        let Some(mut dispatch) = queue.waiting.pop_front() else { return };
+        queue.is_sending = true;
+        let connections = self.connections.clone();
+        self.in_flight.push(async move {
+            let sent = send(&connections, &mut dispatch).await;
+            Completion::Sent(dispatch, sent)
         });
     }
 
-    fn ended(&mut self, ended: Ended, scene: &mut Scene<'_>) {
-        let now_ms = scene.now / MS;
+    fn handle_completion(&mut self, ended: Completion, context: &mut ProgramContext<'_>) {
+        let now_ms = context.now / MS;
         match ended {
-            Ended::Refreshed(outcome) => {
-                let cluster = self.wires.cluster();
+            Completion::Metadata(outcome) => {
+                let cluster = self.connections.cluster();
                 self.core.refreshed(now_ms, outcome.as_ref().map(|()| &*cluster));
             }
-            Ended::Identified(outcome) => {
+            Completion::ProducerId(outcome) => {
                 if let Ok(identity) = &outcome {
-                    scene.oracle.see(&Sight::ProducerId { id: identity.id.0 });
+                    context.oracle.observe(&Observation::ProducerId { id: identity.id.0 });
                 }
-                self.core.identified(now_ms, outcome);
+                self.core.handle_producer_id(now_ms, outcome);
             }
-            Ended::Sent(dispatch, sent) => {
+            Completion::Sent(dispatch, sent) => {
                 let broker = dispatch.broker();
-                if let Some(lane) = self.lanes.get_mut(&broker) {
-                    lane.is_sending = false;
+                if let Some(queue) = self.queues.get_mut(&broker) {
+                    queue.is_sending = false;
                 }
-                self.hand_over(broker);
+                self.send_next(broker);
                 match sent {
-                    Ok(sent) => self.under_way.push(async move {
-                        let answer = sent.answer().await;
-                        Ended::Answered(dispatch, answer)
+                    Ok(sent) => self.in_flight.push(async move {
+                        let response = sent.answer().await;
+                        Completion::Response(dispatch, response)
                     }),
-                    Err(error) => self.answered(dispatch, Answer::NotSent(error), scene),
+                    Err(error) => {
+                        self.handle_response(dispatch, ProduceOutcome::NotSent(error), context)
+                    }
                 }
             }
-            Ended::Answered(dispatch, answer) => self.answered(dispatch, answer, scene),
+            Completion::Response(dispatch, response) => {
+                self.handle_response(dispatch, response, context)
+            }
         }
     }
 
-    fn answered(&mut self, dispatch: Dispatch, answer: Answer, scene: &mut Scene<'_>) {
+    fn handle_response(
+        &mut self,
+        dispatch: Dispatch,
+        response: ProduceOutcome,
+        context: &mut ProgramContext<'_>,
+    ) {
         self.dispatched -= 1;
-        self.core.answered(scene.now / MS, dispatch, answer);
+        self.core.handle_response(context.now / MS, dispatch, response);
     }
 
     /// Checks a record's outcome, and adds it to the history.
-    fn tell(
+    fn record_outcome(
         &mut self,
-        untold: Untold,
+        pending: PendingRecord,
         nth: u32,
         outcome: &Result<Written, ProduceError>,
-        scene: &mut Scene<'_>,
+        context: &mut ProgramContext<'_>,
     ) {
-        let Untold { operation, place, taken_at } = untold;
-        let took = scene.now.saturating_sub(taken_at);
+        let PendingRecord { operation, partition, accepted_at: taken_at } = pending;
+        let took = context.now.saturating_sub(taken_at);
         if took > self.plan.delivery_ms * MS + SLACK {
-            let what = format!("{}: {} after {took} us", self.name(), place.key);
-            scene.oracle.violated("a record has its outcome in its time", what);
+            let what = format!("{}: {} after {took} us", self.name(), partition.key);
+            context.oracle.violated("a record has its outcome in its time", what);
         }
-        let is_rotten = scene.oracle.is_rotten(place.key);
+        let is_rotten = context.oracle.is_rotten(partition.key);
         let written = match outcome {
             Ok(written) => written,
             Err(error) => {
                 let is_fine =
                     matches!(error, ProduceError::NotAcknowledged { .. } | ProduceError::Closed);
-                if !is_fine && place.kind != TopicKind::Victim {
+                if !is_fine && partition.kind != TopicKind::Victim {
                     let what = format!("{}: {error}", self.name());
-                    scene.oracle.violated("a sound record is not refused", what);
+                    context.oracle.violated("a sound record is not refused", what);
                 }
                 if *error != ProduceError::Closed
-                    && place.kind != TopicKind::Victim
+                    && partition.kind != TopicKind::Victim
                     // An operation that began during a fault, especially a connection attempt, may fail later by its
                     // own timeout.
-                    && scene.oracle.is_calm_for(took + PATIENCE)
+                    && context.oracle.is_calm_for(took + OPERATION_TIME_MAX)
                 {
                     let what = format!("{}: {error}", self.name());
-                    scene.oracle.violated("a record arrives while nothing is wrong", what);
+                    context.oracle.violated("a record arrives while nothing is wrong", what);
                 }
-                return scene.oracle.complete(operation, Outcome::info());
+                return context.oracle.complete(operation, Outcome::info());
             }
         };
-        if took > self.plan.linger_ms * MS + PATIENCE && scene.oracle.is_calm_for(took) {
-            let what = format!("{}: {} after {took} us", self.name(), place.key);
-            scene.oracle.violated("a record arrives soon while nothing is wrong", what);
+        if took > self.plan.linger_ms * MS + OPERATION_TIME_MAX && context.oracle.is_calm_for(took)
+        {
+            let what = format!("{}: {} after {took} us", self.name(), partition.key);
+            context.oracle.violated("a record arrives soon while nothing is wrong", what);
         }
         let offset = written.base_offset.map(|base| Offset(base.0 + i64::from(nth)));
         let offset = offset.filter(|_| !is_rotten);
         if let Some(Offset(offset)) = offset.filter(|_| self.plan.acks == Acks::All) {
-            scene.oracle.told(place.key, offset + 1);
+            context.oracle.record_acknowledged(partition.key, offset + 1);
         }
-        scene.oracle.complete(operation, Outcome::ok(vec![Seen::Sent(offset)]));
+        context.oracle.complete(operation, Outcome::ok(vec![Seen::Sent(offset)]));
     }
 
     /// Checks the guarantees that hold even during faults.
-    fn check(&mut self, next_ms: u64, scene: &mut Scene<'_>) {
-        let now_ms = scene.now / MS;
+    fn check(&mut self, next_ms: u64, context: &mut ProgramContext<'_>) {
+        let now_ms = context.now / MS;
         if next_ms <= now_ms {
             let what = format!("{}: at {next_ms} ms", self.name());
-            scene.oracle.violated("a core that has nothing to do lets time pass", what);
+            context.oracle.violated("a core that has nothing to do lets time pass", what);
         }
-        if let Some((_, oldest)) = self.untold.first_key_value()
-            && scene.now > oldest.taken_at + self.plan.delivery_ms * MS + SLACK
+        if let Some((_, oldest)) = self.pending.first_key_value()
+            && context.now > oldest.accepted_at + self.plan.delivery_ms * MS + SLACK
         {
-            let what = format!("{}: taken at {} us", self.name(), oldest.taken_at);
-            scene.oracle.violated("a record has its outcome in its time", what);
+            let what = format!("{}: taken at {} us", self.name(), oldest.accepted_at);
+            context.oracle.violated("a record has its outcome in its time", what);
         }
-        if self.untold.is_empty() && self.dispatched == 0 && self.core.used_bytes() > 0 {
+        if self.pending.is_empty() && self.dispatched == 0 && self.core.used_bytes() > 0 {
             let what = format!("{}: {} bytes", self.name(), self.core.used_bytes());
-            scene.oracle.violated("buffers return to empty", what);
+            context.oracle.violated("buffers return to empty", what);
         }
     }
 }
 
 /// Chooses a partition to write to. It skips topics that are deleted and recreated, because a name does not distinguish
 /// their incarnations.
-fn choose(scene: &mut Scene<'_>) -> Option<Partition> {
-    let stays = |place: &&Partition| place.kind != TopicKind::Passing;
-    let known: Vec<&Partition> = scene.oracle.partitions().filter(stays).collect();
-    scene.random.pick(&known).map(|place| (*place).clone())
+fn choose_partition(context: &mut ProgramContext<'_>) -> Option<Partition> {
+    let stays = |partition: &&Partition| partition.kind != TopicKind::Passing;
+    let known: Vec<&Partition> = context.oracle.partitions().filter(stays).collect();
+    context.random.pick(&known).map(|partition| (*partition).clone())
 }
 
 impl Program for ProducerProgram {
@@ -478,40 +511,43 @@ impl Program for ProducerProgram {
         if !self.winding_down {
             return Some("it goes on".to_owned());
         }
-        let waits = !self.untold.is_empty()
-            || self.draft.is_some()
+        let waits = !self.pending.is_empty()
+            || self.blocked.is_some()
             || self.dispatched > 0
-            || self.doing != Doing::Sends;
-        waits.then(|| format!("{} records, {:?}", self.untold.len(), self.doing))
+            || self.activity != Activity::Sending;
+        waits.then(|| format!("{} records, {:?}", self.pending.len(), self.activity))
     }
 
     fn wind_down(&mut self) {
         self.winding_down = true;
     }
 
-    fn wires(&self) -> &Wires {
-        &self.wires
+    fn wires(&self) -> &ConnectionPool {
+        &self.connections
     }
 
-    fn go_on(&mut self, scene: &mut Scene<'_>) {
+    fn go_on(&mut self, scene: &mut ProgramContext<'_>) {
         let mut context = Context::from_waker(Waker::noop());
         let mut actions = Vec::new();
         loop {
-            let mut has_moved = self.apply(scene);
+            let mut has_moved = self.run_application(scene);
             let next_ms = self.core.poll(scene.now / MS, &mut actions);
             has_moved |= !actions.is_empty();
             for action in actions.drain(..) {
-                self.act(action, scene);
+                self.run_action(action, scene);
             }
-            while let Poll::Ready(ended) = self.under_way.poll_next(&mut context) {
+            while let Poll::Ready(ended) = self.in_flight.poll_next(&mut context) {
                 has_moved = true;
-                self.ended(ended, scene);
+                self.handle_completion(ended, scene);
             }
             if !has_moved {
                 self.check(next_ms, scene);
-                self.wires.wake_at_ms(next_ms);
-                if self.doing == Doing::Sends && self.draft.is_none() && !self.winding_down {
-                    self.wires.wake_at_ms(self.next_at.div_ceil(MS));
+                self.connections.wake_at_ms(next_ms);
+                if self.activity == Activity::Sending
+                    && self.blocked.is_none()
+                    && !self.winding_down
+                {
+                    self.connections.wake_at_ms(self.next_at.div_ceil(MS));
                 }
                 return;
             }

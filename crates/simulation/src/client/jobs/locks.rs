@@ -1,7 +1,7 @@
 //! The records that one fetch has acquired, and their acknowledgements.
 
-use super::{check_code, job_in, key_of, note, records_in};
-use crate::client::desk::Desk;
+use super::{check_code, job_in, key_of, record_event, records_in};
+use crate::client::workload::WorkloadContext;
 use crate::random::Random;
 use headwater_history::internal::{AckStatus, AckType, ShareEvent};
 use headwater_history::{Process, Value};
@@ -95,25 +95,33 @@ impl Acks {
     }
 
     /// Adds the acknowledgements of a partition to the history.
-    pub fn report(&self, member: Process, partition: i32, status: AckStatus, desk: &mut Desk<'_>) {
+    pub fn report(
+        &self,
+        member: Process,
+        partition: i32,
+        status: AckStatus,
+        context: &mut WorkloadContext<'_>,
+    ) {
         for &(offset, code) in self.0.get(&partition).into_iter().flatten() {
             let (key, offset) = (key_of(partition), Offset(offset));
             match AckType::from_code(code) {
-                Some(kind) => note(ShareEvent::Ack { member, key, offset, kind, status }, desk),
+                Some(kind) => {
+                    record_event(ShareEvent::Ack { member, key, offset, kind, status }, context)
+                }
                 None if status != AckStatus::Confirmed => {}
-                None if code == GAP => desk.oracle.count("gaps confirmed"),
-                None => desk.oracle.count("renewals confirmed"),
+                None if code == GAP => context.oracle.count("gaps confirmed"),
+                None => context.oracle.count("renewals confirmed"),
             }
         }
     }
 }
 
 /// The meaning of an acknowledgement's error code. `None` if the outcome is unknown.
-pub(super) fn status_of(code: i16, desk: &mut Desk<'_>) -> Option<AckStatus> {
+pub(super) fn status_of(code: i16, context: &mut WorkloadContext<'_>) -> Option<AckStatus> {
     use ErrorCode::{InvalidRecordState, InvalidRequest};
     use ErrorCode::{InvalidShareSessionEpoch, ShareSessionNotFound};
     // As in Kafka, a new leader that has not handed out the offset yet returns `InvalidRequest`.
-    check_code(code, &[InvalidRecordState, InvalidRequest], "an acknowledgement", desk);
+    check_code(code, &[InvalidRecordState, InvalidRequest], "an acknowledgement", context);
     match ErrorCode::from_code(code)? {
         ErrorCode::None => Some(AckStatus::Confirmed),
         InvalidRecordState | InvalidRequest | InvalidShareSessionEpoch | ShareSessionNotFound => {

@@ -2,11 +2,11 @@
 
 use super::{GROUP_ID, RETRY_MS, TOPIC, check_code};
 use crate::agenda::{MS, Micros};
-use crate::client::administrator::ask;
-use crate::client::bank::{GROUP, found, search};
-use crate::client::desk::Desk;
+use crate::client::administrator::send_request;
+use crate::client::bank::{GROUP, coordinator_in, find_coordinator_request};
+use crate::client::workload::WorkloadContext;
 use crate::network::MachineId;
-use headwater_client::core::Answer;
+use headwater_client::core::RawResponse;
 use headwater_protocol::messages::share_group_heartbeat::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
 };
@@ -31,12 +31,12 @@ pub(super) struct Membership {
 
 impl Membership {
     /// Sends the next request, and returns whether it is in flight. Occasionally the member leaves and rejoins.
-    pub fn send(&mut self, member: &str, desk: &mut Desk<'_>) -> bool {
+    pub fn send(&mut self, member: &str, context: &mut WorkloadContext<'_>) -> bool {
         let is_sent = match self.coordinator {
-            None => ask(&search(GROUP, GROUP_ID), desk),
+            None => send_request(&find_coordinator_request(GROUP, GROUP_ID), context),
             Some(coordinator) => {
-                desk.turn_to(coordinator);
-                let leaves = self.epoch > 0 && desk.random.per_mille(10);
+                context.route_to(coordinator);
+                let leaves = self.epoch > 0 && context.random.per_mille(10);
                 let request = ShareGroupHeartbeatRequest {
                     group_id: GROUP_ID.into(),
                     member_id: member.into(),
@@ -46,31 +46,31 @@ impl Membership {
                     subscribed_topic_names: Some(vec![TOPIC.into()]),
                     ..Default::default()
                 };
-                ask(&request, desk)
+                send_request(&request, context)
             }
         };
         if !is_sent {
-            self.failed(desk);
+            self.handle_failure(context);
         }
         is_sent
     }
 
-    pub fn answered(&mut self, answer: Answer, desk: &mut Desk<'_>) {
+    pub fn handle_response(&mut self, answer: RawResponse, context: &mut WorkloadContext<'_>) {
         use ErrorCode::{FencedMemberEpoch, GroupIdNotFound, UnknownMemberId};
-        self.due_at = desk.now() + RETRY_MS * MS;
+        self.due_at = context.now() + RETRY_MS * MS;
         if self.coordinator.is_none() {
-            self.coordinator = desk.read(answer).as_ref().and_then(found);
+            self.coordinator = context.read(answer).as_ref().and_then(coordinator_in);
             return;
         }
-        let Some(response) = desk.read::<ShareGroupHeartbeatResponse>(answer) else { return };
+        let Some(response) = context.read::<ShareGroupHeartbeatResponse>(answer) else { return };
         // A deposed coordinator may never have heard of the group.
         let may = [UnknownMemberId, FencedMemberEpoch, GroupIdNotFound];
-        check_code(response.error_code, &may, "ShareGroupHeartbeat", desk);
+        check_code(response.error_code, &may, "ShareGroupHeartbeat", context);
         match ErrorCode::from_code(response.error_code) {
             Some(ErrorCode::None) if response.member_epoch != LEAVING => {
                 self.epoch = response.member_epoch;
-                self.due_at =
-                    desk.now() + Micros::from(response.heartbeat_interval_ms.unsigned_abs()) * MS;
+                self.due_at = context.now()
+                    + Micros::from(response.heartbeat_interval_ms.unsigned_abs()) * MS;
                 if let Some(assignment) = response.assignment {
                     self.assignment.clear();
                     for topic in assignment.topic_partitions {
@@ -87,7 +87,7 @@ impl Membership {
         }
     }
 
-    pub fn failed(&mut self, desk: &Desk<'_>) {
-        (self.coordinator, self.due_at) = (None, desk.now() + RETRY_MS * MS);
+    pub fn handle_failure(&mut self, context: &WorkloadContext<'_>) {
+        (self.coordinator, self.due_at) = (None, context.now() + RETRY_MS * MS);
     }
 }

@@ -15,8 +15,8 @@ pub use submitter::Submitter;
 pub use worker::Worker;
 
 use super::administrator::draw_replica_count;
-use super::desk::Desk;
 use super::records::{RECORD_BYTES_MAX, value_of};
+use super::workload::WorkloadContext;
 use crate::agenda::{MS, Micros};
 use crate::faults::Hazard;
 use crate::random::Random;
@@ -28,8 +28,8 @@ use headwater_types::ErrorCode;
 
 const GROUP_ID: &str = "workers";
 const TOPIC: &str = "jobs";
-const LETTERS_TOPIC: &str = "dlq.jobs";
-const LETTERS_PARTITIONS: i32 = 2;
+const DEAD_LETTER_TOPIC: &str = "dlq.jobs";
+const DEAD_LETTER_PARTITIONS: i32 = 2;
 
 /// The pause after an error, in ms.
 const RETRY_MS: u64 = 100;
@@ -80,20 +80,22 @@ impl Jobs {
 }
 
 /// Adds an event to the history.
-fn note(event: ShareEvent, desk: &mut Desk<'_>) {
+fn record_event(event: ShareEvent, context: &mut WorkloadContext<'_>) {
     if let Some(name) = event.counted_as() {
-        desk.oracle.count(name);
+        context.oracle.count(name);
     }
-    if let Err(anomaly) = desk.oracle.jobs().history.push(event) {
-        desk.oracle.violated("the history is one of a queue", anomaly.to_string());
+    if let Err(anomaly) = context.oracle.jobs().history.push(event) {
+        context.oracle.violated("the history is one of a queue", anomaly.to_string());
     }
 }
 
 /// Reports an error that is neither retriable nor listed in `may`, because clients treat it as fatal.
-fn check_code(code: i16, may: &[ErrorCode], request: &str, desk: &mut Desk<'_>) {
+fn check_code(code: i16, may: &[ErrorCode], request: &str, context: &mut WorkloadContext<'_>) {
     let error = ErrorCode::from_code(code);
     if code != 0 && !error.is_some_and(|error| error.is_retriable() || may.contains(&error)) {
-        desk.oracle.violated("a share group gets no fatal error", format!("{request}: {error:?}"));
+        context
+            .oracle
+            .violated("a share group gets no fatal error", format!("{request}: {error:?}"));
     }
 }
 

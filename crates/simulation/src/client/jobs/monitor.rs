@@ -1,13 +1,14 @@
 //! Reads the dead letters and the lag, until the group has finished every job.
 
 use super::{
-    GROUP_ID, JobsPlan, LETTERS_PARTITIONS, LETTERS_TOPIC, TOPIC, job_in, key_of, note, records_in,
+    DEAD_LETTER_PARTITIONS, DEAD_LETTER_TOPIC, GROUP_ID, JobsPlan, TOPIC, job_in, key_of,
+    record_event, records_in,
 };
-use crate::client::administrator::ask;
-use crate::client::bank::{GROUP, found, search};
-use crate::client::desk::{Desk, Role, Workload};
+use crate::client::administrator::send_request;
+use crate::client::bank::{GROUP, coordinator_in, find_coordinator_request};
+use crate::client::workload::{Role, Workload, WorkloadContext};
 use crate::network::MachineId;
-use headwater_client::core::Answer;
+use headwater_client::core::RawResponse;
 use headwater_history::internal::ShareEvent;
 use headwater_protocol::messages::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
@@ -26,8 +27,8 @@ const PAUSE_MS: u64 = 250;
 
 #[derive(Clone, Copy, Debug)]
 enum Task {
-    Letters(i32),
-    Find,
+    DeadLetters(i32),
+    FindCoordinator,
     /// A lag request. The flag says whether all jobs were submitted before it was sent.
     Lag(bool),
 }
@@ -37,7 +38,7 @@ enum Task {
 pub struct Monitor {
     plan: JobsPlan,
     turn: i32,
-    under_way: Option<Task>,
+    in_flight: Option<Task>,
     /// The next offset in each partition of the dead letter topic.
     positions: BTreeMap<i32, i64>,
     coordinator: Option<MachineId>,
@@ -49,18 +50,19 @@ impl Monitor {
     pub fn new(plan: JobsPlan) -> Self {
         let missing = Some("the lag after the last job".to_owned());
         let positions = BTreeMap::new();
-        Self { plan, turn: 0, under_way: None, positions, coordinator: None, missing }
+        Self { plan, turn: 0, in_flight: None, positions, coordinator: None, missing }
     }
 
-    fn begin(&mut self, desk: &mut Desk<'_>) -> Option<Task> {
-        self.turn = (self.turn + 1) % (LETTERS_PARTITIONS + 1);
-        if self.turn < LETTERS_PARTITIONS {
-            return self.fetch(self.turn, desk);
+    fn send_next(&mut self, context: &mut WorkloadContext<'_>) -> Option<Task> {
+        self.turn = (self.turn + 1) % (DEAD_LETTER_PARTITIONS + 1);
+        if self.turn < DEAD_LETTER_PARTITIONS {
+            return self.fetch(self.turn, context);
         }
         let Some(coordinator) = self.coordinator.take() else {
-            return ask(&search(GROUP, GROUP_ID), desk).then_some(Task::Find);
+            return send_request(&find_coordinator_request(GROUP, GROUP_ID), context)
+                .then_some(Task::FindCoordinator);
         };
-        desk.turn_to(coordinator);
+        context.route_to(coordinator);
         let topic = DescribeShareGroupOffsetsRequestTopic {
             topic_name: TOPIC.into(),
             partitions: (0..self.plan.partitions).collect(),
@@ -73,27 +75,28 @@ impl Monitor {
         };
         let request =
             DescribeShareGroupOffsetsRequest { groups: vec![group], ..Default::default() };
-        ask(&request, desk).then_some(Task::Lag(desk.oracle.jobs().is_submitted))
+        send_request(&request, context).then_some(Task::Lag(context.oracle.jobs().is_submitted))
     }
 
-    fn fetch(&self, partition: i32, desk: &mut Desk<'_>) -> Option<Task> {
-        desk.turn_to_leader_of(LETTERS_TOPIC, partition)?;
+    fn fetch(&self, partition: i32, context: &mut WorkloadContext<'_>) -> Option<Task> {
+        context.route_to_leader_of(DEAD_LETTER_TOPIC, partition)?;
         let partitions = vec![FetchPartition {
             partition,
             fetch_offset: self.positions.get(&partition).copied().unwrap_or(0),
             partition_max_bytes: 1 << 20,
             ..Default::default()
         }];
-        let topic = FetchTopic { topic: LETTERS_TOPIC.into(), partitions, ..Default::default() };
+        let topic =
+            FetchTopic { topic: DEAD_LETTER_TOPIC.into(), partitions, ..Default::default() };
         let request = FetchRequest { topics: vec![topic], ..Default::default() };
-        desk.send(&request, 12, 0).then_some(Task::Letters(partition))
+        context.send(&request, 12, 0).then_some(Task::DeadLetters(partition))
     }
 
-    fn read_letters(
+    fn read_dead_letters(
         &mut self,
         partition: i32,
         response: FetchResponse,
-        desk: &mut Desk<'_>,
+        context: &mut WorkloadContext<'_>,
     ) -> Result<(), String> {
         let position = self.positions.entry(partition).or_default();
         let all = response.responses.into_iter().flat_map(|topic| topic.partitions);
@@ -101,22 +104,26 @@ impl Monitor {
             for record in records_in(data.records.unwrap_or_default())? {
                 if record.offset.0 >= *position {
                     *position = record.offset.0 + 1;
-                    note(letter_in(&record)?, desk);
+                    record_event(parse_dead_letter(&record)?, context);
                 }
             }
         }
         Ok(())
     }
 
-    fn read_lag(&mut self, response: &DescribeShareGroupOffsetsResponse, desk: &mut Desk<'_>) {
+    fn read_lag(
+        &mut self,
+        response: &DescribeShareGroupOffsetsResponse,
+        context: &mut WorkloadContext<'_>,
+    ) {
         let topics = response.groups.iter().flat_map(|group| &group.topics);
         let mut has_answer = false;
         for one in topics.flat_map(|topic| &topic.partitions).filter(|one| one.error_code == 0) {
             has_answer = true;
-            note(ShareEvent::Lag(key_of(one.partition_index), one.lag), desk);
+            record_event(ShareEvent::Lag(key_of(one.partition_index), one.lag), context);
         }
         if has_answer {
-            let jobs = desk.oracle.jobs();
+            let jobs = context.oracle.jobs();
             self.missing = jobs.history.check_end().err().map(|anomaly| anomaly.to_string());
             jobs.is_drained = self.missing.is_none();
         }
@@ -124,7 +131,7 @@ impl Monitor {
 }
 
 /// Parses a dead letter. It has no copy of the record if the leader found the record damaged.
-fn letter_in(record: &Record) -> Result<ShareEvent, String> {
+fn parse_dead_letter(record: &Record) -> Result<ShareEvent, String> {
     let source = [header::<String>(record, "topic")?, header(record, "group")?];
     if source != [TOPIC, GROUP_ID] {
         return Err(format!("a letter names {source:?}"));
@@ -153,39 +160,41 @@ impl Workload for Monitor {
         Role::Changes
     }
 
-    fn ready(&mut self, _: &mut Desk<'_>) {}
+    fn ready(&mut self, _: &mut WorkloadContext<'_>) {}
 
-    fn answered(&mut self, _: u64, answer: Answer, desk: &mut Desk<'_>) {
-        match self.under_way.take() {
-            Some(Task::Letters(partition)) => {
-                let response = desk.read(answer).unwrap_or_default();
-                if let Err(problem) = self.read_letters(partition, response, desk) {
-                    desk.oracle.violated("a dead letter names and copies its record", problem);
+    fn answered(&mut self, _: u64, answer: RawResponse, context: &mut WorkloadContext<'_>) {
+        match self.in_flight.take() {
+            Some(Task::DeadLetters(partition)) => {
+                let response = context.read(answer).unwrap_or_default();
+                if let Err(problem) = self.read_dead_letters(partition, response, context) {
+                    context.oracle.violated("a dead letter names and copies its record", problem);
                 }
             }
-            Some(Task::Find) => self.coordinator = desk.read(answer).as_ref().and_then(found),
+            Some(Task::FindCoordinator) => {
+                self.coordinator = context.read(answer).as_ref().and_then(coordinator_in)
+            }
             Some(Task::Lag(is_last)) => {
-                let response = desk.read(answer).unwrap_or_default();
+                let response = context.read(answer).unwrap_or_default();
                 if is_last {
-                    self.read_lag(&response, desk);
+                    self.read_lag(&response, context);
                 }
             }
             None => {}
         }
     }
 
-    fn failed(&mut self, _: u64, _: &mut Desk<'_>) {
-        self.under_way = None;
+    fn failed(&mut self, _: u64, _: &mut WorkloadContext<'_>) {
+        self.in_flight = None;
     }
 
-    fn wake(&mut self, desk: &mut Desk<'_>) {
+    fn wake(&mut self, context: &mut WorkloadContext<'_>) {
         if self.is_done() {
             return;
         }
-        if self.under_way.is_none() {
-            self.under_way = self.begin(desk);
+        if self.in_flight.is_none() {
+            self.in_flight = self.send_next(context);
         }
-        desk.wake_after_ms(PAUSE_MS);
+        context.wake_after_ms(PAUSE_MS);
     }
 
     fn wind_down(&mut self) {}

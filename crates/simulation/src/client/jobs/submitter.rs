@@ -1,14 +1,19 @@
 //! Sets the group up, and writes its jobs. It never retries a batch whose outcome is unknown.
 
-use super::{GROUP_ID, JobsPlan, LETTERS_PARTITIONS, LETTERS_TOPIC, RETRY_MS, TOPIC, key_of, note};
+use super::{
+    DEAD_LETTER_PARTITIONS, DEAD_LETTER_TOPIC, GROUP_ID, JobsPlan, RETRY_MS, TOPIC, key_of,
+    record_event,
+};
 use crate::agenda::{MS, Micros};
-use crate::client::administrator::{TIMEOUT_MS, ask, creation, expect};
-use crate::client::bank::{TRANSACTION, found, search};
-use crate::client::desk::{Desk, Role, Workload};
+use crate::client::administrator::{
+    TIMEOUT_MS, check_error_code, create_topics_request, send_request,
+};
+use crate::client::bank::{TRANSACTION, coordinator_in, find_coordinator_request};
 use crate::client::records::batch_with;
+use crate::client::workload::{Role, Workload, WorkloadContext};
 use crate::machine::Clock;
 use crate::network::MachineId;
-use headwater_client::core::Answer;
+use headwater_client::core::RawResponse;
 use headwater_client::core::admin::ConfigResourceKind;
 use headwater_history::internal::ShareEvent;
 use headwater_history::{Record, Value};
@@ -38,11 +43,11 @@ const PAUSE_MAX: Micros = 400 * MS;
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
-    CreateLetters,
+    CreateDeadLetterTopic,
     Configure,
     /// This is the last setup step, so a broker that knows the jobs topic also knows the group's settings.
     CreateJobs,
-    Find,
+    FindCoordinator,
     Init,
     Write(Batch),
     End {
@@ -71,7 +76,7 @@ pub struct Submitter {
     pause_max: Micros,
     /// The remaining steps. The first one is in flight or being retried.
     steps: VecDeque<Step>,
-    waits: bool,
+    is_in_flight: bool,
     not_before: Micros,
     coordinator: MachineId,
     producer: (i64, i16),
@@ -83,13 +88,18 @@ pub struct Submitter {
 impl Submitter {
     /// A submitter whose pauses are multiplied by `slowdown`.
     pub fn new(plan: JobsPlan, slowdown: u64) -> Self {
-        let steps =
-            [Step::CreateLetters, Step::Configure, Step::CreateJobs, Step::Find, Step::Init];
+        let steps = [
+            Step::CreateDeadLetterTopic,
+            Step::Configure,
+            Step::CreateJobs,
+            Step::FindCoordinator,
+            Step::Init,
+        ];
         Self {
             plan,
             pause_max: PAUSE_MAX * slowdown,
             steps: steps.into(),
-            waits: false,
+            is_in_flight: false,
             not_before: 0,
             coordinator: MachineId(0),
             producer: (-1, -1),
@@ -99,32 +109,36 @@ impl Submitter {
     }
 
     /// Each transaction has an epoch of its own, and at most one batch in a partition. So all sequences are 0.
-    fn plan_jobs(&mut self, desk: &mut Desk<'_>) {
-        let is_transactional = desk.random.per_mille(400);
+    fn plan_jobs(&mut self, context: &mut WorkloadContext<'_>) {
+        let is_transactional = context.random.per_mille(400);
         for partition in 0..self.plan.partitions {
-            if desk.random.below(self.plan.partitions.unsigned_abs().into()) == 0 {
-                let count = desk.random.pick(&[1, 1, 3, 8, 30]).copied().unwrap_or(1);
-                let first = desk.oracle.draw_values(count);
+            if context.random.below(self.plan.partitions.unsigned_abs().into()) == 0 {
+                let count = context.random.pick(&[1, 1, 3, 8, 30]).copied().unwrap_or(1);
+                let first = context.oracle.draw_values(count);
                 let batch = Batch { partition, first, count, is_transactional };
                 self.steps.push_back(Step::Write(batch));
             }
         }
         if is_transactional && !self.steps.is_empty() {
-            self.steps.push_back(Step::End { commits: desk.random.per_mille(700) });
+            self.steps.push_back(Step::End { commits: context.random.per_mille(700) });
         }
     }
 
     /// Returns whether a request is in flight.
-    fn send(&self, step: Step, desk: &mut Desk<'_>) -> bool {
+    fn send(&self, step: Step, context: &mut WorkloadContext<'_>) -> bool {
         let (producer_id, producer_epoch) = self.producer;
         if matches!(step, Step::Init | Step::End { .. }) {
-            desk.turn_to(self.coordinator);
+            context.route_to(self.coordinator);
         }
         match step {
-            Step::CreateLetters => self.create(LETTERS_TOPIC, LETTERS_PARTITIONS, desk),
-            Step::Configure => ask(&self.group_settings(), desk),
-            Step::CreateJobs => self.create(TOPIC, self.plan.partitions, desk),
-            Step::Find => ask(&search(TRANSACTION, TRANSACTIONAL_ID), desk),
+            Step::CreateDeadLetterTopic => {
+                self.create(DEAD_LETTER_TOPIC, DEAD_LETTER_PARTITIONS, context)
+            }
+            Step::Configure => send_request(&self.group_settings(), context),
+            Step::CreateJobs => self.create(TOPIC, self.plan.partitions, context),
+            Step::FindCoordinator => {
+                send_request(&find_coordinator_request(TRANSACTION, TRANSACTIONAL_ID), context)
+            }
             Step::Init => {
                 let request = InitProducerIdRequest {
                     transactional_id: Some(TRANSACTIONAL_ID.into()),
@@ -133,9 +147,9 @@ impl Submitter {
                     producer_epoch: -1,
                     ..Default::default()
                 };
-                desk.send(&request, 5, 0)
+                context.send(&request, 5, 0)
             }
-            Step::Write(batch) => self.write(batch, desk).is_some(),
+            Step::Write(batch) => self.write(batch, context).is_some(),
             Step::End { commits } => {
                 let request = EndTxnRequest {
                     transactional_id: TRANSACTIONAL_ID.into(),
@@ -144,22 +158,30 @@ impl Submitter {
                     committed: commits,
                     ..Default::default()
                 };
-                let is_sent = desk.send(&request, 5, 0);
+                let is_sent = context.send(&request, 5, 0);
                 for record in self.written.iter().filter(|_| is_sent && commits) {
-                    note(ShareEvent::Send(record.key, record.value), desk);
+                    record_event(ShareEvent::Send(record.key, record.value), context);
                 }
                 is_sent
             }
         }
     }
 
-    fn create(&self, name: &str, partitions: i32, desk: &mut Desk<'_>) -> bool {
+    fn create(&self, name: &str, partitions: i32, context: &mut WorkloadContext<'_>) -> bool {
         let configs = vec![
             ("min.insync.replicas", self.plan.min_in_sync.to_string()),
             ("internal.segment.bytes", "100000".to_owned()),
-            ("errors.deadletterqueue.group.enable", (name == LETTERS_TOPIC).to_string()),
+            ("errors.deadletterqueue.group.enable", (name == DEAD_LETTER_TOPIC).to_string()),
         ];
-        ask(&creation(name, partitions.unsigned_abs().into(), self.plan.replicas, configs), desk)
+        send_request(
+            &create_topics_request(
+                name,
+                partitions.unsigned_abs().into(),
+                self.plan.replicas,
+                configs,
+            ),
+            context,
+        )
     }
 
     fn group_settings(&self) -> IncrementalAlterConfigsRequest {
@@ -169,7 +191,7 @@ impl Submitter {
             ("share.delivery.count.limit", self.plan.delivery_limit.to_string()),
             ("share.partition.max.record.locks", self.plan.record_locks.to_string()),
             ("share.record.lock.duration.ms", (self.plan.lock / MS).to_string()),
-            ("errors.deadletterqueue.topic.name", LETTERS_TOPIC.to_owned()),
+            ("errors.deadletterqueue.topic.name", DEAD_LETTER_TOPIC.to_owned()),
             ("errors.deadletterqueue.copy.record.enable", "true".to_owned()),
         ];
         let configs = settings.map(|(name, value)| AlterableConfig {
@@ -187,13 +209,13 @@ impl Submitter {
     }
 
     /// Returns `None` if the batch cannot be sent now.
-    fn write(&self, batch: Batch, desk: &mut Desk<'_>) -> Option<()> {
+    fn write(&self, batch: Batch, context: &mut WorkloadContext<'_>) -> Option<()> {
         let Batch { partition: index, first, count, is_transactional: transactional } = batch;
-        desk.turn_to_leader_of(TOPIC, index)?;
+        context.route_to_leader_of(TOPIC, index)?;
         let (id, epoch) = (ProducerId(self.producer.0), ProducerEpoch(self.producer.1));
         let producer = transactional.then_some(ProducerStamp { id, epoch, base_sequence: 0 });
         let options = BatchOptions { producer, transactional, ..Default::default() };
-        let bytes = batch_with(options, first, count, Clock::default().now(desk.now()).wall_ms)?;
+        let bytes = batch_with(options, first, count, Clock::default().now(context.now()).wall_ms)?;
         let records = Some(Records::in_memory(bytes));
         let partition_data = vec![PartitionProduceData { index, records, ..Default::default() }];
         let topic = TopicProduceData { name: TOPIC.into(), partition_data, ..Default::default() };
@@ -204,38 +226,48 @@ impl Submitter {
             topic_data: vec![topic],
             ..Default::default()
         };
-        desk.send(&request, PRODUCE_VERSION, 0).then_some(())?;
+        context.send(&request, PRODUCE_VERSION, 0).then_some(())?;
         let event = if transactional { ShareEvent::Write } else { ShareEvent::Send };
-        batch.values().for_each(|value| note(event(key_of(index), value), desk));
+        batch.values().for_each(|value| record_event(event(key_of(index), value), context));
         Some(())
     }
 
     /// Handles the response to a step, and returns its error code.
-    fn read(&mut self, step: Step, answer: Answer, desk: &mut Desk<'_>) -> Option<i16> {
+    fn handle_response(
+        &mut self,
+        step: Step,
+        answer: RawResponse,
+        context: &mut WorkloadContext<'_>,
+    ) -> Option<i16> {
         Some(match step {
-            Step::CreateLetters | Step::CreateJobs => {
-                let code = desk.read::<CreateTopicsResponse>(answer)?.topics.first()?.error_code;
+            Step::CreateDeadLetterTopic | Step::CreateJobs => {
+                let code = context.read::<CreateTopicsResponse>(answer)?.topics.first()?.error_code;
                 let exists = ErrorCode::TopicAlreadyExists;
-                expect(ErrorCode::from_code(code), &[exists], "CreateTopics", desk);
+                check_error_code(ErrorCode::from_code(code), &[exists], "CreateTopics", context);
                 if code == exists.code() { 0 } else { code }
             }
             Step::Configure => {
-                let response = desk.read::<IncrementalAlterConfigsResponse>(answer)?;
+                let response = context.read::<IncrementalAlterConfigsResponse>(answer)?;
                 let code = response.responses.first()?.error_code;
-                expect(ErrorCode::from_code(code), &[], "IncrementalAlterConfigs", desk);
+                check_error_code(
+                    ErrorCode::from_code(code),
+                    &[],
+                    "IncrementalAlterConfigs",
+                    context,
+                );
                 code
             }
-            Step::Find => {
-                self.coordinator = found(&desk.read(answer)?)?;
+            Step::FindCoordinator => {
+                self.coordinator = coordinator_in(&context.read(answer)?)?;
                 0
             }
             Step::Init => {
-                let response = desk.read::<InitProducerIdResponse>(answer)?;
+                let response = context.read::<InitProducerIdResponse>(answer)?;
                 self.producer = (response.producer_id, response.producer_epoch);
                 response.error_code
             }
             Step::Write(batch) => {
-                let response = desk.read::<ProduceResponse>(answer)?;
+                let response = context.read::<ProduceResponse>(answer)?;
                 let result = response.responses.first()?.partition_responses.first()?;
                 if result.error_code == 0 {
                     let key = key_of(batch.partition);
@@ -246,41 +278,41 @@ impl Submitter {
                         value,
                     }));
                     if !batch.is_transactional {
-                        self.note_stored(desk);
+                        self.record_stored(context);
                     }
                 }
                 result.error_code
             }
             Step::End { commits } => {
-                let response = desk.read::<EndTxnResponse>(answer)?;
+                let response = context.read::<EndTxnResponse>(answer)?;
                 if response.error_code == 0 {
                     self.producer = (response.producer_id, response.producer_epoch);
                     if !commits {
-                        desk.oracle.count_many("jobs aborted", self.written.len() as u64);
+                        context.oracle.count_many("jobs aborted", self.written.len() as u64);
                         self.written.clear();
                     }
-                    self.note_stored(desk);
+                    self.record_stored(context);
                 }
                 response.error_code
             }
         })
     }
 
-    fn note_stored(&mut self, desk: &mut Desk<'_>) {
-        self.written.drain(..).for_each(|record| note(ShareEvent::Stored(record), desk));
+    fn record_stored(&mut self, context: &mut WorkloadContext<'_>) {
+        self.written.drain(..).for_each(|record| record_event(ShareEvent::Stored(record), context));
     }
 
     /// Handles a failure of the current step. Transaction errors are not checked here, because the bank workload checks
     /// them.
-    fn give_up(&mut self, desk: &Desk<'_>) {
-        self.not_before = desk.now() + RETRY_MS * MS;
+    fn handle_failure(&mut self, context: &WorkloadContext<'_>) {
+        self.not_before = context.now() + RETRY_MS * MS;
         match self.steps.front() {
             Some(Step::Write(Batch { is_transactional: false, .. })) => {
                 self.steps.pop_front();
             }
             Some(Step::Init | Step::Write(_) | Step::End { .. }) => {
                 self.written.clear();
-                self.steps = [Step::Find, Step::Init].into();
+                self.steps = [Step::FindCoordinator, Step::Init].into();
             }
             _ => {}
         }
@@ -296,46 +328,48 @@ impl Workload for Submitter {
         Role::Changes
     }
 
-    fn ready(&mut self, _: &mut Desk<'_>) {}
+    fn ready(&mut self, _: &mut WorkloadContext<'_>) {}
 
-    fn answered(&mut self, _: u64, answer: Answer, desk: &mut Desk<'_>) {
-        self.waits = false;
-        desk.oracle.count_operation();
+    fn answered(&mut self, _: u64, response: RawResponse, context: &mut WorkloadContext<'_>) {
+        self.is_in_flight = false;
+        context.oracle.count_operation();
         let Some(step) = self.steps.front().copied() else { return };
-        match self.read(step, answer, desk).and_then(ErrorCode::from_code) {
+        match self.handle_response(step, response, context).and_then(ErrorCode::from_code) {
             Some(ErrorCode::None) => {
                 self.steps.pop_front();
             }
-            Some(ErrorCode::ConcurrentTransactions) => self.not_before = desk.now() + RETRY_MS * MS,
-            _ => self.give_up(desk),
+            Some(ErrorCode::ConcurrentTransactions) => {
+                self.not_before = context.now() + RETRY_MS * MS
+            }
+            _ => self.handle_failure(context),
         }
         if self.steps.is_empty() {
-            self.not_before = desk.now() + desk.random.below(self.pause_max);
+            self.not_before = context.now() + context.random.below(self.pause_max);
         }
-        desk.wake_after_ms(0);
+        context.wake_after_ms(0);
     }
 
-    fn failed(&mut self, _: u64, desk: &mut Desk<'_>) {
-        self.waits = false;
-        self.give_up(desk);
+    fn failed(&mut self, _: u64, context: &mut WorkloadContext<'_>) {
+        self.is_in_flight = false;
+        self.handle_failure(context);
     }
 
-    fn wake(&mut self, desk: &mut Desk<'_>) {
+    fn wake(&mut self, context: &mut WorkloadContext<'_>) {
         if self.is_done() {
-            desk.oracle.jobs().is_submitted = true;
+            context.oracle.jobs().is_submitted = true;
             return;
         }
-        desk.wake_after_ms(RETRY_MS);
-        if self.waits || desk.now() < self.not_before {
+        context.wake_after_ms(RETRY_MS);
+        if self.is_in_flight || context.now() < self.not_before {
             return;
         }
         if self.steps.is_empty() {
-            self.plan_jobs(desk);
+            self.plan_jobs(context);
         }
         let Some(step) = self.steps.front().copied() else { return };
-        self.waits = self.send(step, desk);
-        if !self.waits {
-            self.give_up(desk);
+        self.is_in_flight = self.send(step, context);
+        if !self.is_in_flight {
+            self.handle_failure(context);
         }
     }
 

@@ -4,12 +4,12 @@
 
 use super::locks::{Acks, Lock, locks_in, status_of};
 use super::membership::Membership;
-use super::{GROUP_ID, JobsPlan, RETRY_MS, check_code, key_of, note};
+use super::{GROUP_ID, JobsPlan, RETRY_MS, check_code, key_of, record_event};
 use crate::agenda::{MS, Micros, SECOND};
-use crate::client::administrator::ask;
-use crate::client::desk::{Desk, Role, Workload};
+use crate::client::administrator::send_request;
+use crate::client::workload::{Role, Workload, WorkloadContext};
 use crate::network::MachineId;
-use headwater_client::core::Answer;
+use headwater_client::core::RawResponse;
 use headwater_history::internal::{AckStatus, ShareEvent};
 use headwater_history::{Process, Record};
 use headwater_protocol::messages::share_acknowledge::{
@@ -39,17 +39,17 @@ struct Session {
 
 /// The records of the last fetch.
 #[derive(Debug)]
-struct Held {
+struct HeldRecords {
     machine: MachineId,
     locks: BTreeMap<i32, Vec<Lock>>,
     /// A lower bound of the time when the locks were acquired.
     locked_at: Micros,
-    next: Next,
+    next: NextAction,
 }
 
 /// A worker's next action after it has processed its records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Next {
+enum NextAction {
     Acknowledge,
     Renew,
     Disconnect,
@@ -59,7 +59,7 @@ enum Next {
 
 /// A ShareFetch or ShareAcknowledge request in flight.
 #[derive(Debug)]
-struct Exchange {
+struct InFlightRequest {
     machine: MachineId,
     kind: Kind,
     sent_at: Micros,
@@ -80,7 +80,7 @@ enum Kind {
 #[derive(Debug)]
 enum Task {
     Heartbeat,
-    Share(Exchange),
+    Share(InFlightRequest),
 }
 
 /// One worker.
@@ -92,8 +92,8 @@ pub struct Worker {
     /// The partition leaders as of the worker's last lookup.
     leaders: BTreeMap<i32, MachineId>,
     sessions: BTreeMap<MachineId, Session>,
-    held: Option<Held>,
-    under_way: Option<Task>,
+    held: Option<HeldRecords>,
+    in_flight: Option<Task>,
     /// The end of its work or pause. Heartbeats go on meanwhile.
     busy_until: Micros,
     winding_down: bool,
@@ -110,78 +110,82 @@ impl Worker {
             leaders: BTreeMap::new(),
             sessions: BTreeMap::new(),
             held: None,
-            under_way: None,
+            in_flight: None,
             busy_until: 0,
             winding_down: false,
             is_drained: false,
         }
     }
 
-    fn begin(&mut self, desk: &mut Desk<'_>) -> Option<Task> {
+    fn send_next(&mut self, context: &mut WorkloadContext<'_>) -> Option<Task> {
         let id = self.name();
-        if self.membership.due_at <= desk.now() && self.membership.send(&id, desk) {
+        if self.membership.due_at <= context.now() && self.membership.send(&id, context) {
             return Some(Task::Heartbeat);
         }
-        if desk.now() < self.busy_until {
+        if context.now() < self.busy_until {
             return None;
         }
-        let (machine, kind, acks) = self.choose(desk)?;
-        desk.turn_to(machine);
+        let (machine, kind, acks) = self.choose_request(context)?;
+        context.route_to(machine);
         let is_sent = match kind {
-            Kind::Fetch(limit) => self.fetch(machine, limit, &acks, desk),
-            _ => self.acknowledge(machine, kind, &acks, desk),
+            Kind::Fetch(limit) => self.fetch(machine, limit, &acks, context),
+            _ => self.acknowledge(machine, kind, &acks, context),
         };
         if !is_sent {
-            self.lose_session(machine, desk);
+            self.lose_session(machine, context);
             return None;
         }
         for partition in acks.0.keys() {
-            acks.report(self.process, *partition, AckStatus::Sent, desk);
+            acks.report(self.process, *partition, AckStatus::Sent, context);
         }
-        let sent_at = desk.now();
+        let sent_at = context.now();
         // Real clients have request timeouts, and some are killed while they wait.
-        let gives_up_at = match desk.random.below(100) {
+        let gives_up_at = match context.random.below(100) {
             _ if self.winding_down => Micros::MAX,
-            0 => sent_at + desk.random.below(5 * MS),
+            0 => sent_at + context.random.below(5 * MS),
             1..50 => sent_at + 2 * SECOND,
             _ => Micros::MAX,
         };
-        Some(Task::Share(Exchange { machine, kind, sent_at, acks, gives_up_at }))
+        Some(Task::Share(InFlightRequest { machine, kind, sent_at, acks, gives_up_at }))
     }
 
     /// The next request, if there is one.
-    fn choose(&mut self, desk: &mut Desk<'_>) -> Option<(MachineId, Kind, Acks)> {
-        let limit = desk.random.pick(&[1, 4, 50]).copied().filter(|_| desk.random.per_mille(400));
+    fn choose_request(
+        &mut self,
+        context: &mut WorkloadContext<'_>,
+    ) -> Option<(MachineId, Kind, Acks)> {
+        let limit =
+            context.random.pick(&[1, 4, 50]).copied().filter(|_| context.random.per_mille(400));
         let Some(held) = &self.held else {
             let assignment = &self.membership.assignment;
-            if !self.leaders.keys().eq(assignment) || desk.random.per_mille(30) {
-                self.look_up_leaders(desk);
+            if !self.leaders.keys().eq(assignment) || context.random.per_mille(30) {
+                self.look_up_leaders(context);
             }
             let leaders: Vec<MachineId> = self.leaders.values().copied().collect();
-            return Some((*desk.random.pick(&leaders)?, Kind::Fetch(limit), Acks::default()));
+            return Some((*context.random.pick(&leaders)?, Kind::Fetch(limit), Acks::default()));
         };
         let machine = held.machine;
-        let kind = match (held.next, desk.random.below(100)) {
-            (Next::Acknowledge, 0..50) => Kind::Fetch(limit),
-            (Next::Acknowledge, 50..53) => Kind::Close,
-            (Next::Acknowledge, _) => Kind::Acknowledge,
-            (Next::Renew, _) => Kind::Renew,
-            (Next::Disconnect, _) => {
-                desk.disconnect(machine);
-                self.lose_session(machine, desk);
+        let kind = match (held.next, context.random.below(100)) {
+            (NextAction::Acknowledge, 0..50) => Kind::Fetch(limit),
+            (NextAction::Acknowledge, 50..53) => Kind::Close,
+            (NextAction::Acknowledge, _) => Kind::Acknowledge,
+            (NextAction::Renew, _) => Kind::Renew,
+            (NextAction::Disconnect, _) => {
+                context.disconnect(machine);
+                self.lose_session(machine, context);
                 return None;
             }
-            (Next::Forget, _) => {
+            (NextAction::Forget, _) => {
                 self.held = None;
                 return None;
             }
         };
-        Some((machine, kind, Acks::draw(&held.locks, kind == Kind::Renew, desk.random)))
+        Some((machine, kind, Acks::draw(&held.locks, kind == Kind::Renew, context.random)))
     }
 
-    fn look_up_leaders(&mut self, desk: &Desk<'_>) {
+    fn look_up_leaders(&mut self, context: &WorkloadContext<'_>) {
         let Membership { assignment, topic, .. } = &self.membership;
-        let led = |index: &i32| Some((*index, desk.oracle.leader(*topic, *index)?));
+        let led = |index: &i32| Some((*index, context.oracle.leader(*topic, *index)?));
         self.leaders = assignment.iter().filter_map(led).collect();
     }
 
@@ -192,7 +196,7 @@ impl Worker {
         machine: MachineId,
         limit: Option<i32>,
         acks: &Acks,
-        desk: &mut Desk<'_>,
+        context: &mut WorkloadContext<'_>,
     ) -> bool {
         let (member_id, topic_id) = (Some(self.name().into()), self.membership.topic);
         let led = self.leaders.iter().filter(|(_, leader)| **leader == machine);
@@ -216,7 +220,7 @@ impl Worker {
         let topic = FetchTopic { topic_id, partitions: partitions.collect(), ..Default::default() };
         let partitions = session.partitions.difference(&wanted).copied().collect();
         let forgotten = ForgottenTopic { topic_id, partitions, ..Default::default() };
-        let mut one_of = |values: &[i32]| desk.random.pick(values).copied().unwrap_or(1);
+        let mut one_of = |values: &[i32]| context.random.pick(values).copied().unwrap_or(1);
         let request = ShareFetchRequest {
             group_id: Some(GROUP_ID.into()),
             member_id,
@@ -232,8 +236,11 @@ impl Worker {
             ..Default::default()
         };
         session.partitions = wanted;
-        note(ShareEvent::Fetch { member: self.process, broker: machine.broker().0 }, desk);
-        ask(&request, desk)
+        record_event(
+            ShareEvent::Fetch { member: self.process, broker: machine.broker().0 },
+            context,
+        );
+        send_request(&request, context)
     }
 
     fn acknowledge(
@@ -241,7 +248,7 @@ impl Worker {
         machine: MachineId,
         kind: Kind,
         acks: &Acks,
-        desk: &mut Desk<'_>,
+        context: &mut WorkloadContext<'_>,
     ) -> bool {
         let Some(session) = self.sessions.get(&machine) else { return false };
         let partitions = acks.0.keys().map(|&partition_index| AcknowledgePartition {
@@ -258,52 +265,53 @@ impl Worker {
             topics: vec![AcknowledgeTopic { topic_id, partitions, ..Default::default() }],
             ..Default::default()
         };
-        ask(&request, desk)
+        send_request(&request, context)
     }
 
     /// The next fetch opens a new session.
-    fn lose_session(&mut self, machine: MachineId, desk: &Desk<'_>) {
+    fn lose_session(&mut self, machine: MachineId, context: &WorkloadContext<'_>) {
         self.sessions.remove(&machine);
-        (self.held, self.busy_until) = (None, desk.now() + RETRY_MS * MS);
-        self.look_up_leaders(desk);
+        (self.held, self.busy_until) = (None, context.now() + RETRY_MS * MS);
+        self.look_up_leaders(context);
     }
 
     /// Handles a response's top-level error code and each partition's acknowledgement error code. Returns whether the
     /// session continues.
-    fn settle(
+    fn handle_error_codes(
         &mut self,
-        exchange: &Exchange,
+        sent: &InFlightRequest,
         code: i16,
         codes: &BTreeMap<i32, i16>,
-        desk: &mut Desk<'_>,
+        context: &mut WorkloadContext<'_>,
     ) -> bool {
-        let Exchange { machine, kind, sent_at, .. } = *exchange;
-        check_code(code, &[], "a request of a share session", desk);
+        let InFlightRequest { machine, kind, sent_at, .. } = *sent;
+        check_code(code, &[], "a request of a share session", context);
         let held = self.held.take();
         // In a cluster, any new leader epoch ends the locks.
         let is_in_time = held.as_ref().is_some_and(|held| {
-            let age = desk.now() - held.locked_at;
+            let age = context.now() - held.locked_at;
             age < self.plan.lock * 9 / 10
-                && !desk.oracle.is_cluster()
-                && desk.oracle.is_calm_for(age)
+                && !context.oracle.is_cluster()
+                && context.oracle.is_calm_for(age)
         });
         let mut is_confirmed = true;
-        for partition in exchange.acks.0.keys() {
+        for partition in sent.acks.0.keys() {
             let Some(own) = (code != 0).then_some(code).or(codes.get(partition).copied()) else {
-                desk.oracle.violated("answers are well-formed", format!("{exchange:?}: {codes:?}"));
+                context.oracle.violated("answers are well-formed", format!("{sent:?}: {codes:?}"));
                 continue;
             };
-            if let Some(status) = status_of(own, desk) {
-                exchange.acks.report(self.process, *partition, status, desk);
+            if let Some(status) = status_of(own, context) {
+                sent.acks.report(self.process, *partition, status, context);
             }
             if own != 0 && code == 0 && is_in_time {
-                desk.oracle
-                    .violated("a lock lasts for its duration", format!("{exchange:?}: {own}"));
+                context
+                    .oracle
+                    .violated("a lock lasts for its duration", format!("{sent:?}: {own}"));
             }
             is_confirmed &= own == 0;
         }
         if code != 0 || kind == Kind::Close {
-            self.lose_session(machine, desk);
+            self.lose_session(machine, context);
             return false;
         }
         self.sessions.entry(machine).or_default().epoch += 1;
@@ -311,67 +319,68 @@ impl Worker {
             held.locks.values_mut().for_each(|locks| locks.retain(|lock| lock.job.is_some()));
             // The work before and after the renewal together takes longer than the lock duration.
             self.busy_until = sent_at + self.plan.lock * 2 / 3;
-            self.held = Some(Held { locked_at: sent_at, next: Next::Acknowledge, ..held });
+            self.held =
+                Some(HeldRecords { locked_at: sent_at, next: NextAction::Acknowledge, ..held });
         }
         true
     }
 
-    fn fetched(
+    fn handle_fetch(
         &mut self,
-        exchange: &Exchange,
+        sent: &InFlightRequest,
         response: ShareFetchResponse,
-        desk: &mut Desk<'_>,
+        context: &mut WorkloadContext<'_>,
     ) -> Result<(), String> {
         let all: Vec<_> = response.responses.into_iter().flat_map(|one| one.partitions).collect();
         let codes = all.iter().map(|data| (data.partition_index, data.acknowledge_error_code));
-        if !self.settle(exchange, response.error_code, &codes.collect(), desk) {
+        if !self.handle_error_codes(sent, response.error_code, &codes.collect(), context) {
             return Ok(());
         }
-        let (member, broker) = (self.process, exchange.machine.broker().0);
+        let (member, broker) = (self.process, sent.machine.broker().0);
         let (mut locks, mut jobs) = (BTreeMap::new(), 0);
         for data in all {
-            check_code(data.error_code, &[], "a partition of ShareFetch", desk);
+            check_code(data.error_code, &[], "a partition of ShareFetch", context);
             if data.error_code != 0 {
-                self.look_up_leaders(desk);
-                self.busy_until = desk.now() + RETRY_MS * MS;
+                self.look_up_leaders(context);
+                self.busy_until = context.now() + RETRY_MS * MS;
             }
             let (partition, acquired) = (data.partition_index, locks_in(data)?);
             for &Lock { offset, count, job } in &acquired {
                 let Some(value) = job else { continue };
                 let record = Record { key: key_of(partition), offset: Offset(offset), value };
-                note(ShareEvent::Delivery { member, broker, record, count }, desk);
+                record_event(ShareEvent::Delivery { member, broker, record, count }, context);
                 jobs += 1;
             }
             if !acquired.is_empty() {
                 locks.insert(partition, acquired);
             }
         }
-        if matches!(exchange.kind, Kind::Fetch(Some(limit)) if jobs > limit) {
-            return Err(format!("{jobs} records for {:?}", exchange.kind));
+        if matches!(sent.kind, Kind::Fetch(Some(limit)) if jobs > limit) {
+            return Err(format!("{jobs} records for {:?}", sent.kind));
         }
         if !locks.is_empty() {
-            let (work, next) = self.draw_work(desk);
-            self.busy_until = desk.now() + work;
+            let (work, next) = self.draw_work(context);
+            self.busy_until = context.now() + work;
             self.held =
-                Some(Held { machine: exchange.machine, locks, locked_at: exchange.sent_at, next });
+                Some(HeldRecords { machine: sent.machine, locks, locked_at: sent.sent_at, next });
         }
         Ok(())
     }
 
     /// Randomly chooses how long the worker holds new records, and its next action.
-    fn draw_work(&self, desk: &mut Desk<'_>) -> (Micros, Next) {
+    fn draw_work(&self, context: &mut WorkloadContext<'_>) -> (Micros, NextAction) {
         if self.winding_down {
-            return (0, Next::Acknowledge);
+            return (0, NextAction::Acknowledge);
         }
-        let (work, lock) = (desk.random.below(WORK_MAX), self.plan.lock);
-        match desk.random.below(1_000) {
-            0..5 => (lock + desk.random.below(STALL_MAX), Next::Acknowledge),
+        let (work, lock) = (context.random.below(WORK_MAX), self.plan.lock);
+        match context.random.below(1_000) {
+            0..5 => (lock + context.random.below(STALL_MAX), NextAction::Acknowledge),
             // The acknowledgement races with the expiry.
-            5..10 => (lock - WORK_MAX / 2 + work, Next::Acknowledge),
-            10..25 => (lock / 2, Next::Renew),
-            25..40 => (work, Next::Disconnect),
-            40..45 => (work, Next::Forget),
-            _ => (work, Next::Acknowledge),
+            5..10 => (lock - WORK_MAX / 2 + work, NextAction::Acknowledge),
+            10..25 => (lock / 2, NextAction::Renew),
+            25..40 => (work, NextAction::Disconnect),
+            40..45 => (work, NextAction::Forget),
+            _ => (work, NextAction::Acknowledge),
         }
     }
 }
@@ -386,55 +395,59 @@ impl Workload for Worker {
         Role::Changes
     }
 
-    fn ready(&mut self, _: &mut Desk<'_>) {}
+    fn ready(&mut self, _: &mut WorkloadContext<'_>) {}
 
-    fn answered(&mut self, _: u64, answer: Answer, desk: &mut Desk<'_>) {
-        desk.oracle.count_operation();
-        desk.wake_after_ms(0);
-        match self.under_way.take() {
-            Some(Task::Heartbeat) => self.membership.answered(answer, desk),
-            Some(Task::Share(exchange)) if matches!(exchange.kind, Kind::Fetch(_)) => {
-                let Some(response) = desk.read(answer) else { return };
-                if let Err(problem) = self.fetched(&exchange, response, desk) {
-                    desk.oracle.violated("a fetch brings sound records, within its limit", problem);
+    fn answered(&mut self, _: u64, answer: RawResponse, context: &mut WorkloadContext<'_>) {
+        context.oracle.count_operation();
+        context.wake_after_ms(0);
+        match self.in_flight.take() {
+            Some(Task::Heartbeat) => self.membership.handle_response(answer, context),
+            Some(Task::Share(sent)) if matches!(sent.kind, Kind::Fetch(_)) => {
+                let Some(response) = context.read(answer) else { return };
+                if let Err(problem) = self.handle_fetch(&sent, response, context) {
+                    context
+                        .oracle
+                        .violated("a fetch brings sound records, within its limit", problem);
                 }
             }
-            Some(Task::Share(exchange)) => {
-                let Some(response) = desk.read::<ShareAcknowledgeResponse>(answer) else { return };
+            Some(Task::Share(sent)) => {
+                let Some(response) = context.read::<ShareAcknowledgeResponse>(answer) else {
+                    return;
+                };
                 let all = response.responses.iter().flat_map(|topic| &topic.partitions);
                 let codes = all.map(|data| (data.partition_index, data.error_code)).collect();
-                self.settle(&exchange, response.error_code, &codes, desk);
+                self.handle_error_codes(&sent, response.error_code, &codes, context);
             }
             None => {}
         }
     }
 
-    fn failed(&mut self, _: u64, desk: &mut Desk<'_>) {
-        match self.under_way.take() {
-            Some(Task::Heartbeat) => self.membership.failed(desk),
-            Some(Task::Share(exchange)) => self.lose_session(exchange.machine, desk),
+    fn failed(&mut self, _: u64, context: &mut WorkloadContext<'_>) {
+        match self.in_flight.take() {
+            Some(Task::Heartbeat) => self.membership.handle_failure(context),
+            Some(Task::Share(sent)) => self.lose_session(sent.machine, context),
             None => {}
         }
     }
 
-    fn wake(&mut self, desk: &mut Desk<'_>) {
-        self.is_drained = desk.oracle.jobs().is_drained;
+    fn wake(&mut self, context: &mut WorkloadContext<'_>) {
+        self.is_drained = context.oracle.jobs().is_drained;
         if self.is_drained {
             return;
         }
-        if self.under_way.is_none() {
-            self.under_way = self.begin(desk);
+        if self.in_flight.is_none() {
+            self.in_flight = self.send_next(context);
         }
-        let due_at = match &self.under_way {
-            Some(Task::Share(exchange)) if exchange.gives_up_at <= desk.now() => {
-                desk.disconnect(exchange.machine);
+        let due_at = match &self.in_flight {
+            Some(Task::Share(sent)) if sent.gives_up_at <= context.now() => {
+                context.disconnect(sent.machine);
                 Micros::MAX
             }
-            Some(Task::Share(exchange)) => exchange.gives_up_at,
-            None if self.busy_until > desk.now() => self.busy_until,
+            Some(Task::Share(sent)) => sent.gives_up_at,
+            None if self.busy_until > context.now() => self.busy_until,
             _ => Micros::MAX,
         };
-        desk.wake_after_ms((due_at - desk.now()).div_ceil(MS).min(RETRY_MS));
+        context.wake_after_ms((due_at - context.now()).div_ceil(MS).min(RETRY_MS));
     }
 
     /// The worker keeps processing jobs, but no longer stalls or disconnects.
@@ -443,6 +456,6 @@ impl Workload for Worker {
     }
 
     fn missing(&self) -> Option<String> {
-        (!self.is_drained || self.under_way.is_some()).then(|| "the last job".to_owned())
+        (!self.is_drained || self.in_flight.is_some()).then(|| "the last job".to_owned())
     }
 }

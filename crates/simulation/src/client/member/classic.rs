@@ -3,10 +3,10 @@
 
 use super::{Member, Phase, REBALANCE_MS, SESSION_MS, TOKEN_HEARTBEAT, TOKEN_JOIN, TOKEN_SYNC};
 use crate::agenda::MS;
-use crate::client::desk::Desk;
+use crate::client::workload::WorkloadContext;
 use crate::oracle::TopicKind;
 use bytes::Bytes;
-use headwater_client::core::Answer;
+use headwater_client::core::RawResponse;
 use headwater_protocol::Message;
 use headwater_protocol::messages::consumer_protocol::{
     AssignedTopicPartition, ConsumerProtocolAssignment, ConsumerProtocolSubscription,
@@ -25,17 +25,17 @@ const PROTOCOL_TYPE: Str = Str::from_static("consumer");
 const PROTOCOL: Str = Str::from_static("by turns");
 
 impl Member {
-    pub(super) fn join(&mut self, desk: &mut Desk<'_>) {
-        self.let_go_of_all(desk);
+    pub(super) fn join(&mut self, context: &mut WorkloadContext<'_>) {
+        self.revoke_all(context);
         // If the request is not sent or gets no response, the member must join again.
-        self.phase = Phase::Joins;
-        self.subscribed = Self::topics(desk);
+        self.phase = Phase::Joining;
+        self.subscribed = Self::topics(context);
         let topics = self.subscribed.iter().map(|(name, _)| Str::from(name.as_str()));
         let subscription =
             ConsumerProtocolSubscription { topics: topics.collect(), ..Default::default() };
         let protocol = JoinGroupRequestProtocol {
             name: PROTOCOL,
-            metadata: written(&subscription),
+            metadata: encode_versioned(&subscription),
             ..Default::default()
         };
         let request = JoinGroupRequest {
@@ -47,33 +47,33 @@ impl Member {
             protocols: vec![protocol],
             ..Default::default()
         };
-        self.ask(&request, i16::MAX, TOKEN_JOIN, desk);
+        self.send(&request, i16::MAX, TOKEN_JOIN, context);
     }
 
-    pub(super) fn joined(&mut self, answer: Answer, desk: &mut Desk<'_>) {
-        let Some(response) = desk.read::<JoinGroupResponse>(answer) else { return };
+    pub(super) fn handle_join(&mut self, answer: RawResponse, context: &mut WorkloadContext<'_>) {
+        let Some(response) = context.read::<JoinGroupResponse>(answer) else { return };
         match ErrorCode::from_code(response.error_code) {
             Some(ErrorCode::None) => {}
             Some(ErrorCode::MemberIdRequired) => {
                 self.id = response.member_id;
-                return self.join(desk);
+                return self.join(context);
             }
-            error => return self.refused(error, desk),
+            error => return self.handle_error(error, context),
         }
         self.id = response.member_id;
         self.epoch = response.generation_id;
-        self.phase = Phase::Syncs;
+        self.phase = Phase::Syncing;
         let assignments = match response.leader == self.id {
-            true => assign(response.members.iter().map(|member| member.member_id.clone()), desk),
+            true => assign(response.members.iter().map(|member| member.member_id.clone()), context),
             false => Vec::new(),
         };
-        self.sync(assignments, desk);
+        self.sync(assignments, context);
     }
 
     pub(super) fn sync(
         &mut self,
         assignments: Vec<SyncGroupRequestAssignment>,
-        desk: &mut Desk<'_>,
+        context: &mut WorkloadContext<'_>,
     ) {
         let request = SyncGroupRequest {
             group_id: self.group.clone(),
@@ -84,50 +84,54 @@ impl Member {
             assignments,
             ..Default::default()
         };
-        self.ask(&request, i16::MAX, TOKEN_SYNC, desk);
+        self.send(&request, i16::MAX, TOKEN_SYNC, context);
     }
 
-    pub(super) fn synced(&mut self, answer: Answer, desk: &mut Desk<'_>) {
-        let Some(response) = desk.read::<SyncGroupResponse>(answer) else { return };
+    pub(super) fn handle_sync(&mut self, answer: RawResponse, context: &mut WorkloadContext<'_>) {
+        let Some(response) = context.read::<SyncGroupResponse>(answer) else { return };
         match ErrorCode::from_code(response.error_code) {
             Some(ErrorCode::None) => {}
-            error => return self.refused(error, desk),
+            error => return self.handle_error(error, context),
         }
         // Do not report this deadline to the oracle yet: as in Kafka, SyncGroup does not always restart the session
         // timeout.
-        self.member_until = self.asked_at + u64::from(SESSION_MS.unsigned_abs()) * MS;
+        self.member_until = self.sent_at + u64::from(SESSION_MS.unsigned_abs()) * MS;
         let mut assignment = Reader::new(response.assignment);
         let version = assignment.i16().unwrap_or_default();
         let assignment =
             ConsumerProtocolAssignment::decode(&mut assignment, version).unwrap_or_default();
         for topic in &assignment.assigned_partitions {
-            let Some(known) = desk.oracle.topic(&topic.topic).cloned() else { continue };
+            let Some(known) = context.oracle.topic(&topic.topic).cloned() else { continue };
             for index in &topic.partitions {
-                self.take(&known, *index, desk);
+                self.claim(&known, *index, context);
             }
         }
-        self.phase = Phase::Fetches;
-        self.fetch(desk);
+        self.phase = Phase::FetchingOffsets;
+        self.fetch_offsets(context);
     }
 
-    pub(super) fn say_it_is_there(&mut self, desk: &mut Desk<'_>) {
+    pub(super) fn send_classic_heartbeat(&mut self, context: &mut WorkloadContext<'_>) {
         let request = HeartbeatRequest {
             group_id: self.group.clone(),
             generation_id: self.epoch,
             member_id: self.id.clone(),
             ..Default::default()
         };
-        self.ask(&request, i16::MAX, TOKEN_HEARTBEAT, desk);
+        self.send(&request, i16::MAX, TOKEN_HEARTBEAT, context);
     }
 
-    pub(super) fn heard(&mut self, answer: Answer, desk: &mut Desk<'_>) {
-        let Some(response) = desk.read::<HeartbeatResponse>(answer) else { return };
+    pub(super) fn handle_classic_heartbeat(
+        &mut self,
+        answer: RawResponse,
+        context: &mut WorkloadContext<'_>,
+    ) {
+        let Some(response) = context.read::<HeartbeatResponse>(answer) else { return };
         match ErrorCode::from_code(response.error_code) {
             // As in Kafka, a loading coordinator accepts every heartbeat. So success proves nothing for a member whose
             // session may have expired.
-            Some(ErrorCode::None) if self.member_until <= self.asked_at => {}
-            Some(ErrorCode::None) => self.is_known(false, desk),
-            error => self.refused(error, desk),
+            Some(ErrorCode::None) if self.member_until <= self.sent_at => {}
+            Some(ErrorCode::None) => self.confirm_membership(false, context),
+            error => self.handle_error(error, context),
         }
     }
 }
@@ -135,11 +139,11 @@ impl Member {
 /// Assigns all partitions of the stable topics to the members, round robin.
 fn assign(
     members: impl Iterator<Item = Str>,
-    desk: &mut Desk<'_>,
+    context: &mut WorkloadContext<'_>,
 ) -> Vec<SyncGroupRequestAssignment> {
     let mut dealt: Vec<(Str, Vec<AssignedTopicPartition>)> =
         members.map(|member| (member, Vec::new())).collect();
-    let stable = desk.oracle.partitions().filter(|one| one.kind == TopicKind::Stable);
+    let stable = context.oracle.partitions().filter(|one| one.kind == TopicKind::Stable);
     let count = dealt.len().max(1);
     for (turn, partition) in stable.enumerate() {
         if let Some((_, partitions)) = dealt.get_mut(turn % count) {
@@ -150,14 +154,17 @@ fn assign(
     }
     let assignment = |(member_id, assigned_partitions)| SyncGroupRequestAssignment {
         member_id,
-        assignment: written(&ConsumerProtocolAssignment { assigned_partitions, user_data: None }),
+        assignment: encode_versioned(&ConsumerProtocolAssignment {
+            assigned_partitions,
+            user_data: None,
+        }),
         ..Default::default()
     };
     dealt.into_iter().map(assignment).collect()
 }
 
 /// Encodes a consumer protocol message with its version prefix.
-fn written<M: Message>(message: &M) -> Bytes {
+fn encode_versioned<M: Message>(message: &M) -> Bytes {
     let mut writer = Writer::new();
     writer.i16(0);
     let written = message.encode(&mut writer, 0).and_then(|()| writer.into_bytes());

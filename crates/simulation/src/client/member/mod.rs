@@ -4,13 +4,13 @@
 mod classic;
 mod consumer;
 
-use super::desk::{Desk, Role, Workload};
+use super::workload::{Role, Workload, WorkloadContext};
 use crate::agenda::{MS, Micros};
-use crate::claims::Agreed;
-use crate::invariants::Sight;
+use crate::claims::ConfirmedOwnership;
+use crate::invariants::Observation;
 use crate::network::MachineId;
 use crate::oracle::{Topic, TopicKind};
-use headwater_client::core::Answer;
+use headwater_client::core::RawResponse;
 use headwater_history::Key;
 use headwater_protocol::messages::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatResponse, TopicPartitions,
@@ -87,7 +87,7 @@ pub struct Member {
     /// How often in a row there was no connection to the coordinator.
     misses: u32,
     /// The owned partitions, with their positions.
-    places: BTreeMap<Key, Place>,
+    owned: BTreeMap<Key, OwnedPartition>,
     /// Lower bounds of the committed offsets when the OffsetFetch was sent.
     floors: BTreeMap<Key, i64>,
     /// The subscribed topics, with their partition counts at the time.
@@ -95,15 +95,15 @@ pub struct Member {
     /// The last assignment received in the consumer protocol.
     assigned: Vec<TopicPartitions>,
     /// Whether the coordinator waits for the member to acknowledge its assignment.
-    owes_partitions: bool,
+    must_ack_assignment: bool,
     /// Whether the next heartbeat must have all fields, because the coordinator may have missed one.
-    tells_all: bool,
-    /// Whether a request is in flight. `asked_at` is when it was sent.
-    waits: bool,
-    asked_at: Micros,
+    needs_full_heartbeat: bool,
+    /// Whether a request is in flight. `sent_at` is when it was sent.
+    is_in_flight: bool,
+    sent_at: Micros,
     /// The send time of the last heartbeat whose response required no revocation. The coordinator removes a member that
     /// revokes too late, however often it sends heartbeats.
-    owed_nothing_at: Micros,
+    reconciled_at: Micros,
     /// The time until which the membership is certain, according to the coordinator's last confirmation.
     member_until: Micros,
     /// The member sends no requests until this time.
@@ -112,7 +112,7 @@ pub struct Member {
 }
 
 #[derive(Clone, Debug)]
-struct Place {
+struct OwnedPartition {
     topic: String,
     partition: i32,
     position: i64,
@@ -121,18 +121,18 @@ struct Place {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     /// Looks up the coordinator.
-    Looks,
+    FindingCoordinator,
     /// Must join or rejoin the group.
-    Joins,
+    Joining,
     /// Has joined a generation, and waits for the leader's assignment.
-    Syncs,
+    Syncing,
     /// Fetches the committed offsets.
-    Fetches,
+    FetchingOffsets,
     /// Works on its assigned partitions.
-    Works,
+    Stable,
 }
 
-const TOKEN_LOOK: u64 = 0;
+const TOKEN_FIND_COORDINATOR: u64 = 0;
 const TOKEN_JOIN: u64 = 1;
 const TOKEN_SYNC: u64 = 2;
 const TOKEN_FETCH: u64 = 3;
@@ -148,18 +148,18 @@ impl Member {
             plan,
             id: Str::from_static(""),
             epoch: -1,
-            phase: Phase::Looks,
+            phase: Phase::FindingCoordinator,
             coordinator: MachineId(0),
             misses: 0,
-            places: BTreeMap::new(),
+            owned: BTreeMap::new(),
             floors: BTreeMap::new(),
             subscribed: Vec::new(),
             assigned: Vec::new(),
-            owes_partitions: false,
-            tells_all: true,
-            waits: false,
-            asked_at: 0,
-            owed_nothing_at: 0,
+            must_ack_assignment: false,
+            needs_full_heartbeat: true,
+            is_in_flight: false,
+            sent_at: 0,
+            reconciled_at: 0,
             member_until: 0,
             silent_until: 0,
             winding_down: false,
@@ -167,141 +167,148 @@ impl Member {
     }
 
     /// Sends a request if there is a connection. Returns whether it was sent.
-    fn ask<R: headwater_protocol::Request>(
+    fn send<R: headwater_protocol::Request>(
         &mut self,
         request: &R,
         version_max: i16,
         token: u64,
-        desk: &mut Desk<'_>,
+        context: &mut WorkloadContext<'_>,
     ) -> bool {
         match self.phase {
-            Phase::Looks => desk.turn_home(),
-            _ => desk.turn_to(self.coordinator),
+            Phase::FindingCoordinator => context.route_to_default(),
+            _ => context.route_to(self.coordinator),
         }
-        let Some(best) = desk.version::<R>() else {
+        let Some(best) = context.version::<R>() else {
             self.misses += 1;
-            if desk.oracle.is_cluster() && self.misses > MISSES_MAX {
-                self.phase = Phase::Looks;
+            if context.oracle.is_cluster() && self.misses > MISSES_MAX {
+                self.phase = Phase::FindingCoordinator;
             }
             return false;
         };
         self.misses = 0;
-        let is_sent = desk.send(request, best.min(version_max), token);
+        let is_sent = context.send(request, best.min(version_max), token);
         if is_sent {
-            desk.oracle.count_operation();
-            self.waits = true;
-            self.asked_at = desk.now();
+            context.oracle.count_operation();
+            self.is_in_flight = true;
+            self.sent_at = context.now();
         }
         is_sent
     }
 
     /// Sends the next request of the current phase.
-    fn turn(&mut self, desk: &mut Desk<'_>) {
-        if self.waits || desk.now() < self.silent_until {
+    fn send_next(&mut self, context: &mut WorkloadContext<'_>) {
+        if self.is_in_flight || context.now() < self.silent_until {
             return;
         }
         if self.plan.protocol == Protocol::Consumer
-            && self.tells_all
-            && !matches!(self.phase, Phase::Looks | Phase::Joins)
+            && self.needs_full_heartbeat
+            && !matches!(self.phase, Phase::FindingCoordinator | Phase::Joining)
         {
-            return self.report(desk);
+            return self.send_consumer_heartbeat(context);
         }
         match self.phase {
-            Phase::Looks => self.look(desk),
+            Phase::FindingCoordinator => self.find_coordinator(context),
             // A member without an assignment starts again with a join, because a leader needs the member list.
-            Phase::Joins | Phase::Syncs => match self.plan.protocol {
-                Protocol::Classic => self.join(desk),
-                Protocol::Consumer => self.enter(desk),
+            Phase::Joining | Phase::Syncing => match self.plan.protocol {
+                Protocol::Classic => self.join(context),
+                Protocol::Consumer => self.join_consumer_group(context),
             },
-            Phase::Fetches => self.fetch(desk),
-            Phase::Works => self.work(desk),
+            Phase::FetchingOffsets => self.fetch_offsets(context),
+            Phase::Stable => self.work(context),
         }
     }
 
-    fn look(&mut self, desk: &mut Desk<'_>) {
+    fn find_coordinator(&mut self, context: &mut WorkloadContext<'_>) {
         let coordinator_keys = vec![self.group.clone()];
         let request = FindCoordinatorRequest { coordinator_keys, ..Default::default() };
-        self.ask(&request, i16::MAX, TOKEN_LOOK, desk);
+        self.send(&request, i16::MAX, TOKEN_FIND_COORDINATOR, context);
     }
 
-    fn found(&mut self, answer: Answer, desk: &mut Desk<'_>) {
-        let Some(response) = desk.read::<FindCoordinatorResponse>(answer) else { return };
+    fn handle_find_coordinator(&mut self, answer: RawResponse, context: &mut WorkloadContext<'_>) {
+        let Some(response) = context.read::<FindCoordinatorResponse>(answer) else { return };
         if response.coordinators.iter().all(|one| one.error_code == 0) {
             let host = response.coordinators.first().map(|one| one.host.to_string());
             let machine = host.as_deref().and_then(MachineId::of_host);
             self.coordinator = machine.unwrap_or(self.coordinator);
-            self.phase = Phase::Joins;
+            self.phase = Phase::Joining;
         }
     }
 
     /// The stable topics that the oracle knows, with their partition counts.
-    fn topics(desk: &Desk<'_>) -> Vec<(String, i32)> {
-        let stable = desk.oracle.topics().filter(|topic| topic.kind == TopicKind::Stable);
+    fn topics(context: &WorkloadContext<'_>) -> Vec<(String, i32)> {
+        let stable = context.oracle.topics().filter(|topic| topic.kind == TopicKind::Stable);
         stable.map(|topic| (topic.name.clone(), topic.partitions)).collect()
     }
 
     /// Records that the coordinator confirmed the membership. `owes` is true if the member may have to revoke
     /// partitions.
-    fn is_known(&mut self, owes: bool, desk: &mut Desk<'_>) {
+    fn confirm_membership(&mut self, owes: bool, context: &mut WorkloadContext<'_>) {
         if !owes {
-            self.owed_nothing_at = self.asked_at;
+            self.reconciled_at = self.sent_at;
         }
         // The margin of 10 ms covers clock drift.
         let sure = |time_ms: i32| (u64::from(time_ms.unsigned_abs()) - 10) * MS;
-        let until =
-            (self.asked_at + sure(SESSION_MS)).min(self.owed_nothing_at + sure(REBALANCE_MS));
+        let until = (self.sent_at + sure(SESSION_MS)).min(self.reconciled_at + sure(REBALANCE_MS));
         self.member_until = until;
         // As in Apache Kafka, a deposed coordinator accepts heartbeats until it learns of the change. Its successor
         // never sees them.
-        if desk.oracle.coordinates(self.coordinator, &self.group) {
-            desk.oracle.claims().is_member_until(&self.group, &self.id, until);
+        if context.oracle.coordinates(self.coordinator, &self.group) {
+            context.oracle.claims().is_member_until(&self.group, &self.id, until);
         }
     }
 
     /// Takes ownership of an assigned partition, and returns its key.
-    fn take(&mut self, topic: &Topic, index: i32, desk: &mut Desk<'_>) -> Option<Key> {
+    fn claim(
+        &mut self,
+        topic: &Topic,
+        index: i32,
+        context: &mut WorkloadContext<'_>,
+    ) -> Option<Key> {
         if topic.partitions <= index {
-            desk.oracle.topic_seen(&topic.name, topic.id, index + 1);
+            context.oracle.topic_seen(&topic.name, topic.id, index + 1);
         }
-        let key = desk.oracle.partition(topic.id, index)?.key;
-        if self.places.contains_key(&key) {
+        let key = context.oracle.partition(topic.id, index)?.key;
+        if self.owned.contains_key(&key) {
             return Some(key);
         }
         if !self.plan.is_mixed {
             let (group, generation, member) = (&*self.group, self.epoch, &*self.id);
-            desk.oracle.see(&Sight::Assigned { group, generation, key, member });
+            context.oracle.observe(&Observation::Assigned { group, generation, key, member });
         }
-        let told = self.agreed(key, desk);
+        let told = self.ownership(key, context);
         // A deposed coordinator repeats an assignment that its successor may have changed.
-        if desk.oracle.coordinates(self.coordinator, &self.group)
-            && let Some(wrong) = desk.oracle.claims().contradicts(&told)
+        if context.oracle.coordinates(self.coordinator, &self.group)
+            && let Some(wrong) = context.oracle.claims().contradicts(&told)
         {
-            desk.oracle.violated("a partition is given on when its owner has let go", wrong);
+            context.oracle.violated("a partition is given on when its owner has let go", wrong);
         }
-        desk.oracle.claims().take(&told);
-        self.places.insert(key, Place { topic: topic.name.clone(), partition: index, position: 0 });
+        context.oracle.claims().take(&told);
+        self.owned.insert(
+            key,
+            OwnedPartition { topic: topic.name.clone(), partition: index, position: 0 },
+        );
         Some(key)
     }
 
-    fn agreed(&self, key: Key, desk: &Desk<'_>) -> Agreed<'_> {
+    fn ownership(&self, key: Key, context: &WorkloadContext<'_>) -> ConfirmedOwnership<'_> {
         let (group, member) = (&*self.group, &*self.id);
-        Agreed { group, key, member, asked_at: self.asked_at, now: desk.now() }
+        ConfirmedOwnership { group, key, member, asked_at: self.sent_at, now: context.now() }
     }
 
-    fn let_go(&mut self, key: Key, desk: &mut Desk<'_>) {
-        self.places.remove(&key);
-        desk.oracle.claims().let_go(&self.group, key, &self.id);
+    fn revoke(&mut self, key: Key, context: &mut WorkloadContext<'_>) {
+        self.owned.remove(&key);
+        context.oracle.claims().release(&self.group, key, &self.id);
     }
 
-    fn let_go_of_all(&mut self, desk: &mut Desk<'_>) {
-        for key in self.places.keys().copied().collect::<Vec<_>>() {
-            self.let_go(key, desk);
+    fn revoke_all(&mut self, context: &mut WorkloadContext<'_>) {
+        for key in self.owned.keys().copied().collect::<Vec<_>>() {
+            self.revoke(key, context);
         }
     }
 
-    fn fetch(&mut self, desk: &mut Desk<'_>) {
-        let floor = |key: &Key| (*key, desk.oracle.group_committed(&self.group, *key));
-        self.floors = self.places.keys().map(floor).collect();
+    fn fetch_offsets(&mut self, context: &mut WorkloadContext<'_>) {
+        let floor = |key: &Key| (*key, context.oracle.group_committed(&self.group, *key));
+        self.floors = self.owned.keys().map(floor).collect();
         let names_itself = self.plan.protocol == Protocol::Consumer;
         let group = OffsetFetchRequestGroup {
             group_id: self.group.clone(),
@@ -311,65 +318,70 @@ impl Member {
             ..Default::default()
         };
         let request = OffsetFetchRequest { groups: vec![group], ..Default::default() };
-        self.ask(&request, FETCH_BY_NAME, TOKEN_FETCH, desk);
+        self.send(&request, FETCH_BY_NAME, TOKEN_FETCH, context);
     }
 
-    fn fetched(&mut self, answer: Answer, desk: &mut Desk<'_>) {
-        let Some(response) = desk.read::<OffsetFetchResponse>(answer) else { return };
+    fn handle_offset_fetch(&mut self, answer: RawResponse, context: &mut WorkloadContext<'_>) {
+        let Some(response) = context.read::<OffsetFetchResponse>(answer) else { return };
         let Some(group) = response.groups.first() else { return };
         match ErrorCode::from_code(group.error_code) {
             Some(ErrorCode::None) => {}
-            error => return self.refused(error, desk),
+            error => return self.handle_error(error, context),
         }
         let mut committed = BTreeMap::new();
         for topic in &group.topics {
             for partition in &topic.partitions {
-                let place = (topic.name.to_string(), partition.partition_index);
-                committed.insert(place, partition.committed_offset);
+                let owned = (topic.name.to_string(), partition.partition_index);
+                committed.insert(owned, partition.committed_offset);
             }
         }
         // A deposed coordinator does not know the commits that its successor has taken, as in Apache Kafka.
-        if !desk.oracle.coordinates(self.coordinator, &self.group) {
+        if !context.oracle.coordinates(self.coordinator, &self.group) {
             self.floors.clear();
         }
-        for (key, place) in &mut self.places {
-            let found = committed.get(&(place.topic.clone(), place.partition)).copied();
-            place.position = found.unwrap_or(0);
+        for (key, owned) in &mut self.owned {
+            let found = committed.get(&(owned.topic.clone(), owned.partition)).copied();
+            owned.position = found.unwrap_or(0);
             let floor = self.floors.get(key).copied().unwrap_or(0);
-            desk.oracle.see(&Sight::OffsetFetched { group: &self.group, key: *key, found, floor });
+            context.oracle.observe(&Observation::OffsetFetched {
+                group: &self.group,
+                key: *key,
+                found,
+                floor,
+            });
         }
-        self.phase = Phase::Works;
+        self.phase = Phase::Stable;
     }
 
-    fn work(&mut self, desk: &mut Desk<'_>) {
+    fn work(&mut self, context: &mut WorkloadContext<'_>) {
         if !self.winding_down {
-            if desk.random.per_mille(SILENT_PER_MILLE) {
+            if context.random.per_mille(SILENT_PER_MILLE) {
                 // Stall for about the session timeout, so that the group may continue without this member. It commits
                 // afterwards.
                 let session = u64::from(SESSION_MS.unsigned_abs()) * MS;
-                self.silent_until = desk.now() + desk.random.between(1, 3 * session);
+                self.silent_until = context.now() + context.random.between(1, 3 * session);
                 return;
             }
-            if desk.random.per_mille(LEAVES_PER_MILLE) {
-                return self.leave(desk);
+            if context.random.per_mille(LEAVES_PER_MILLE) {
+                return self.leave(context);
             }
-            if desk.random.per_mille(500) && !self.places.is_empty() {
-                return self.commit(desk);
+            if context.random.per_mille(500) && !self.owned.is_empty() {
+                return self.commit(context);
             }
         }
-        self.heartbeat(desk);
+        self.heartbeat(context);
     }
 
-    fn heartbeat(&mut self, desk: &mut Desk<'_>) {
+    fn heartbeat(&mut self, context: &mut WorkloadContext<'_>) {
         match self.plan.protocol {
-            Protocol::Consumer => self.report(desk),
+            Protocol::Consumer => self.send_consumer_heartbeat(context),
             // The topics have changed, so rejoin to make the leader reassign.
-            Protocol::Classic if self.subscribed != Self::topics(desk) => self.join(desk),
-            Protocol::Classic => self.say_it_is_there(desk),
+            Protocol::Classic if self.subscribed != Self::topics(context) => self.join(context),
+            Protocol::Classic => self.send_classic_heartbeat(context),
         }
     }
 
-    fn leave(&mut self, desk: &mut Desk<'_>) {
+    fn leave(&mut self, context: &mut WorkloadContext<'_>) {
         match self.plan.protocol {
             Protocol::Classic => {
                 let member = MemberIdentity { member_id: self.id.clone(), ..Default::default() };
@@ -378,27 +390,27 @@ impl Member {
                     members: vec![member],
                     ..Default::default()
                 };
-                self.ask(&request, i16::MAX, TOKEN_LEAVE, desk);
+                self.send(&request, i16::MAX, TOKEN_LEAVE, context);
             }
-            Protocol::Consumer => self.exit(desk),
+            Protocol::Consumer => self.leave_consumer_group(context),
         }
         // If the request was not sent, the member stays and keeps its partitions.
-        if self.waits {
-            self.let_go_of_all(desk);
+        if self.is_in_flight {
+            self.revoke_all(context);
         }
     }
 
     /// Advances and commits the positions. The coordinator does not check whether the records exist.
-    fn commit(&mut self, desk: &mut Desk<'_>) {
-        let topics = self.places.values_mut().map(|place| {
-            place.position += i64::try_from(desk.random.between(1, 10)).unwrap_or(1);
+    fn commit(&mut self, context: &mut WorkloadContext<'_>) {
+        let topics = self.owned.values_mut().map(|owned| {
+            owned.position += i64::try_from(context.random.between(1, 10)).unwrap_or(1);
             let partition = OffsetCommitRequestPartition {
-                partition_index: place.partition,
-                committed_offset: place.position,
+                partition_index: owned.partition,
+                committed_offset: owned.position,
                 ..Default::default()
             };
             OffsetCommitRequestTopic {
-                name: Str::from(place.topic.as_str()),
+                name: Str::from(owned.topic.as_str()),
                 partitions: vec![partition],
                 ..Default::default()
             }
@@ -410,55 +422,56 @@ impl Member {
             topics: topics.collect(),
             ..Default::default()
         };
-        self.ask(&request, COMMIT_BY_NAME, TOKEN_COMMIT, desk);
+        self.send(&request, COMMIT_BY_NAME, TOKEN_COMMIT, context);
     }
 
-    fn committed(&mut self, answer: Answer, desk: &mut Desk<'_>) {
-        let Some(response) = desk.read::<OffsetCommitResponse>(answer) else { return };
+    fn handle_commit(&mut self, answer: RawResponse, context: &mut WorkloadContext<'_>) {
+        let Some(response) = context.read::<OffsetCommitResponse>(answer) else { return };
         let codes = response.topics.iter().flat_map(|topic| &topic.partitions);
         let refusal = codes.map(|one| one.error_code).find(|code| *code != 0);
-        if refusal == Some(ErrorCode::UnknownTopicOrPartition.code()) && desk.oracle.is_cluster() {
+        if refusal == Some(ErrorCode::UnknownTopicOrPartition.code()) && context.oracle.is_cluster()
+        {
             // The coordinator may hear of a new partition later than the member's broker, as in Apache Kafka.
-            return desk.wake_after_ms(RETRY_MS);
+            return context.wake_after_ms(RETRY_MS);
         }
         if let Some(code) = refusal {
-            return self.refused(ErrorCode::from_code(code), desk);
+            return self.handle_error(ErrorCode::from_code(code), context);
         }
-        for (key, place) in &self.places {
-            let told = self.agreed(*key, desk);
-            let rival = desk.oracle.claims().contradicts(&told);
-            desk.oracle.see(&Sight::OffsetCommitted { rival: rival.as_deref() });
-            desk.oracle.group_committed_to(&self.group, *key, place.position);
+        for (key, owned) in &self.owned {
+            let told = self.ownership(*key, context);
+            let rival = context.oracle.claims().contradicts(&told);
+            context.oracle.observe(&Observation::OffsetCommitted { rival: rival.as_deref() });
+            context.oracle.group_committed_to(&self.group, *key, owned.position);
         }
     }
 
     /// Handles an error from the coordinator.
-    fn refused(&mut self, error: Option<ErrorCode>, desk: &mut Desk<'_>) {
+    fn handle_error(&mut self, error: Option<ErrorCode>, context: &mut WorkloadContext<'_>) {
         match error {
             // The group may have become a classic group that no longer knows this member.
             Some(ErrorCode::UnknownMemberId | ErrorCode::GroupIdNotFound) => {
-                self.let_go_of_all(desk);
+                self.revoke_all(context);
                 self.id = Str::from_static("");
-                self.phase = Phase::Joins;
+                self.phase = Phase::Joining;
             }
             Some(
                 ErrorCode::IllegalGeneration
                 | ErrorCode::RebalanceInProgress
                 | ErrorCode::FencedMemberEpoch,
             ) => {
-                self.let_go_of_all(desk);
-                self.phase = Phase::Joins;
+                self.revoke_all(context);
+                self.phase = Phase::Joining;
             }
             // The response to the next heartbeat has the current epoch.
-            Some(ErrorCode::StaleMemberEpoch) => self.tells_all = true,
+            Some(ErrorCode::StaleMemberEpoch) => self.needs_full_heartbeat = true,
             Some(ErrorCode::CoordinatorLoadInProgress | ErrorCode::CoordinatorNotAvailable) => {}
-            Some(ErrorCode::NotCoordinator) => self.phase = Phase::Looks,
+            Some(ErrorCode::NotCoordinator) => self.phase = Phase::FindingCoordinator,
             other => {
                 let what = format!("{}: {other:?}", self.name());
-                desk.oracle.violated("a sound request of a member is not refused", what);
+                context.oracle.violated("a sound request of a member is not refused", what);
             }
         }
-        desk.wake_after_ms(RETRY_MS);
+        context.wake_after_ms(RETRY_MS);
     }
 }
 
@@ -471,54 +484,54 @@ impl Workload for Member {
         Role::Changes
     }
 
-    fn ready(&mut self, desk: &mut Desk<'_>) {
-        self.turn(desk);
+    fn ready(&mut self, context: &mut WorkloadContext<'_>) {
+        self.send_next(context);
     }
 
-    fn answered(&mut self, token: u64, answer: Answer, desk: &mut Desk<'_>) {
-        self.waits = false;
+    fn answered(&mut self, token: u64, response: RawResponse, context: &mut WorkloadContext<'_>) {
+        self.is_in_flight = false;
         match token {
-            TOKEN_LOOK => self.found(answer, desk),
-            TOKEN_JOIN => self.joined(answer, desk),
-            TOKEN_SYNC => self.synced(answer, desk),
-            TOKEN_FETCH => self.fetched(answer, desk),
-            TOKEN_COMMIT => self.committed(answer, desk),
+            TOKEN_FIND_COORDINATOR => self.handle_find_coordinator(response, context),
+            TOKEN_JOIN => self.handle_join(response, context),
+            TOKEN_SYNC => self.handle_sync(response, context),
+            TOKEN_FETCH => self.handle_offset_fetch(response, context),
+            TOKEN_COMMIT => self.handle_commit(response, context),
             TOKEN_LEAVE => {
                 // Regardless of the result, the client is not a member now.
                 match self.plan.protocol {
-                    Protocol::Classic => drop(desk.read::<LeaveGroupResponse>(answer)),
+                    Protocol::Classic => drop(context.read::<LeaveGroupResponse>(response)),
                     Protocol::Consumer => {
-                        drop(desk.read::<ConsumerGroupHeartbeatResponse>(answer));
+                        drop(context.read::<ConsumerGroupHeartbeatResponse>(response));
                     }
                 }
                 self.id = Str::from_static("");
-                self.phase = Phase::Joins;
+                self.phase = Phase::Joining;
             }
             _ => match self.plan.protocol {
-                Protocol::Classic => self.heard(answer, desk),
-                Protocol::Consumer => self.reported(answer, desk),
+                Protocol::Classic => self.handle_classic_heartbeat(response, context),
+                Protocol::Consumer => self.handle_consumer_heartbeat(response, context),
             },
         }
-        let pause_ms = desk.random.between(1, 2 * self.plan.every_ms);
-        desk.wake_after_ms(pause_ms);
+        let pause_ms = context.random.between(1, 2 * self.plan.every_ms);
+        context.wake_after_ms(pause_ms);
     }
 
-    fn failed(&mut self, token: u64, desk: &mut Desk<'_>) {
+    fn failed(&mut self, token: u64, context: &mut WorkloadContext<'_>) {
         // The request may have taken effect. Fetch the offsets again to learn which were committed.
-        self.waits = false;
-        self.tells_all = true;
+        self.is_in_flight = false;
+        self.needs_full_heartbeat = true;
         if token == TOKEN_LEAVE {
-            self.phase = Phase::Joins;
-        } else if self.phase == Phase::Works {
-            self.phase = Phase::Fetches;
+            self.phase = Phase::Joining;
+        } else if self.phase == Phase::Stable {
+            self.phase = Phase::FetchingOffsets;
         }
-        desk.wake_after_ms(RETRY_MS);
+        context.wake_after_ms(RETRY_MS);
     }
 
-    fn wake(&mut self, desk: &mut Desk<'_>) {
-        self.turn(desk);
-        let pause_ms = desk.random.between(1, 2 * self.plan.every_ms);
-        desk.wake_after_ms(pause_ms);
+    fn wake(&mut self, context: &mut WorkloadContext<'_>) {
+        self.send_next(context);
+        let pause_ms = context.random.between(1, 2 * self.plan.every_ms);
+        context.wake_after_ms(pause_ms);
     }
 
     fn wind_down(&mut self) {
@@ -531,6 +544,6 @@ impl Workload for Member {
     }
 
     fn missing(&self) -> Option<String> {
-        (self.phase != Phase::Works).then(|| format!("an assignment ({:?})", self.phase))
+        (self.phase != Phase::Stable).then(|| format!("an assignment ({:?})", self.phase))
     }
 }

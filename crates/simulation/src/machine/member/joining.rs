@@ -1,10 +1,10 @@
 //! A broker joins its cluster, and reports log directories that are lost or have failed. The steps are those of the
 //! broker's shell.
 
-use super::{Hands, Member, Stage};
+use super::{Member, MemberContext, Stage};
 use crate::machine::controller::Waiter;
 use crate::machine::process::Output;
-use headwater_log::FolderError;
+use headwater_log::LogDirError;
 use headwater_metadata::command::{Command, CommandReply};
 use headwater_metadata::internal::{OpenOutcome, OpenReply};
 use headwater_node::{Node, start};
@@ -12,74 +12,79 @@ use headwater_types::{EndOffset, ErrorCode};
 
 /// A broker's progress in joining its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Joining {
-    Begins,
+pub(super) enum JoinState {
+    Starting,
     /// The broker has requested the high watermark of the metadata log.
-    Learns,
+    FetchingHighWatermark,
     /// The broker waits until it has applied the metadata up to this offset.
-    Learned(EndOffset),
-    Registers,
+    CatchingUp(EndOffset),
+    Registering,
     Registered,
     /// The broker has reported its empty log directories to the controller.
-    LosesFolders,
-    FoldersLost,
-    Serves,
+    ReportingLostLogDirs,
+    LostLogDirsReported,
+    Serving,
     /// The broker serves clients, and has reported to the controller which log directories still work.
-    GivesUpFolders,
+    ReportingFailedLogDirs,
 }
 
 impl Member {
     /// Takes the next step, if it is due.
-    pub(super) fn join(&mut self, hands: &mut Hands<'_>) {
-        if matches!(self.stage, Stage::Agrees(_)) {
+    pub(super) fn join(&mut self, context: &mut MemberContext<'_>) {
+        if matches!(self.stage, Stage::Bootstrapping(_)) {
             return;
         }
-        if self.serves() && hands.node.folders().iter().all(|folder| folder.has_failed()) {
-            return self.hand_over(hands);
+        if self.serves() && context.node.log_dirs().iter().all(|folder| folder.has_failed()) {
+            return self.begin_controlled_shutdown(context);
         }
-        match self.next_step(hands.node) {
+        match self.next_step(context.node) {
             Ok((joining, command)) => {
                 self.joining = joining;
                 if let Some(command) = command {
-                    self.submit(Waiter::Start, command.into(), hands.now);
+                    self.submit(Waiter::Start, command.into(), context.now);
                 }
             }
-            Err(error) => hands.step.outputs.push(Output::Refuses(error.to_string())),
+            Err(error) => context.step.outputs.push(Output::Refuses(error.to_string())),
         }
     }
 
-    fn next_step(&self, node: &Node) -> Result<(Joining, Option<Command>), FolderError> {
+    fn next_step(&self, node: &Node) -> Result<(JoinState, Option<Command>), LogDirError> {
         let view = node.view();
         Ok(match self.joining {
-            Joining::Begins => (Joining::Learns, Some(Command::DescribeQuorum)),
-            Joining::Learned(end)
+            JoinState::Starting => {
+                (JoinState::FetchingHighWatermark, Some(Command::DescribeQuorum))
+            }
+            JoinState::CatchingUp(end)
                 if view.image.cluster_id().is_some() && view.image.position().end >= end =>
             {
                 start::adopt_cluster(node, self.cluster_id.clone())?;
                 (
-                    Joining::Registers,
+                    JoinState::Registering,
                     Some(start::registration_command(node, self.registration.clone())),
                 )
             }
-            Joining::Registered if self.is_registered(node) => {
+            JoinState::Registered if self.is_registered(node) => {
                 match start::lost_directories(node) {
-                    Some(lost) => (Joining::LosesFolders, Some(Command::LoseDirectories(lost))),
-                    None => (Joining::FoldersLost, None),
+                    Some(lost) => {
+                        (JoinState::ReportingLostLogDirs, Some(Command::LoseDirectories(lost)))
+                    }
+                    None => (JoinState::LostLogDirsReported, None),
                 }
             }
-            Joining::FoldersLost => {
-                start::note_begun(node)?;
-                (Joining::Serves, None)
+            JoinState::LostLogDirsReported => {
+                start::mark_losses_reported(node)?;
+                (JoinState::Serving, None)
             }
-            Joining::Serves if node.folders().iter().any(|folder| folder.has_failed()) => {
+            JoinState::Serving if node.log_dirs().iter().any(|folder| folder.has_failed()) => {
                 let own = &self.registration;
                 let left = start::registration(node, own.endpoints.clone(), own.incarnation_id);
                 let known = view.image.broker(node.me());
                 match known.is_some_and(|known| known.log_dirs != left.log_dirs) {
-                    true => {
-                        (Joining::GivesUpFolders, Some(start::registration_command(node, left)))
-                    }
-                    false => (Joining::Serves, None),
+                    true => (
+                        JoinState::ReportingFailedLogDirs,
+                        Some(start::registration_command(node, left)),
+                    ),
+                    false => (JoinState::Serving, None),
                 }
             }
             waiting => (waiting, None),
@@ -87,16 +92,24 @@ impl Member {
     }
 
     /// The controller has answered the command of a step, or the answer is lost.
-    pub(super) fn joined_further(&mut self, outcome: OpenOutcome, hands: &mut Hands<'_>) {
+    pub(super) fn handle_join_result(
+        &mut self,
+        outcome: OpenOutcome,
+        context: &mut MemberContext<'_>,
+    ) {
         let committed = match &outcome {
             Ok(OpenReply::Plain(CommandReply::Quorum(quorum))) => quorum.high_watermark,
             _ => EndOffset(0),
         };
         let (before, after) = match self.joining {
-            Joining::Learns => (Joining::Begins, Joining::Learned(committed)),
-            Joining::Registers => (Joining::Learned(committed), Joining::Registered),
-            Joining::LosesFolders => (Joining::Registered, Joining::FoldersLost),
-            Joining::GivesUpFolders => (Joining::Serves, Joining::Serves),
+            JoinState::FetchingHighWatermark => {
+                (JoinState::Starting, JoinState::CatchingUp(committed))
+            }
+            JoinState::Registering => (JoinState::CatchingUp(committed), JoinState::Registered),
+            JoinState::ReportingLostLogDirs => {
+                (JoinState::Registered, JoinState::LostLogDirsReported)
+            }
+            JoinState::ReportingFailedLogDirs => (JoinState::Serving, JoinState::Serving),
             other => (other, other),
         };
         match outcome {
@@ -104,12 +117,12 @@ impl Member {
             Err(error) if is_temporary(error.code) => self.joining = before,
             Err(error)
                 if error.code == ErrorCode::StaleBrokerEpoch
-                    && self.joining == Joining::Registers =>
+                    && self.joining == JoinState::Registering =>
             {
                 self.joining = before
             }
             Err(error) => {
-                hands.step.outputs.push(Output::Refuses(format!("the cluster refuses: {error}")));
+                context.step.outputs.push(Output::Refuses(format!("the cluster refuses: {error}")));
             }
         }
     }

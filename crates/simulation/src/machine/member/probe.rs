@@ -12,21 +12,21 @@ pub(crate) struct Probe {
     /// The result of the last check.
     pub health: DiskHealth,
     watch: DiskWatch,
-    looked_at: Micros,
+    checked_at: Micros,
 }
 
 impl Probe {
     pub fn new(node: &Node) -> Self {
         let watch =
             DiskWatch::new(Duration::from_millis(node.view().settings.disk_hang_timeout_ms));
-        Self { hangs: false, health: DiskHealth::default(), watch, looked_at: 0 }
+        Self { hangs: false, health: DiskHealth::default(), watch, checked_at: 0 }
     }
 
     /// Checks the disk if that is due, and returns the latest result.
-    pub fn look(&mut self, now: Micros) -> DiskHealth {
-        if Duration::from_micros(now - self.looked_at) >= DiskWatch::LOOK_EVERY {
-            self.looked_at = now;
-            self.health = self.watch.look(self.hangs.then_some(0), None);
+    pub fn check(&mut self, now: Micros) -> DiskHealth {
+        if Duration::from_micros(now - self.checked_at) >= DiskWatch::CHECK_EVERY {
+            self.checked_at = now;
+            self.health = self.watch.check(self.hangs.then_some(0), None);
         }
         self.health
     }

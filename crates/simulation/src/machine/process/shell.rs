@@ -4,10 +4,10 @@ use super::{Process, Step};
 use crate::agenda::{MS, Micros};
 use crate::compat::lane_of;
 use crate::machine::controller::Waiter;
-use crate::machine::{Clock, Errand, Observed, Todo};
+use crate::machine::{BackgroundTask, Clock, Observed, ScheduledTask};
 use headwater_metadata::internal::OpenCommand;
 use headwater_node::internal::{OutboundRequest, Shell, Wake};
-use headwater_node::{Asker, Due, Pool, Task, Ticket};
+use headwater_node::{Pool, Requester, Task, Ticket, Timer};
 
 /// One delivery of the outbox.
 pub(super) struct Delivery<'a> {
@@ -19,15 +19,15 @@ pub(super) struct Delivery<'a> {
 
 impl Shell for Delivery<'_> {
     fn wake(&mut self, ticket: Ticket, wake: Wake) {
-        self.process.mail(ticket, wake, self.step);
+        self.process.post_wake(ticket, wake, self.step);
     }
 
-    fn submit(&mut self, command: OpenCommand, asker: Option<Asker>) {
+    fn submit(&mut self, command: OpenCommand, asker: Option<Requester>) {
         let waiter = match asker {
-            Some(Asker::Request(ticket)) => Waiter::Request(ticket),
-            Some(Asker::InSync(proposal)) => {
+            Some(Requester::Request(ticket)) => Waiter::Request(ticket),
+            Some(Requester::InSync(proposal)) => {
                 self.step.observed.extend(proposal.partitions.into_iter().map(Observed::Wish));
-                Waiter::InSync
+                Waiter::AlterPartition
             }
             Some(other) => unreachable!("the simulation has no waiter for {other:?}"),
             None => Waiter::Nobody,
@@ -35,7 +35,7 @@ impl Shell for Delivery<'_> {
         self.process.commands.push_back((waiter, command));
         if !self.process.commands_due {
             self.process.commands_due = true;
-            self.step.todo.push((self.process.random.around(100), Todo::Commands));
+            self.step.tasks.push((self.process.random.around(100), ScheduledTask::Commands));
         }
     }
 
@@ -46,27 +46,27 @@ impl Shell for Delivery<'_> {
             Some(Pool::Background) => self.process.background_delay(self.now),
             Some(Pool::Clean) => self.process.random.around(5 * MS),
         };
-        let errand: Errand = Box::new(move |out| {
+        let errand: BackgroundTask = Box::new(move |out| {
             task(out);
             None
         });
-        self.step.todo.push((delay, Todo::Errand(errand)));
+        self.step.tasks.push((delay, ScheduledTask::Errand(errand)));
     }
 
-    fn schedule(&mut self, due: Due, at_ms: Option<u64>) {
+    fn schedule(&mut self, due: Timer, at_ms: Option<u64>) {
         let delay = at_ms.map_or(0, |at_ms| self.clock.when(at_ms).saturating_sub(self.now));
         // Traces name these two kinds.
-        let todo = match due {
-            Due::Groups(partition) => Todo::Attend(partition),
-            Due::Replication(leader) => Todo::Replicate(leader),
-            due => Todo::Due(due),
+        let task = match due {
+            Timer::Groups(partition) => ScheduledTask::Attend(partition),
+            Timer::Replication(leader) => ScheduledTask::Replicate(leader),
+            due => ScheduledTask::Due(due),
         };
-        self.step.todo.push((delay, todo));
+        self.step.tasks.push((delay, task));
     }
 
     fn send_to_peer(&mut self, request: Box<OutboundRequest>) {
-        let key = self.process.peers.take(request, self.step);
-        self.process.asked_at.insert(key, self.now);
-        self.step.todo.push((self.process.random.around(30), Todo::Lane(lane_of(key))));
+        let key = self.process.peers.enqueue(request, self.step);
+        self.process.requested_at.insert(key, self.now);
+        self.step.tasks.push((self.process.random.around(30), ScheduledTask::Lane(lane_of(key))));
     }
 }

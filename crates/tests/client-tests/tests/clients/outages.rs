@@ -30,10 +30,10 @@ async fn beside_the_quorum(durability: &str) -> TestCluster {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_last_replica_in_sync_does_not_lead_after_it_has_lost_its_tail() {
     let mut cluster = beside_the_quorum("replicated").await;
-    let segment = cluster.broker(2).folder().join(format!("t-0/{:020}.log", 0));
+    let segment = cluster.broker(2).log_dir().join(format!("t-0/{:020}.log", 0));
     let producer = producer(&cluster);
     // A new replica syncs until its log folder lists the topic.
-    let list = cluster.broker(2).folder().join(".headwater-unsynced");
+    let list = cluster.broker(2).log_dir().join(".headwater-unsynced");
     until(async || list.exists()).await;
     cluster.advance(Duration::ZERO);
     write(&producer, "t", 0..10).await;

@@ -139,7 +139,7 @@ async fn records_flow_through_failures_and_moves_and_all_replicas_end_alike() {
     let logs = [1, 2, 3].map(|node| {
         // A stop makes the checks of `headwater log verify`.
         nodes.broker(node).stop();
-        let folder = nodes.broker(node).folder();
+        let folder = nodes.broker(node).log_dir();
         [0, 1, 2].map(|at| std::fs::read(folder.join(format!("t-{at}/{:020}.log", 0))).unwrap())
     });
     assert!(logs[0] == logs[1] && logs[1] == logs[2], "the replicas differ");

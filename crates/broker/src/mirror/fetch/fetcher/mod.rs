@@ -1,17 +1,17 @@
 //! The core of one mirror's fetcher. It has no connection and no clock, and accesses the logs through [`Logs`].
 //!
 //! This file follows the metadata of both clusters. `requests.rs` chooses the next request to a leader, and
-//! `answers.rs` handles the response. All ids are local unless their name says otherwise.
+//! `responses.rs` handles the response. All ids are local unless their name says otherwise.
 
-mod answers;
 mod requests;
+mod responses;
 #[cfg(test)]
 mod tests;
 
 use crate::mirror::needed_epoch;
 use headwater_client::Cluster;
 use headwater_metadata::extension::{MirrorChange, MirrorTopic};
-use headwater_node::internal::{MirrorError, MirrorFetched, MirrorPosition};
+use headwater_node::internal::{MirrorError, MirrorFetchData, MirrorPosition};
 use headwater_protocol::messages::fetch::{FetchRequest, FetchResponse};
 use headwater_protocol::messages::list_offsets::{ListOffsetsRequest, ListOffsetsResponse};
 use headwater_protocol::messages::offset_for_leader_epoch::{
@@ -31,12 +31,12 @@ pub(super) const WAIT_MAX: Duration = Duration::from_millis(WAIT_MS_MAX);
 /// How long a fetch waits when another partition will soon need a request.
 const WAIT_MS_MIN: u64 = 10;
 /// A partition's backoff after its first error. It doubles with each further error.
-const PAUSE_MS_FIRST: u64 = 50;
-const PAUSE_MS_MAX: u64 = 5_000;
+const BACKOFF_MS_FIRST: u64 = 50;
+const BACKOFF_MS_MAX: u64 = 5_000;
 /// After this many consecutive errors, the problem is reported to the operator.
 const QUIET_ERRORS_MAX: u32 = 5;
 /// This many consecutive responses confirm a missing topic, a truncation, a gap or a stale epoch.
-const PROOFS: u32 = 3;
+const CONFIRMATIONS: u32 = 3;
 /// A topic must also be missing for this long, because a broker's metadata may lag.
 const MISSING_MS_MIN: u64 = 5_000;
 /// The most partitions in one command, unless a single topic has more.
@@ -49,14 +49,14 @@ pub(super) trait Logs {
         &mut self,
         key: TopicPartition,
         at: &MirrorPosition,
-        fetched: MirrorFetched,
+        fetched: MirrorFetchData,
     ) -> Result<MirrorPosition, MirrorError>;
     /// Whether the log has only placeholder batches from offset `from` on.
     fn is_gap(&self, key: TopicPartition, from: EndOffset) -> bool;
 }
 
 /// A topic with partitions that this broker must fetch.
-pub(super) struct Wanted {
+pub(super) struct AssignedTopic {
     pub id: TopicId,
     pub name: String,
     pub source_id: TopicId,
@@ -66,7 +66,7 @@ pub(super) struct Wanted {
 }
 
 pub(super) enum Next {
-    Send(Call, Asked),
+    Send(Call, InFlightCall),
     /// There is nothing to send for this many ms.
     Wait(u64),
 }
@@ -83,26 +83,26 @@ pub(super) enum Call {
     },
 }
 
-pub(super) enum Answer {
+pub(super) enum CallResponse {
     Fetch(FetchResponse),
     Epochs(OffsetForLeaderEpochResponse),
     Range { earliest: ListOffsetsResponse, latest: ListOffsetsResponse },
 }
 
 /// The partitions of a call, as they were when it began.
-pub(super) struct Asked {
-    need: Need,
+pub(super) struct InFlightCall {
+    kind: CallKind,
     partitions: BTreeMap<TopicPartition, (MirrorPosition, Leader)>,
 }
 
 /// The call that a partition needs next. Partitions with the same need share a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Need {
+enum CallKind {
     Records,
     /// A fetch of only those partitions whose source log seems to end in an offset gap.
-    GapProof,
+    GapCheck,
     /// Like `GapProof`, for this partition alone.
-    GapProofOf(TopicPartition),
+    GapCheckOf(TopicPartition),
     EpochEnd,
     Range,
 }
@@ -129,7 +129,7 @@ struct Topic {
 struct Gap {
     from: EndOffset,
     to: EndOffset,
-    proofs: u32,
+    confirmations: u32,
     /// Whether the partition is fetched alone, because the source returns old batches for it.
     is_alone: bool,
 }
@@ -144,22 +144,22 @@ struct Partition {
     /// Errors since the last good fetch.
     errors: u32,
     problem: Option<String>,
-    heard_ms: u64,
+    last_fetch_ms: u64,
     /// The sequence numbers of the partition's last call, and of the last call that returned records for it.
-    asked_turn: u64,
-    served_turn: u64,
+    requested_seq: u64,
+    served_seq: u64,
     /// The log end offsets before the last two appends, the older one first.
     earlier_ends: [EndOffset; 2],
     source_end: EndOffset,
     /// Whether OffsetForLeaderEpoch has confirmed our log under this leader.
     is_validated: bool,
     /// How many times this leader has rejected the epoch from the source's metadata with FENCED_LEADER_EPOCH.
-    fences: u32,
+    fenced_errors: u32,
     /// At this log end offset, our last epoch comes only from placeholder batches, so requests omit it.
     unsure_epoch_at: Option<EndOffset>,
     is_out_of_range: bool,
     /// How many consecutive times our log end was beyond the source's log.
-    truncation_proofs: u32,
+    truncation_confirmations: u32,
     gap: Option<Gap>,
     /// Changes that are not yet recorded in our metadata.
     needed_epoch: Option<LeaderEpoch>,
@@ -168,15 +168,15 @@ struct Partition {
 
 impl Partition {
     /// Resets the state that a leader change in either cluster invalidates.
-    fn begin_anew(&mut self) {
-        (self.not_before_ms, self.truncation_proofs, self.fences) = (0, 0, 0);
+    fn reset(&mut self) {
+        (self.not_before_ms, self.truncation_confirmations, self.fenced_errors) = (0, 0, 0);
         (self.is_validated, self.is_out_of_range) = (false, false);
         (self.unsure_epoch_at, self.gap) = (None, None);
     }
 
     fn back_off(&mut self, problem: String, now_ms: u64) {
-        let pause_ms = PAUSE_MS_FIRST.saturating_mul(2_u64.saturating_pow(self.errors));
-        self.not_before_ms = now_ms + pause_ms.min(PAUSE_MS_MAX);
+        let pause_ms = BACKOFF_MS_FIRST.saturating_mul(2_u64.saturating_pow(self.errors));
+        self.not_before_ms = now_ms + pause_ms.min(BACKOFF_MS_MAX);
         self.errors = self.errors.saturating_add(1);
         if self.errors > QUIET_ERRORS_MAX {
             self.problem = Some(problem);
@@ -184,13 +184,13 @@ impl Partition {
     }
 
     /// Handles an error code from the source.
-    fn refused(&mut self, code: i16, now_ms: u64) {
+    fn handle_error(&mut self, code: i16, now_ms: u64) {
         let known = ErrorCode::from_code(code);
         if known == Some(ErrorCode::TopicAuthorizationFailed) {
             self.errors = self.errors.max(QUIET_ERRORS_MAX);
         }
         if known == Some(ErrorCode::FencedLeaderEpoch) {
-            (self.fences, self.is_validated) = (self.fences.saturating_add(1), false);
+            (self.fenced_errors, self.is_validated) = (self.fenced_errors.saturating_add(1), false);
         }
         let name = known.map_or_else(|| format!("error {code}"), |known| known.name().to_owned());
         self.back_off(format!("the source answers {name}"), now_ms);
@@ -205,18 +205,18 @@ pub(super) struct Fetcher {
     by_source_id: BTreeMap<TopicId, TopicId>,
     partitions: BTreeMap<TopicPartition, Partition>,
     /// The sequence number of the last call.
-    turn: u64,
+    call_seq: u64,
     /// Whether a connection has failed since the last metadata refresh.
-    has_doubts: bool,
+    is_metadata_suspect: bool,
 }
 
 impl Fetcher {
     /// Sets the partitions to fetch from our own metadata. Returns whether any of them is new.
-    pub fn set_wanted(&mut self, wanted: Vec<Wanted>, now_ms: u64) -> bool {
+    pub fn assign(&mut self, assigned: Vec<AssignedTopic>, now_ms: u64) -> bool {
         let mut old = std::mem::take(self);
-        (self.turn, self.has_doubts) = (old.turn, old.has_doubts);
+        (self.call_seq, self.is_metadata_suspect) = (old.call_seq, old.is_metadata_suspect);
         let mut has_new = false;
-        for Wanted { id, name, source_id, partition_count, led } in wanted {
+        for AssignedTopic { id, name, source_id, partition_count, led } in assigned {
             let known = old.topics.remove(&id);
             let (missing, failure) = known.map_or((None, None), |one| (one.missing, one.failure));
             let topic = Topic {
@@ -233,12 +233,12 @@ impl Fetcher {
                 let key = TopicPartition { topic: id, partition };
                 let known = old.partitions.remove(&key);
                 has_new |= known.is_none();
-                let mut state =
-                    known.unwrap_or_else(|| Partition { heard_ms: now_ms, ..Partition::default() });
+                let mut state = known
+                    .unwrap_or_else(|| Partition { last_fetch_ms: now_ms, ..Partition::default() });
                 if state.our_epoch != our_epoch {
                     state.our_epoch = our_epoch;
                     state.earlier_ends = [EndOffset(0); 2];
-                    state.begin_anew();
+                    state.reset();
                 }
                 self.partitions.insert(key, state);
             }
@@ -262,18 +262,18 @@ impl Fetcher {
     }
 
     pub fn needs_metadata(&self) -> bool {
-        self.has_doubts
+        self.is_metadata_suspect
             || self.partitions.values().any(|one| one.leader.is_none() || one.awaits_metadata)
     }
 
     /// Requests a metadata refresh after a connection has failed, because its broker may no longer lead.
-    pub fn doubt(&mut self) {
-        self.has_doubts = true;
+    pub fn request_metadata_update(&mut self) {
+        self.is_metadata_suspect = true;
     }
 
     /// The time of the last successful fetch of the partition that has waited longest.
-    pub fn heard_ms(&self) -> Option<u64> {
-        self.partitions.values().map(|one| one.heard_ms).min()
+    pub fn oldest_fetch_ms(&self) -> Option<u64> {
+        self.partitions.values().map(|one| one.last_fetch_ms).min()
     }
 
     /// A persistent problem that keeps some partition from being copied.
@@ -284,10 +284,10 @@ impl Fetcher {
         })
     }
 
-    /// Applies the source's metadata. The client's cache is fresh only for the topics in `asked`.
-    pub fn learn(&mut self, asked: &[TopicId], cluster: &Cluster, now_ms: u64) {
-        self.has_doubts = false;
-        for &id in asked {
+    /// Applies the source's metadata. The client's cache is fresh only for the topics in `requested`.
+    pub fn update_metadata(&mut self, requested: &[TopicId], cluster: &Cluster, now_ms: u64) {
+        self.is_metadata_suspect = false;
+        for &id in requested {
             let Some(topic) = self.topics.get_mut(&id) else { continue };
             let (found, error) = (cluster.topic(&topic.name), cluster.topic_error(&topic.name));
             let is_replaced = found.is_some_and(|found| {
@@ -308,25 +308,25 @@ impl Fetcher {
                 topic.failure =
                     Some("the topic was recreated at the source, with another id".into());
             } else if let Some(lack) = lack
-                && count >= PROOFS - 1
+                && count >= CONFIRMATIONS - 1
                 && now_ms >= since_ms + MISSING_MS_MIN
             {
                 topic.failure = Some(lack.to_owned());
             }
             let is_usable = topic.failure.is_none() && lack.is_none();
-            for (key, state) in self.partitions.range_mut(all_of(id)) {
+            for (key, state) in self.partitions.range_mut(partition_range(id)) {
                 let leader = cluster.leader(&topic.name, key.partition.0).filter(|_| is_usable);
                 let leader = leader.map(|(id, epoch)| Leader { id, epoch });
                 if state.leader != leader {
                     state.leader = leader;
-                    state.begin_anew();
+                    state.reset();
                 }
                 match (leader, error) {
                     (Some(leader), _) => {
                         let needed = needed_epoch(state.our_epoch, leader.epoch);
                         state.needed_epoch = state.needed_epoch.max(needed);
                     }
-                    (None, Some(code)) => state.refused(code, now_ms),
+                    (None, Some(code)) => state.handle_error(code, now_ms),
                     (None, None) => state.back_off("it has no leader at the source".into(), now_ms),
                 }
                 state.awaits_metadata = false;
@@ -362,7 +362,7 @@ impl Fetcher {
             if count > 0 && count + topic.partition_count > CHANGED_PARTITIONS_MAX {
                 continue;
             }
-            let needs = self.partitions.range_mut(all_of(id)).filter_map(|(_, state)| {
+            let needs = self.partitions.range_mut(partition_range(id)).filter_map(|(_, state)| {
                 state.needed_epoch.take().filter(|needed| *needed > state.our_epoch)
             });
             if let Some(epoch) = needs.max() {
@@ -385,7 +385,7 @@ impl Fetcher {
     }
 }
 
-fn all_of(topic: TopicId) -> RangeInclusive<TopicPartition> {
+fn partition_range(topic: TopicId) -> RangeInclusive<TopicPartition> {
     let at = |index| TopicPartition { topic, partition: PartitionIndex(index) };
     at(0)..=at(i32::MAX)
 }

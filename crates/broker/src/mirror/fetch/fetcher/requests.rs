@@ -1,8 +1,8 @@
 //! Chooses and builds the next call to a leader at the source.
 
 use super::{
-    Asked, Call, Fetcher, Leader, Logs, Need, Next, PAUSE_MS_FIRST, PROOFS, Partition, Topic,
-    WAIT_MS_MAX, WAIT_MS_MIN,
+    BACKOFF_MS_FIRST, CONFIRMATIONS, Call, CallKind, Fetcher, InFlightCall, Leader, Logs, Next,
+    Partition, Topic, WAIT_MS_MAX, WAIT_MS_MIN,
 };
 use headwater_node::internal::MirrorPosition;
 use headwater_protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
@@ -28,15 +28,15 @@ const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
 
 /// A partition that can be included in a request now.
-struct Ready {
+struct ReadyPartition {
     key: TopicPartition,
     at: MirrorPosition,
     leader: Leader,
-    need: Need,
+    kind: CallKind,
     current_epoch: LeaderEpoch,
     last_epoch: LeaderEpoch,
-    asked_turn: u64,
-    served_turn: u64,
+    requested_seq: u64,
+    served_seq: u64,
 }
 
 impl Fetcher {
@@ -62,51 +62,52 @@ impl Fetcher {
             }
         }
         // The partition that has waited longest chooses the call, so no kind of call starves.
-        let Some(need) = ready.iter().min_by_key(|one| one.asked_turn).map(|one| one.need) else {
+        let Some(kind) = ready.iter().min_by_key(|one| one.requested_seq).map(|one| one.kind)
+        else {
             return Next::Wait(wait_ms);
         };
-        if ready.iter().any(|one| one.need != Need::Records) {
+        if ready.iter().any(|one| one.kind != CallKind::Records) {
             wait_ms = WAIT_MS_MIN;
         }
-        ready.retain(|one| one.need == need);
-        self.turn += 1;
+        ready.retain(|one| one.kind == kind);
+        self.call_seq += 1;
         for one in &ready {
             if let Some(state) = self.partitions.get_mut(&one.key) {
-                state.asked_turn = self.turn;
+                state.requested_seq = self.call_seq;
             }
         }
-        let call = match need {
-            Need::EpochEnd => Call::Epochs(self.epochs_request(&ready)),
-            Need::Range => Call::Range {
+        let call = match kind {
+            CallKind::EpochEnd => Call::Epochs(self.epochs_request(&ready)),
+            CallKind::Range => Call::Range {
                 earliest: self.offsets_request(&ready, EARLIEST),
                 latest: self.offsets_request(&ready, LATEST),
             },
             // A small limit could cut off a new batch that follows an old one.
-            Need::GapProofOf(_) => self.fetch(&ready, version, RESPONSE_BYTES_MAX, wait_ms),
-            Need::Records | Need::GapProof => {
+            CallKind::GapCheckOf(_) => self.fetch(&ready, version, RESPONSE_BYTES_MAX, wait_ms),
+            CallKind::Records | CallKind::GapCheck => {
                 // The source fills the response in order, so the partitions that it has just served go last.
-                ready.sort_by_key(|one| one.served_turn);
+                ready.sort_by_key(|one| one.served_seq);
                 self.fetch(&ready, version, bytes_max, wait_ms)
             }
         };
         let partitions = ready.iter().map(|one| (one.key, (one.at, one.leader))).collect();
-        Next::Send(call, Asked { need, partitions })
+        Next::Send(call, InFlightCall { kind, partitions })
     }
 
     /// The runs of partitions that have the same topic.
     fn by_topic<'a>(
         &'a self,
-        ready: &'a [Ready],
-    ) -> impl Iterator<Item = (&'a Topic, &'a [Ready])> {
+        ready: &'a [ReadyPartition],
+    ) -> impl Iterator<Item = (&'a Topic, &'a [ReadyPartition])> {
         let runs = ready.chunk_by(|one, next| one.key.topic == next.key.topic);
         runs.filter_map(move |run| Some((self.topics.get(&run.first()?.key.topic)?, run)))
     }
 
-    fn fetch(&self, ready: &[Ready], version: i16, bytes_max: i32, wait_ms: u64) -> Call {
+    fn fetch(&self, ready: &[ReadyPartition], version: i16, bytes_max: i32, wait_ms: u64) -> Call {
         let lacks_ids = self.by_topic(ready).any(|(topic, _)| topic.source_id.is_zero());
         let version = if lacks_ids { version.min(NAMES_UNTIL) } else { version };
         let share = RESPONSE_BYTES_MAX / i32::try_from(ready.len().max(1)).unwrap_or(i32::MAX);
-        let partition = |one: &Ready| FetchPartition {
+        let partition = |one: &ReadyPartition| FetchPartition {
             partition: one.key.partition.0,
             current_leader_epoch: one.current_epoch.0,
             fetch_offset: one.at.log_end.0,
@@ -131,8 +132,8 @@ impl Fetcher {
         Call::Fetch(Box::new(request), version)
     }
 
-    fn epochs_request(&self, ready: &[Ready]) -> OffsetForLeaderEpochRequest {
-        let partition = |one: &Ready| OffsetForLeaderPartition {
+    fn epochs_request(&self, ready: &[ReadyPartition]) -> OffsetForLeaderEpochRequest {
+        let partition = |one: &ReadyPartition| OffsetForLeaderPartition {
             partition: one.key.partition.0,
             current_leader_epoch: one.current_epoch.0,
             leader_epoch: one.last_epoch.0,
@@ -147,8 +148,8 @@ impl Fetcher {
         OffsetForLeaderEpochRequest { replica_id: CONSUMER, topics, ..Default::default() }
     }
 
-    fn offsets_request(&self, ready: &[Ready], timestamp: i64) -> ListOffsetsRequest {
-        let partition = |one: &Ready| ListOffsetsPartition {
+    fn offsets_request(&self, ready: &[ReadyPartition], timestamp: i64) -> ListOffsetsRequest {
+        let partition = |one: &ReadyPartition| ListOffsetsPartition {
             partition_index: one.key.partition.0,
             current_leader_epoch: one.current_epoch.0,
             timestamp,
@@ -172,18 +173,18 @@ impl Partition {
         version: i16,
         logs: &mut impl Logs,
         now_ms: u64,
-    ) -> Option<Ready> {
+    ) -> Option<ReadyPartition> {
         if self.not_before_ms > now_ms {
             return None;
         }
         let Some(at) = logs.position(key) else {
-            self.not_before_ms = now_ms + PAUSE_MS_FIRST;
+            self.not_before_ms = now_ms + BACKOFF_MS_FIRST;
             return None;
         };
         // Our disk and our followers set the pace while we catch up.
         let [older_end, _] = self.earlier_ends;
         if at.log_end < self.source_end && at.high_watermark < older_end {
-            (self.not_before_ms, self.heard_ms) = (now_ms + WAIT_MS_MIN, now_ms);
+            (self.not_before_ms, self.last_fetch_ms) = (now_ms + WAIT_MS_MIN, now_ms);
             return None;
         }
         let is_unsure = self.unsure_epoch_at == Some(at.log_end);
@@ -191,17 +192,26 @@ impl Partition {
         // A log without an epoch has nothing to compare.
         self.is_validated |= last_epoch == LeaderEpoch::NONE;
         self.gap = self.gap.filter(|gap| gap.from == at.log_end);
-        let need = match self.gap {
-            _ if self.is_out_of_range => Need::Range,
-            _ if version < LAST_EPOCH_FROM && !self.is_validated => Need::EpochEnd,
-            Some(gap) if gap.is_alone => Need::GapProofOf(key),
-            Some(_) => Need::GapProof,
-            None => Need::Records,
+        let kind = match self.gap {
+            _ if self.is_out_of_range => CallKind::Range,
+            _ if version < LAST_EPOCH_FROM && !self.is_validated => CallKind::EpochEnd,
+            Some(gap) if gap.is_alone => CallKind::GapCheckOf(key),
+            Some(_) => CallKind::GapCheck,
+            None => CallKind::Records,
         };
         // Before Kafka 2.4, Metadata keeps an old epoch during a whole reassignment (KAFKA-9212).
-        let is_stale = version < LAST_EPOCH_FROM && self.fences >= PROOFS;
+        let is_stale = version < LAST_EPOCH_FROM && self.fenced_errors >= CONFIRMATIONS;
         let current_epoch = if is_stale { LeaderEpoch::NONE } else { leader.epoch };
-        let (asked_turn, served_turn) = (self.asked_turn, self.served_turn);
-        Some(Ready { key, at, leader, need, current_epoch, last_epoch, asked_turn, served_turn })
+        let (asked_turn, served_turn) = (self.requested_seq, self.served_seq);
+        Some(ReadyPartition {
+            key,
+            at,
+            leader,
+            kind,
+            current_epoch,
+            last_epoch,
+            requested_seq: asked_turn,
+            served_seq: served_turn,
+        })
     }
 }

@@ -18,13 +18,13 @@ use headwater_types::{Offset, Uuid};
 const LOCAL: TopicId = Uuid([1; 16]);
 const SOURCE: TopicId = Uuid([2; 16]);
 
-struct Memory {
+struct MemoryLogs {
     positions: Vec<MirrorPosition>,
     error: Option<MirrorError>,
     gap_from: EndOffset,
 }
 
-impl Logs for Memory {
+impl Logs for MemoryLogs {
     fn position(&mut self, key: TopicPartition) -> Option<MirrorPosition> {
         self.positions.get(key.partition.0 as usize).copied()
     }
@@ -33,7 +33,7 @@ impl Logs for Memory {
         &mut self,
         key: TopicPartition,
         _: &MirrorPosition,
-        fetched: MirrorFetched,
+        fetched: MirrorFetchData,
     ) -> Result<MirrorPosition, MirrorError> {
         if let Some(error) = self.error.take() {
             return Err(error);
@@ -51,14 +51,14 @@ impl Logs for Memory {
     }
 }
 
-struct World {
+struct Fixture {
     fetcher: Fetcher,
-    logs: Memory,
+    logs: MemoryLogs,
     version: i16,
     now_ms: u64,
 }
 
-impl World {
+impl Fixture {
     /// The partitions end at offset 10, in the source's epoch 3. Our epoch is 100.
     fn new(partitions: usize) -> Self {
         let at = MirrorPosition {
@@ -70,40 +70,45 @@ impl World {
             latest_epoch: LeaderEpoch(3),
             is_compacted: false,
         };
-        let logs = Memory { positions: vec![at; partitions], error: None, gap_from: at.log_end };
-        let mut world = Self { fetcher: Fetcher::default(), logs, version: 17, now_ms: 0 };
-        world.want(SOURCE);
-        world.learn(topic(SOURCE, partitions, 3));
-        world
+        let logs =
+            MemoryLogs { positions: vec![at; partitions], error: None, gap_from: at.log_end };
+        let mut fixture = Self { fetcher: Fetcher::default(), logs, version: 17, now_ms: 0 };
+        fixture.assign(SOURCE);
+        fixture.update_metadata(topic(SOURCE, partitions, 3));
+        fixture
     }
 
-    fn want(&mut self, source_id: TopicId) {
+    fn assign(&mut self, source_id: TopicId) {
         let partition_count = self.logs.positions.len();
         let led = (0..).take(partition_count).map(|at| (PartitionIndex(at), LeaderEpoch(100)));
         let (name, led) = ("orders".to_owned(), led.collect());
-        let wanted = Wanted { id: LOCAL, name, source_id, partition_count, led };
-        self.fetcher.set_wanted(vec![wanted], self.now_ms);
+        let assigned = AssignedTopic { id: LOCAL, name, source_id, partition_count, led };
+        self.fetcher.assign(vec![assigned], self.now_ms);
     }
 
-    fn learn(&mut self, topic: MetadataResponseTopic) {
+    fn update_metadata(&mut self, topic: MetadataResponseTopic) {
         let brokers = vec![MetadataResponseBroker { node_id: 1, port: 1, ..Default::default() }];
         let response = MetadataResponse { brokers, topics: vec![topic], ..Default::default() };
-        self.fetcher.learn(&[LOCAL], &Cluster::default().after_some_topics(&response), self.now_ms);
+        self.fetcher.update_metadata(
+            &[LOCAL],
+            &Cluster::default().after_some_topics(&response),
+            self.now_ms,
+        );
     }
 
     fn poll(&mut self) -> Next {
         self.fetcher.next_call(BrokerId(1), self.version, i32::MAX, &mut self.logs, self.now_ms)
     }
 
-    fn exchange(&mut self, answer: Answer) -> Call {
-        let Next::Send(call, asked) = self.poll() else { panic!("nothing is asked") };
-        self.fetcher.answered(&asked, answer, &mut self.logs, self.now_ms);
+    fn exchange(&mut self, response: CallResponse) -> Call {
+        let Next::Send(call, requested) = self.poll() else { panic!("nothing is asked") };
+        self.fetcher.handle_response(&requested, response, &mut self.logs, self.now_ms);
         call
     }
 
     /// Answers the next call, which must be a fetch, and returns it.
     fn fetch(&mut self, partitions: Vec<PartitionData>) -> FetchRequest {
-        match self.exchange(fetch_answer(partitions)) {
+        match self.exchange(fetch_response(partitions)) {
             Call::Fetch(request, _) => *request,
             other => panic!("{other:?}"),
         }
@@ -120,7 +125,10 @@ impl World {
             };
             ListOffsetsResponse { topics: vec![topic], ..Default::default() }
         });
-        assert!(matches!(self.exchange(Answer::Range { earliest, latest }), Call::Range { .. }));
+        assert!(matches!(
+            self.exchange(CallResponse::Range { earliest, latest }),
+            Call::Range { .. }
+        ));
     }
 
     fn epoch_ends(&mut self, leader_epoch: i32, end_offset: i64) {
@@ -128,7 +136,7 @@ impl World {
         let topic =
             OffsetForLeaderTopicResult { topic: "orders".into(), partitions, ..Default::default() };
         let response = OffsetForLeaderEpochResponse { topics: vec![topic], ..Default::default() };
-        assert!(matches!(self.exchange(Answer::Epochs(response)), Call::Epochs(_)));
+        assert!(matches!(self.exchange(CallResponse::Epochs(response)), Call::Epochs(_)));
     }
 
     fn failures(&mut self) -> Vec<String> {
@@ -152,9 +160,9 @@ fn topic(topic_id: TopicId, count: usize, leader_epoch: i32) -> MetadataResponse
     MetadataResponseTopic { name, topic_id, partitions, ..Default::default() }
 }
 
-fn fetch_answer(partitions: Vec<PartitionData>) -> Answer {
+fn fetch_response(partitions: Vec<PartitionData>) -> CallResponse {
     let topic = FetchableTopicResponse { topic_id: SOURCE, partitions, ..Default::default() };
-    Answer::Fetch(FetchResponse { responses: vec![topic], ..Default::default() })
+    CallResponse::Fetch(FetchResponse { responses: vec![topic], ..Default::default() })
 }
 
 fn data(partition_index: i32, offsets: usize, high_watermark: i64) -> PartitionData {
@@ -178,198 +186,206 @@ fn named(request: &FetchRequest) -> Vec<i32> {
 
 #[test]
 fn a_fetch_uses_the_source_topic_id_and_puts_served_partitions_last() {
-    let mut world = World::new(2);
-    let request = world.fetch(vec![data(0, 5, 15), data(1, 0, 15)]);
+    let mut fixture = Fixture::new(2);
+    let request = fixture.fetch(vec![data(0, 5, 15), data(1, 0, 15)]);
     assert_eq!((request.replica_id, request.isolation_level, request.max_wait_ms), (-1, 0, 500));
     let (id, first) = (request.topics[0].topic_id, &request.topics[0].partitions[0]);
     assert_eq!((id, first.fetch_offset, first.last_fetched_epoch), (SOURCE, 10, 3));
-    assert_eq!(world.end(), 15);
-    assert_eq!(named(&world.fetch(vec![])), [1, 0]);
-    world.want(Uuid::ZERO);
-    assert!(matches!(world.poll(), Next::Send(Call::Fetch(_, 12), _)));
+    assert_eq!(fixture.end(), 15);
+    assert_eq!(named(&fixture.fetch(vec![])), [1, 0]);
+    fixture.assign(Uuid::ZERO);
+    assert!(matches!(fixture.poll(), Next::Send(Call::Fetch(_, 12), _)));
 }
 
 #[test]
 fn a_late_response_for_a_paused_partition_is_dropped() {
-    let mut world = World::new(1);
-    let Next::Send(_, asked) = world.poll() else { panic!("nothing is asked") };
-    world.fetcher.set_wanted(Vec::new(), 0);
-    world.fetcher.answered(&asked, fetch_answer(vec![data(0, 5, 15)]), &mut world.logs, 0);
-    assert_eq!(world.end(), 10);
+    let mut fixture = Fixture::new(1);
+    let Next::Send(_, requested) = fixture.poll() else { panic!("nothing is asked") };
+    fixture.fetcher.assign(Vec::new(), 0);
+    fixture.fetcher.handle_response(
+        &requested,
+        fetch_response(vec![data(0, 5, 15)]),
+        &mut fixture.logs,
+        0,
+    );
+    assert_eq!(fixture.end(), 10);
 }
 
 #[test]
 fn catching_up_waits_for_our_high_watermark() {
-    let mut world = World::new(1);
+    let mut fixture = Fixture::new(1);
     for _ in 0..3 {
-        world.fetch(vec![data(0, 5, 100)]);
+        fixture.fetch(vec![data(0, 5, 100)]);
     }
-    assert!(matches!(world.poll(), Next::Wait(10)));
-    (world.logs.positions[0].high_watermark, world.now_ms) = (EndOffset(15), 10);
-    assert_eq!(named(&world.fetch(vec![])), [0]);
+    assert!(matches!(fixture.poll(), Next::Wait(10)));
+    (fixture.logs.positions[0].high_watermark, fixture.now_ms) = (EndOffset(15), 10);
+    assert_eq!(named(&fixture.fetch(vec![])), [0]);
 }
 
 #[test]
 fn one_command_raises_the_epoch_of_all_partitions() {
-    let mut world = World::new(2);
-    assert_eq!(world.fetcher.next_change(), None);
+    let mut fixture = Fixture::new(2);
+    assert_eq!(fixture.fetcher.next_change(), None);
     let raise = |epoch| Some(MirrorChange::RaiseEpochs(vec![(LOCAL, LeaderEpoch(epoch))]));
-    world.learn(topic(SOURCE, 2, 95));
-    assert_eq!(world.fetcher.next_change(), raise(195));
-    world.logs.error = Some(MirrorError::NeedsEpoch(LeaderEpoch(120)));
-    world.fetch(vec![data(0, 5, 15)]);
-    assert_eq!(world.fetcher.next_change(), raise(220));
-    assert_eq!(world.fetcher.next_change(), None);
+    fixture.update_metadata(topic(SOURCE, 2, 95));
+    assert_eq!(fixture.fetcher.next_change(), raise(195));
+    fixture.logs.error = Some(MirrorError::NeedsEpoch(LeaderEpoch(120)));
+    fixture.fetch(vec![data(0, 5, 15)]);
+    assert_eq!(fixture.fetcher.next_change(), raise(220));
+    assert_eq!(fixture.fetcher.next_change(), None);
 }
 
 #[test]
 fn a_divergence_fails_the_partition_unless_only_placeholders_differ() {
-    let mut world = World::new(1);
-    world.logs.gap_from = EndOffset(8);
-    world.fetch(vec![diverging(8)]);
-    assert_eq!(world.fetch(vec![data(0, 5, 15)]).topics[0].partitions[0].last_fetched_epoch, -1);
-    assert_eq!(world.fetch(vec![diverging(7)]).topics[0].partitions[0].last_fetched_epoch, 3);
-    let end = world.end();
+    let mut fixture = Fixture::new(1);
+    fixture.logs.gap_from = EndOffset(8);
+    fixture.fetch(vec![diverging(8)]);
+    assert_eq!(fixture.fetch(vec![data(0, 5, 15)]).topics[0].partitions[0].last_fetched_epoch, -1);
+    assert_eq!(fixture.fetch(vec![diverging(7)]).topics[0].partitions[0].last_fetched_epoch, 3);
+    let end = fixture.end();
     let reason = format!(
         "0: the source lacks the records that this cluster has from offset 7 to its end at {end}"
     );
-    assert_eq!(world.failures(), [reason]);
-    assert!(matches!(world.poll(), Next::Wait(_)));
+    assert_eq!(fixture.failures(), [reason]);
+    assert!(matches!(fixture.poll(), Next::Wait(_)));
 }
 
 #[test]
 fn a_log_whose_records_are_all_deleted_may_have_an_epoch_that_the_source_lacks() {
     for (shared_end, fails) in [(10, false), (9, true)] {
-        let mut world = World::new(1);
-        let at = &mut world.logs.positions[0];
+        let mut fixture = Fixture::new(1);
+        let at = &mut fixture.logs.positions[0];
         (at.log_start, at.latest_epoch) = (Offset(10), LeaderEpoch(4));
-        world.fetch(vec![diverging(shared_end)]);
-        assert_eq!(world.failures().len(), usize::from(fails));
+        fixture.fetch(vec![diverging(shared_end)]);
+        assert_eq!(fixture.failures().len(), usize::from(fails));
         if !fails {
-            let request = world.fetch(vec![data(0, 5, 15)]);
-            assert_eq!((request.topics[0].partitions[0].last_fetched_epoch, world.end()), (-1, 15));
+            let request = fixture.fetch(vec![data(0, 5, 15)]);
+            assert_eq!(
+                (request.topics[0].partitions[0].last_fetched_epoch, fixture.end()),
+                (-1, 15)
+            );
         }
     }
 }
 
 #[test]
 fn an_old_source_is_asked_for_the_end_of_our_epoch_under_each_leader() {
-    let mut world = World::new(1);
-    world.version = 10;
-    world.epoch_ends(-1, -1);
-    assert_eq!(world.fetch(vec![]).topics[0].partitions[0].last_fetched_epoch, -1);
-    world.learn(topic(SOURCE, 1, 4));
-    world.epoch_ends(2, 12);
+    let mut fixture = Fixture::new(1);
+    fixture.version = 10;
+    fixture.epoch_ends(-1, -1);
+    assert_eq!(fixture.fetch(vec![]).topics[0].partitions[0].last_fetched_epoch, -1);
+    fixture.update_metadata(topic(SOURCE, 1, 4));
+    fixture.epoch_ends(2, 12);
     let reason = "0: the source lacks the records of leader epoch 3, up to our end at 10";
-    assert_eq!(world.failures(), [reason]);
+    assert_eq!(fixture.failures(), [reason]);
 }
 
 #[test]
 fn an_epoch_that_an_old_source_keeps_rejecting_is_omitted() {
-    let mut world = World::new(1);
-    world.version = 10;
+    let mut fixture = Fixture::new(1);
+    fixture.version = 10;
     for _ in 0..3 {
-        world.epoch_ends(3, 10);
-        let request = world.fetch(vec![error(ErrorCode::FencedLeaderEpoch)]);
+        fixture.epoch_ends(3, 10);
+        let request = fixture.fetch(vec![error(ErrorCode::FencedLeaderEpoch)]);
         assert_eq!(request.topics[0].partitions[0].current_leader_epoch, 3);
-        world.now_ms += 5_000;
-        world.learn(topic(SOURCE, 1, 3));
+        fixture.now_ms += 5_000;
+        fixture.update_metadata(topic(SOURCE, 1, 3));
     }
-    world.epoch_ends(3, 10);
-    assert_eq!(world.fetch(vec![]).topics[0].partitions[0].current_leader_epoch, -1);
-    world.learn(topic(SOURCE, 1, 5));
-    world.epoch_ends(3, 10);
-    assert_eq!(world.fetch(vec![]).topics[0].partitions[0].current_leader_epoch, 5);
+    fixture.epoch_ends(3, 10);
+    assert_eq!(fixture.fetch(vec![]).topics[0].partitions[0].current_leader_epoch, -1);
+    fixture.update_metadata(topic(SOURCE, 1, 5));
+    fixture.epoch_ends(3, 10);
+    assert_eq!(fixture.fetch(vec![]).topics[0].partitions[0].current_leader_epoch, 5);
 }
 
 #[test]
 fn a_denied_epoch_request_to_an_old_source_reports_the_missing_permission() {
-    let mut world = World::new(1);
-    world.version = 10;
+    let mut fixture = Fixture::new(1);
+    fixture.version = 10;
     let error_code = ErrorCode::ClusterAuthorizationFailed.code();
     let partitions = vec![EpochEndOffset { error_code, ..Default::default() }];
     let topic =
         OffsetForLeaderTopicResult { topic: "orders".into(), partitions, ..Default::default() };
     let response = OffsetForLeaderEpochResponse { topics: vec![topic], ..Default::default() };
-    world.exchange(Answer::Epochs(response));
+    fixture.exchange(CallResponse::Epochs(response));
     let problem = "orders-0: a source before Kafka 2.3 must allow ClusterAction on its cluster";
-    assert_eq!(world.fetcher.problem().as_deref(), Some(problem));
+    assert_eq!(fixture.fetcher.problem().as_deref(), Some(problem));
 }
 
 #[test]
 fn a_lagging_high_watermark_at_the_source_causes_a_backoff() {
-    let mut world = World::new(1);
-    world.fetch(vec![data(0, 0, 8)]);
-    assert!(matches!(world.poll(), Next::Wait(50)));
-    assert!(world.failures().is_empty());
+    let mut fixture = Fixture::new(1);
+    fixture.fetch(vec![data(0, 0, 8)]);
+    assert!(matches!(fixture.poll(), Next::Wait(50)));
+    assert!(fixture.failures().is_empty());
 }
 
 #[test]
 fn a_higher_source_start_advances_the_log_and_a_truncation_needs_three_responses() {
-    let mut world = World::new(1);
-    world.out_of_range(40, 50);
-    assert_eq!(world.end(), 40);
+    let mut fixture = Fixture::new(1);
+    fixture.out_of_range(40, 50);
+    assert_eq!(fixture.end(), 40);
     for _ in 0..3 {
-        assert!(world.failures().is_empty());
-        world.now_ms += 500;
-        world.learn(topic(SOURCE, 1, 3));
-        world.out_of_range(0, 30);
-        assert!(matches!(world.poll(), Next::Wait(_)));
+        assert!(fixture.failures().is_empty());
+        fixture.now_ms += 500;
+        fixture.update_metadata(topic(SOURCE, 1, 3));
+        fixture.out_of_range(0, 30);
+        assert!(matches!(fixture.poll(), Next::Wait(_)));
     }
     let reason =
         "0: the source lacks the records that this cluster has from offset 30 to its end at 40";
-    assert_eq!(world.failures(), [reason]);
+    assert_eq!(fixture.failures(), [reason]);
 }
 
 #[test]
 fn a_trailing_gap_needs_three_empty_responses_to_dedicated_fetches() {
-    let mut world = World::new(2);
-    world.logs.positions[0].is_compacted = true;
-    world.fetch(vec![data(0, 0, 20), data(1, 0, 10)]);
+    let mut fixture = Fixture::new(2);
+    fixture.logs.positions[0].is_compacted = true;
+    fixture.fetch(vec![data(0, 0, 20), data(1, 0, 10)]);
     for source_end in [21, 22, 23] {
-        assert_eq!(world.end(), 10);
-        assert_eq!(named(&world.fetch(vec![data(0, 0, source_end)])), [0]);
-        assert_eq!(named(&world.fetch(vec![data(1, 0, 10)])).last(), Some(&1));
+        assert_eq!(fixture.end(), 10);
+        assert_eq!(named(&fixture.fetch(vec![data(0, 0, source_end)])), [0]);
+        assert_eq!(named(&fixture.fetch(vec![data(1, 0, 10)])).last(), Some(&1));
     }
-    assert_eq!(world.end(), 21);
+    assert_eq!(fixture.end(), 21);
 }
 
 #[test]
 fn a_full_response_proves_no_gap() {
-    let mut world = World::new(1);
-    world.logs.positions[0].is_compacted = true;
+    let mut fixture = Fixture::new(1);
+    fixture.logs.positions[0].is_compacted = true;
     for _ in 0..10 {
-        world.fetch(vec![data(0, 0, 20), data(7, 5, 20)]);
+        fixture.fetch(vec![data(0, 0, 20), data(7, 5, 20)]);
     }
-    assert_eq!(world.end(), 10);
+    assert_eq!(fixture.end(), 10);
 }
 
 #[test]
 fn a_recreated_topic_fails_at_once_and_a_missing_one_after_five_seconds() {
-    let mut world = World::new(1);
-    world.learn(topic(Uuid([3; 16]), 1, 0));
-    assert_eq!(world.failures(), ["-1: the topic was recreated at the source, with another id"]);
-    assert!(world.fetcher.leaders().is_empty());
+    let mut fixture = Fixture::new(1);
+    fixture.update_metadata(topic(Uuid([3; 16]), 1, 0));
+    assert_eq!(fixture.failures(), ["-1: the topic was recreated at the source, with another id"]);
+    assert!(fixture.fetcher.leaders().is_empty());
 
-    let mut world = World::new(1);
+    let mut fixture = Fixture::new(1);
     let error_code = ErrorCode::UnknownTopicOrPartition.code();
     for now_ms in [0, 1, 4_999, 5_000] {
-        assert!(world.failures().is_empty());
-        world.now_ms = now_ms;
-        world.learn(MetadataResponseTopic { error_code, ..topic(Uuid::ZERO, 0, 0) });
+        assert!(fixture.failures().is_empty());
+        fixture.now_ms = now_ms;
+        fixture.update_metadata(MetadataResponseTopic { error_code, ..topic(Uuid::ZERO, 0, 0) });
     }
-    assert_eq!(world.failures(), ["-1: the topic was deleted at the source"]);
+    assert_eq!(fixture.failures(), ["-1: the topic was deleted at the source"]);
 }
 
 #[test]
 fn a_denied_fetch_is_shown_and_retried() {
-    let mut world = World::new(1);
-    world.fetch(vec![error(ErrorCode::TopicAuthorizationFailed)]);
+    let mut fixture = Fixture::new(1);
+    fixture.fetch(vec![error(ErrorCode::TopicAuthorizationFailed)]);
     let problem = "orders-0: the source answers TOPIC_AUTHORIZATION_FAILED";
-    assert_eq!(world.fetcher.problem().as_deref(), Some(problem));
-    assert!(world.fetcher.needs_metadata());
-    world.now_ms = 5_000;
-    world.learn(topic(SOURCE, 1, 3));
-    world.fetch(vec![data(0, 5, 15)]);
-    assert_eq!((world.fetcher.problem(), world.end()), (None, 15));
+    assert_eq!(fixture.fetcher.problem().as_deref(), Some(problem));
+    assert!(fixture.fetcher.needs_metadata());
+    fixture.now_ms = 5_000;
+    fixture.update_metadata(topic(SOURCE, 1, 3));
+    fixture.fetch(vec![data(0, 5, 15)]);
+    assert_eq!((fixture.fetcher.problem(), fixture.end()), (None, 15));
 }

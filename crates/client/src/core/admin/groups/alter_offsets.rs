@@ -2,7 +2,7 @@
 
 use super::GroupOffsets;
 use crate::core::admin::{PartitionKey, by_topic, text};
-use crate::core::operation::{Answers, Operation, answer};
+use crate::core::operation::{Answers, Operation, key_result};
 use crate::core::{Advice, Destination, Refusal, Subject};
 use headwater_protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -79,7 +79,7 @@ impl Operation for AlterGroupOffsets {
         let each = response.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|partition| {
                 let key = PartitionKey::new(topic.name.to_string(), partition.partition_index);
-                answer(self, key, partition.error_code, None, ())
+                key_result(self, key, partition.error_code, None, ())
             })
         });
         each.collect()

@@ -1,7 +1,7 @@
 //! DeleteGroups.
 
 use crate::core::admin::text;
-use crate::core::operation::{Answers, Operation, answer};
+use crate::core::operation::{Answers, Operation, key_result};
 use crate::core::{Advice, Refusal};
 use headwater_protocol::messages::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
 
@@ -30,10 +30,9 @@ impl Operation for DeleteGroups {
         response: DeleteGroupsResponse,
         _version: i16,
     ) -> Answers<Self> {
-        let each = response
-            .results
-            .iter()
-            .map(|result| answer(self, result.group_id.to_string(), result.error_code, None, ()));
+        let each = response.results.iter().map(|result| {
+            key_result(self, result.group_id.to_string(), result.error_code, None, ())
+        });
         each.collect()
     }
 

@@ -1,7 +1,7 @@
 //! OffsetDelete: deletes a group's committed offsets for some partitions.
 
 use crate::core::admin::{PartitionKey, by_topic, text};
-use crate::core::operation::{Answers, Operation, answer};
+use crate::core::operation::{Answers, Operation, key_result};
 use crate::core::{Advice, Destination, Refusal, Subject};
 use headwater_protocol::Request;
 use headwater_protocol::messages::offset_delete::{
@@ -62,7 +62,7 @@ impl Operation for DeleteGroupOffsets {
         let each = response.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|partition| {
                 let key = PartitionKey::new(topic.name.to_string(), partition.partition_index);
-                answer(self, key, partition.error_code, None, ())
+                key_result(self, key, partition.error_code, None, ())
             })
         });
         each.collect()

@@ -2,7 +2,7 @@
 
 use super::{GroupDescription, GroupMember, GroupState, GroupType};
 use crate::core::admin::{PartitionKey, text};
-use crate::core::operation::{Answers, Operation, answer};
+use crate::core::operation::{Answers, Operation, key_result};
 use crate::core::{Advice, Refusal};
 use bytes::Bytes;
 use headwater_protocol::Message;
@@ -54,7 +54,7 @@ impl Operation for DescribeClassicGroups {
                 && GroupState::from_name(&group.group_state) == GroupState::Dead;
             let code = if gone { ErrorCode::GroupIdNotFound.code() } else { group.error_code };
             let message = group.error_message.clone();
-            answer(self, id, code, message.as_deref(), description(group))
+            key_result(self, id, code, message.as_deref(), description(group))
         });
         each.collect()
     }
@@ -74,11 +74,15 @@ fn description(group: DescribedGroup) -> GroupDescription {
         assignor: group.protocol_data.to_string(),
         epoch: None,
         assignment_epoch: None,
-        members: group.members.into_iter().map(|member| described(member, consumers)).collect(),
+        members: group
+            .members
+            .into_iter()
+            .map(|member| member_description(member, consumers))
+            .collect(),
     }
 }
 
-fn described(member: DescribedGroupMember, consumer: bool) -> GroupMember {
+fn member_description(member: DescribedGroupMember, consumer: bool) -> GroupMember {
     let (topics, assignment) = if consumer {
         (subscription(member.member_metadata), assignment(member.member_assignment))
     } else {
@@ -97,14 +101,14 @@ fn described(member: DescribedGroupMember, consumer: bool) -> GroupMember {
 
 /// The topics of a subscription. Members write these bytes, so malformed ones yield an empty list.
 fn subscription(bytes: Bytes) -> Vec<String> {
-    let subscription = versioned::<ConsumerProtocolSubscription>(bytes);
+    let subscription = decode_versioned::<ConsumerProtocolSubscription>(bytes);
     let topics = subscription.map(|subscription| subscription.topics).unwrap_or_default();
     topics.iter().map(|topic| topic.to_string()).collect()
 }
 
 /// The partitions of an assignment. Malformed bytes yield an empty list.
 fn assignment(bytes: Bytes) -> Vec<PartitionKey> {
-    let assignment = versioned::<ConsumerProtocolAssignment>(bytes);
+    let assignment = decode_versioned::<ConsumerProtocolAssignment>(bytes);
     let topics = assignment.map(|assignment| assignment.assigned_partitions).unwrap_or_default();
     let each = topics.iter().flat_map(|topic| {
         let name = topic.topic.to_string();
@@ -117,7 +121,7 @@ fn assignment(bytes: Bytes) -> Vec<PartitionKey> {
 
 /// Decodes a message that starts with its version. A newer version is decoded as the newest known one, because versions
 /// only add fields.
-fn versioned<M: Message>(bytes: Bytes) -> Option<M> {
+fn decode_versioned<M: Message>(bytes: Bytes) -> Option<M> {
     let version = i16::from_be_bytes(*bytes.first_chunk::<2>()?);
     let newest = *M::VERSIONS.end();
     M::decode(&mut Reader::new(bytes.slice(2..)), version.clamp(0, newest)).ok()

@@ -2,7 +2,7 @@
 
 use super::{GroupDescription, GroupMember, GroupState, GroupType};
 use crate::core::admin::{PartitionKey, text};
-use crate::core::operation::{Answers, Operation, answer};
+use crate::core::operation::{Answers, Operation, key_result};
 use crate::core::{Advice, Refusal};
 use headwater_protocol::messages::consumer_group_describe::{
     Assignment, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribedGroup, Member,
@@ -40,7 +40,7 @@ impl Operation for DescribeConsumerGroups {
         let each = response.groups.into_iter().map(|group| {
             let id = group.group_id.to_string();
             let (code, message) = (group.error_code, group.error_message.as_deref());
-            answer(self, id, code, message, description(&group))
+            key_result(self, id, code, message, description(&group))
         });
         each.collect()
     }
@@ -59,11 +59,11 @@ fn description(group: &DescribedGroup) -> GroupDescription {
         assignor: group.assignor_name.to_string(),
         epoch: Some(group.group_epoch),
         assignment_epoch: Some(group.assignment_epoch),
-        members: group.members.iter().map(described).collect(),
+        members: group.members.iter().map(member_description).collect(),
     }
 }
 
-fn described(member: &Member) -> GroupMember {
+fn member_description(member: &Member) -> GroupMember {
     GroupMember {
         id: member.member_id.to_string(),
         instance_id: member.instance_id.as_ref().map(|id| id.to_string()),

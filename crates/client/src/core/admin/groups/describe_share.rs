@@ -2,7 +2,7 @@
 
 use super::{GroupDescription, GroupMember, GroupState, GroupType};
 use crate::core::admin::{PartitionKey, text};
-use crate::core::operation::{Answers, Operation, answer};
+use crate::core::operation::{Answers, Operation, key_result};
 use crate::core::{Advice, Refusal};
 use headwater_protocol::messages::share_group_describe::{
     DescribedGroup, Member, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
@@ -41,7 +41,7 @@ impl Operation for DescribeShareGroups {
     ) -> Answers<Self> {
         let each = response.groups.iter().map(|group| {
             let (id, message) = (group.group_id.to_string(), group.error_message.as_deref());
-            answer(self, id, group.error_code, message, description(group))
+            key_result(self, id, group.error_code, message, description(group))
         });
         each.collect()
     }
@@ -60,11 +60,11 @@ fn description(group: &DescribedGroup) -> GroupDescription {
         assignor: group.assignor_name.to_string(),
         epoch: Some(group.group_epoch),
         assignment_epoch: Some(group.assignment_epoch),
-        members: group.members.iter().map(described).collect(),
+        members: group.members.iter().map(member_description).collect(),
     }
 }
 
-fn described(member: &Member) -> GroupMember {
+fn member_description(member: &Member) -> GroupMember {
     let each = member.assignment.topic_partitions.iter().flat_map(|topic| {
         topic.partitions.iter().map(move |&index| PartitionKey::new(&*topic.topic_name, index))
     });

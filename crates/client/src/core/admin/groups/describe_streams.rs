@@ -2,7 +2,7 @@
 
 use super::{GroupDescription, GroupMember, GroupState, GroupType};
 use crate::core::admin::{PartitionKey, text};
-use crate::core::operation::{Answers, Operation, answer};
+use crate::core::operation::{Answers, Operation, key_result};
 use crate::core::{Advice, Refusal};
 use headwater_protocol::messages::streams_group_describe::{
     Assignment, DescribedGroup, Member, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
@@ -38,7 +38,13 @@ impl Operation for DescribeStreamsGroups {
     ) -> Answers<Self> {
         let each = response.groups.into_iter().map(|mut group| {
             let message = group.error_message.take();
-            answer(self, group.group_id.to_string(), group.error_code, message.as_deref(), group)
+            key_result(
+                self,
+                group.group_id.to_string(),
+                group.error_code,
+                message.as_deref(),
+                group,
+            )
         });
         each.collect()
     }

@@ -2,7 +2,7 @@
 
 use super::{GroupState, GroupType};
 use crate::core::admin::text;
-use crate::core::operation::{Answers, Operation, answer};
+use crate::core::operation::{Answers, Operation, key_result};
 use crate::core::{Advice, Destination, Refusal, Subject};
 use headwater_protocol::messages::list_groups::{ListGroupsRequest, ListGroupsResponse};
 use headwater_types::BrokerId;
@@ -79,7 +79,7 @@ impl Operation for ListGroups {
             state: GroupState::from_name(&group.group_state),
             kind: GroupType::from_name(&group.group_type),
         });
-        vec![answer(self, broker, response.error_code, None, groups.collect())]
+        vec![key_result(self, broker, response.error_code, None, groups.collect())]
     }
 
     fn advice(&self, refusal: &Refusal) -> Advice {

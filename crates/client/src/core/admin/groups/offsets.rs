@@ -90,25 +90,27 @@ impl Operation for ListGroupOffsets {
     ) -> Answers<Self> {
         let mut outcome = Outcome::default();
         let key = if version < 8 {
-            outcome.failed(Subject::Request, response.error_code);
+            outcome.record_error(Subject::Request, response.error_code);
             for topic in &response.topics {
                 for one in &topic.partitions {
                     let key = PartitionKey::new(topic.name.to_string(), one.partition_index);
                     let metadata = one.metadata.as_deref();
-                    let place = (one.committed_offset, one.committed_leader_epoch, metadata);
-                    outcome.take(key, one.error_code, place);
+                    let committed_offset =
+                        (one.committed_offset, one.committed_leader_epoch, metadata);
+                    outcome.add_partition(key, one.error_code, committed_offset);
                 }
             }
             keys.first().cloned()
         } else {
             let Some(group) = response.groups.into_iter().next() else { return Vec::new() };
-            outcome.failed(super::subject(&group.group_id), group.error_code);
+            outcome.record_error(super::subject(&group.group_id), group.error_code);
             for topic in &group.topics {
                 for one in &topic.partitions {
                     let key = PartitionKey::new(topic.name.to_string(), one.partition_index);
                     let metadata = one.metadata.as_deref();
-                    let place = (one.committed_offset, one.committed_leader_epoch, metadata);
-                    outcome.take(key, one.error_code, place);
+                    let committed_offset =
+                        (one.committed_offset, one.committed_leader_epoch, metadata);
+                    outcome.add_partition(key, one.error_code, committed_offset);
                 }
             }
             Some(group.group_id.to_string())
@@ -130,15 +132,20 @@ struct Outcome {
 }
 
 impl Outcome {
-    fn failed(&mut self, subject: Subject, code: i16) {
+    fn record_error(&mut self, subject: Subject, code: i16) {
         if self.refusal.is_none() {
             self.refusal = Refusal::from_code(OffsetFetchRequest::KEY, || subject, code, None);
         }
     }
 
-    fn take(&mut self, key: PartitionKey, code: i16, place: (i64, i32, Option<&str>)) {
-        self.failed(key.subject(), code);
-        let (offset, epoch, metadata) = place;
+    fn add_partition(
+        &mut self,
+        key: PartitionKey,
+        code: i16,
+        committed_offset: (i64, i32, Option<&str>),
+    ) {
+        self.record_error(key.subject(), code);
+        let (offset, epoch, metadata) = committed_offset;
         // -1 stands for "nothing committed".
         if code == 0 && offset >= 0 {
             let leader_epoch = (epoch >= 0).then_some(LeaderEpoch(epoch));

@@ -1,7 +1,7 @@
 //! LeaveGroup on behalf of members, so that the group need not wait for a member that is permanently gone.
 
 use crate::core::admin::text;
-use crate::core::operation::{Answers, Operation, answer};
+use crate::core::operation::{Answers, Operation, key_result};
 use crate::core::{Advice, Destination, Refusal, Subject};
 use headwater_protocol::Request;
 use headwater_protocol::messages::leave_group::{
@@ -94,7 +94,7 @@ impl Operation for RemoveGroupMembers {
         let each = response
             .members
             .iter()
-            .map(|member| answer(self, named(member), member.error_code, None, ()));
+            .map(|member| key_result(self, named(member), member.error_code, None, ()));
         each.collect()
     }
 

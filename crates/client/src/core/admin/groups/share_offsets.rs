@@ -1,7 +1,7 @@
 //! Reads, sets and deletes the start offsets of share groups.
 
 use crate::core::admin::{PartitionKey, by_topic, text};
-use crate::core::operation::{Answers, Operation, answer};
+use crate::core::operation::{Answers, Operation, key_result};
 use crate::core::{AdminError, Advice, Destination, Refusal, Subject};
 use headwater_protocol::Request;
 use headwater_protocol::extension::share::ShareProgress;
@@ -88,7 +88,7 @@ impl Operation for ListShareOffsets {
                 }
             }
             let (id, message) = (group.group_id.to_string(), group.error_message.as_deref());
-            answer(self, id, group.error_code, message, offsets)
+            key_result(self, id, group.error_code, message, offsets)
         });
         each.collect()
     }
@@ -188,7 +188,7 @@ impl Operation for AlterShareOffsets {
         let each = response.responses.iter().flat_map(|topic| {
             topic.partitions.iter().map(move |partition| {
                 let key = PartitionKey::new(&*topic.topic_name, partition.partition_index);
-                answer(self, key, partition.error_code, partition.error_message.as_deref(), ())
+                key_result(self, key, partition.error_code, partition.error_message.as_deref(), ())
             })
         });
         each.collect()
@@ -251,7 +251,7 @@ impl Operation for DeleteShareOffsets {
         }
         let each = response.responses.iter().map(|topic| {
             let (name, message) = (topic.topic_name.to_string(), topic.error_message.as_deref());
-            answer(self, name, topic.error_code, message, ())
+            key_result(self, name, topic.error_code, message, ())
         });
         each.collect()
     }
@@ -276,7 +276,7 @@ fn group_refused<O: Operation>(
 mod tests {
     use super::*;
     use crate::core::admin::DescribeShareGroups;
-    use crate::core::admin::tests::sayable;
+    use crate::core::admin::tests::encodable_versions;
     use headwater_protocol::messages::describe_share_group_offsets::{
         DescribeShareGroupOffsetsResponseGroup, DescribeShareGroupOffsetsResponseTopic,
     };
@@ -292,11 +292,11 @@ mod tests {
 
     #[test]
     fn each_call_can_be_sent_in_each_version() {
-        assert_eq!(sayable(&DescribeShareGroups::new(["g".to_owned()])), [1]);
-        assert_eq!(sayable(&ListShareOffsets::new(["g".to_owned()])), [0, 1]);
-        assert_eq!(sayable(&alteration()), [0]);
+        assert_eq!(encodable_versions(&DescribeShareGroups::new(["g".to_owned()])), [1]);
+        assert_eq!(encodable_versions(&ListShareOffsets::new(["g".to_owned()])), [0, 1]);
+        assert_eq!(encodable_versions(&alteration()), [0]);
         let deletion = DeleteShareOffsets { group: "g".to_owned(), topics: vec!["t".to_owned()] };
-        assert_eq!(sayable(&deletion), [0]);
+        assert_eq!(encodable_versions(&deletion), [0]);
     }
 
     #[test]

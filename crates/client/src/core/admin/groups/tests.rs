@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::core::admin::PartitionKey;
-use crate::core::admin::tests::sayable;
+use crate::core::admin::tests::encodable_versions;
 use crate::core::operation::Operation;
 use bytes::Bytes;
 use headwater_protocol::messages::consumer_protocol::{
@@ -36,33 +36,33 @@ fn all<O: Operation>() -> Vec<i16> {
 #[test]
 fn every_call_can_be_sent_in_every_version_that_can_express_it() {
     let listing = ListGroups { brokers: vec![BrokerId(1)], ..Default::default() };
-    assert_eq!(sayable(&listing), all::<ListGroups>());
+    assert_eq!(encodable_versions(&listing), all::<ListGroups>());
     let by_state = ListGroups { states: vec![GroupState::Stable], ..listing.clone() };
-    assert_eq!(sayable(&by_state), [4, 5]);
+    assert_eq!(encodable_versions(&by_state), [4, 5]);
     let by_type = ListGroups { types: vec![GroupType::Consumer], ..listing };
-    assert_eq!(sayable(&by_type), [5]);
+    assert_eq!(encodable_versions(&by_type), [5]);
     assert_eq!(
-        sayable(&DescribeClassicGroups { groups: groups() }),
+        encodable_versions(&DescribeClassicGroups { groups: groups() }),
         all::<DescribeClassicGroups>()
     );
     let consumers = DescribeConsumerGroups { groups: groups() };
-    assert_eq!(sayable(&consumers), all::<DescribeConsumerGroups>());
+    assert_eq!(encodable_versions(&consumers), all::<DescribeConsumerGroups>());
     let offsets = ListGroupOffsets { groups: groups(), require_stable: true };
-    assert_eq!(sayable(&offsets).first(), Some(&2));
+    assert_eq!(encodable_versions(&offsets).first(), Some(&2));
     assert_eq!(offsets.version_max(), 9, "version 10 knows no names");
     let offset = CommittedOffset { leader_epoch: Some(LeaderEpoch(1)), ..CommittedOffset::new(7) };
     let alteration =
         AlterGroupOffsets { group: "g".to_owned(), offsets: [(key(0), offset)].into() };
-    assert_eq!(sayable(&alteration), all::<AlterGroupOffsets>());
+    assert_eq!(encodable_versions(&alteration), all::<AlterGroupOffsets>());
     let deletion = DeleteGroupOffsets { group: "g".to_owned(), partitions: vec![key(0)] };
-    assert_eq!(sayable(&deletion), all::<DeleteGroupOffsets>());
-    assert_eq!(sayable(&DeleteGroups { groups: groups() }), all::<DeleteGroups>());
+    assert_eq!(encodable_versions(&deletion), all::<DeleteGroupOffsets>());
+    assert_eq!(encodable_versions(&DeleteGroups { groups: groups() }), all::<DeleteGroups>());
     let removal = RemoveGroupMembers {
         group: "g".to_owned(),
         members: vec![MemberToRemove::Instance("i".to_owned())],
         reason: "gone".to_owned(),
     };
-    assert_eq!(sayable(&removal), [3, 4, 5]);
+    assert_eq!(encodable_versions(&removal), [3, 4, 5]);
 }
 
 /// Encodes member data: a version, followed by the message in that version.

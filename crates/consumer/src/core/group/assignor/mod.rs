@@ -67,14 +67,14 @@ impl Assignor {
     }
 
     /// Assigns the topics' partitions to the members.
-    pub(crate) fn share(self, topics: &Topics, members: &Members, racks: &Racks) -> Shares {
-        let near = |shares| racks::exchange(shares, members, racks);
+    pub(crate) fn assign(self, topics: &Topics, members: &Members, racks: &Racks) -> Assignments {
+        let near = |assignments| racks::swap_for_locality(assignments, members, racks);
         match self {
-            Self::Range => range::share(topics, members),
-            Self::RoundRobin => near(round_robin::share(topics, members)),
-            Self::Sticky => near(sticky::share(topics, members)),
+            Self::Range => range::assign(topics, members),
+            Self::RoundRobin => near(round_robin::assign(topics, members)),
+            Self::Sticky => near(sticky::assign(topics, members)),
             Self::CooperativeSticky => {
-                sticky::without_moves(near(sticky::share(topics, members)), members)
+                sticky::without_moves(near(sticky::assign(topics, members)), members)
             }
         }
     }
@@ -84,14 +84,14 @@ impl Assignor {
 pub(crate) type Topics = BTreeMap<Arc<str>, i32>;
 
 /// Members by their ids.
-pub(crate) type Members = BTreeMap<Str, Claim>;
+pub(crate) type Members = BTreeMap<Str, Subscription>;
 
 /// The partitions assigned to each member.
-pub(crate) type Shares = BTreeMap<Str, BTreeSet<TopicPartition>>;
+pub(crate) type Assignments = BTreeMap<Str, BTreeSet<TopicPartition>>;
 
 /// A member's subscription and its previously owned partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Claim {
+pub(crate) struct Subscription {
     pub topics: BTreeSet<Arc<str>>,
     pub owned: BTreeSet<TopicPartition>,
     /// The generation in which it owned them; -1 if it is not given.
@@ -102,7 +102,7 @@ pub(crate) struct Claim {
 }
 
 /// Members in Java's order: static ones first, sorted by `group.instance.id`.
-fn in_order(members: &Members) -> Vec<(&Str, &Claim)> {
+fn in_order(members: &Members) -> Vec<(&Str, &Subscription)> {
     let mut sorted: Vec<_> = members.iter().collect();
     sorted.sort_by(|(a_id, a), (b_id, b)| match (&a.instance_id, &b.instance_id) {
         (Some(a), Some(b)) => a.cmp(b),
@@ -113,7 +113,7 @@ fn in_order(members: &Members) -> Vec<(&Str, &Claim)> {
     sorted
 }
 
-fn nothing(members: &Members) -> Shares {
+fn empty_assignments(members: &Members) -> Assignments {
     members.keys().map(|member| (member.clone(), BTreeSet::new())).collect()
 }
 

@@ -4,20 +4,20 @@
 //! partitions move from members that have at least two more than another subscriber. Each move improves the balance, so
 //! this terminates.
 
-use super::{Members, Shares, Topics, nothing};
+use super::{Assignments, Members, Topics, empty_assignments};
 use crate::core::partition::TopicPartition;
 use headwater_protocol::wire::Str;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-pub(super) fn share(topics: &Topics, members: &Members) -> Shares {
-    let mut owners = kept(topics, members);
+pub(super) fn assign(topics: &Topics, members: &Members) -> Assignments {
+    let mut owners = previous_owners(topics, members);
     let mut loads = Loads::new(members, owners.values());
     for (topic, &count) in topics {
         for partition in 0..count {
             let partition = TopicPartition::new(Arc::clone(topic), partition);
             if !owners.contains_key(&partition)
-                && let Some((taker, _)) = loads.least_of(topic, members)
+                && let Some((taker, _)) = loads.least_loaded(topic, members)
             {
                 loads.change(&taker, 1);
                 owners.insert(partition, taker);
@@ -27,7 +27,9 @@ pub(super) fn share(topics: &Topics, members: &Members) -> Shares {
     loop {
         let mut moved = false;
         for (partition, owner) in &mut owners {
-            let Some((taker, least)) = loads.least_of(&partition.topic, members) else { continue };
+            let Some((taker, least)) = loads.least_loaded(&partition.topic, members) else {
+                continue;
+            };
             if loads.of(owner) >= least + 2 {
                 loads.change(owner, -1);
                 loads.change(&taker, 1);
@@ -39,48 +41,49 @@ pub(super) fn share(topics: &Topics, members: &Members) -> Shares {
             break;
         }
     }
-    let mut shares = nothing(members);
+    let mut assignments = empty_assignments(members);
     for (partition, owner) in owners {
-        if let Some(share) = shares.get_mut(&owner) {
-            share.insert(partition);
+        if let Some(assignment) = assignments.get_mut(&owner) {
+            assignment.insert(partition);
         }
     }
-    shares
+    assignments
 }
 
 /// Withholds the partitions that another member still owns. That member must revoke them first, and a second rebalance
 /// then assigns them (KIP-429).
-pub(super) fn without_moves(mut shares: Shares, members: &Members) -> Shares {
-    for (member, share) in &mut shares {
-        share.retain(|partition| {
+pub(super) fn without_moves(mut assignments: Assignments, members: &Members) -> Assignments {
+    for (member, assignment) in &mut assignments {
+        assignment.retain(|partition| {
             let mut others = members.iter().filter(|(other, _)| *other != member);
-            !others.any(|(_, claim)| claim.owned.contains(partition))
+            !others.any(|(_, subscription)| subscription.owned.contains(partition))
         });
     }
-    shares
+    assignments
 }
 
 /// The previous owner of each partition. The claim with the latest generation wins; if two share that generation, both
 /// are ignored.
-fn kept(topics: &Topics, members: &Members) -> BTreeMap<TopicPartition, Str> {
-    let mut claims: BTreeMap<&TopicPartition, (i32, Option<&Str>)> = BTreeMap::new();
-    for (member, claim) in members {
-        for partition in &claim.owned {
+fn previous_owners(topics: &Topics, members: &Members) -> BTreeMap<TopicPartition, Str> {
+    let mut subscriptions: BTreeMap<&TopicPartition, (i32, Option<&Str>)> = BTreeMap::new();
+    for (member, subscription) in members {
+        for partition in &subscription.owned {
             let exists = topics.get(&partition.topic).is_some_and(|&count| {
-                (0..count).contains(&partition.partition) && claim.topics.contains(&partition.topic)
+                (0..count).contains(&partition.partition)
+                    && subscription.topics.contains(&partition.topic)
             });
             if !exists {
                 continue;
             }
-            let best = claims.entry(partition).or_insert((i32::MIN, None));
-            if claim.generation > best.0 {
-                *best = (claim.generation, Some(member));
-            } else if claim.generation == best.0 {
+            let best = subscriptions.entry(partition).or_insert((i32::MIN, None));
+            if subscription.generation > best.0 {
+                *best = (subscription.generation, Some(member));
+            } else if subscription.generation == best.0 {
                 best.1 = None;
             }
         }
     }
-    let believed = claims.into_iter().filter_map(|(partition, (_, member))| {
+    let believed = subscriptions.into_iter().filter_map(|(partition, (_, member))| {
         member.map(|member| (partition.clone(), member.clone()))
     });
     believed.collect()
@@ -88,7 +91,7 @@ fn kept(topics: &Topics, members: &Members) -> BTreeMap<TopicPartition, Str> {
 
 /// The number of partitions of each member, also sorted by load.
 struct Loads {
-    of: BTreeMap<Str, i64>,
+    by_member: BTreeMap<Str, i64>,
     sorted: BTreeSet<(i64, Str)>,
 }
 
@@ -99,24 +102,25 @@ impl Loads {
             *of.entry(owner.clone()).or_default() += 1;
         }
         let sorted = of.iter().map(|(member, &load)| (load, member.clone())).collect();
-        Self { of, sorted }
+        Self { by_member: of, sorted }
     }
 
     fn of(&self, member: &Str) -> i64 {
-        self.of.get(member).copied().unwrap_or(0)
+        self.by_member.get(member).copied().unwrap_or(0)
     }
 
     fn change(&mut self, member: &Str, by: i64) {
         let load = self.of(member);
         self.sorted.remove(&(load, member.clone()));
         self.sorted.insert((load + by, member.clone()));
-        self.of.insert(member.clone(), load + by);
+        self.by_member.insert(member.clone(), load + by);
     }
 
     /// The least loaded member that subscribes to the topic, and its load.
-    fn least_of(&self, topic: &str, members: &Members) -> Option<(Str, i64)> {
-        let subscribes =
-            |member: &Str| members.get(member).is_some_and(|claim| claim.topics.contains(topic));
+    fn least_loaded(&self, topic: &str, members: &Members) -> Option<(Str, i64)> {
+        let subscribes = |member: &Str| {
+            members.get(member).is_some_and(|subscription| subscription.topics.contains(topic))
+        };
         let found = self.sorted.iter().find(|(_, member)| subscribes(member));
         found.map(|(load, member)| (member.clone(), *load))
     }

@@ -7,57 +7,63 @@ fn topics(counts: &[(&str, i32)]) -> Topics {
     counts.iter().map(|&(topic, count)| (Arc::from(topic), count)).collect()
 }
 
-fn member(topics: &[&str]) -> Claim {
+fn member(topics: &[&str]) -> Subscription {
     let topics = topics.iter().map(|&topic| Arc::from(topic)).collect();
-    Claim { topics, generation: -1, ..Default::default() }
+    Subscription { topics, generation: -1, ..Default::default() }
 }
 
-fn members(claims: &[(&'static str, Claim)]) -> Members {
-    claims.iter().map(|(id, claim)| (Str::from_static(id), claim.clone())).collect()
+fn members(subscriptions: &[(&'static str, Subscription)]) -> Members {
+    subscriptions
+        .iter()
+        .map(|(id, subscription)| (Str::from_static(id), subscription.clone()))
+        .collect()
 }
 
-fn shown(shares: &Shares, member: &str) -> Vec<String> {
-    shares[member].iter().map(ToString::to_string).collect()
+fn shown(assignments: &Assignments, member: &str) -> Vec<String> {
+    assignments[member].iter().map(ToString::to_string).collect()
 }
 
 #[test]
 fn range_assigns_consecutive_partitions_and_the_remainder_to_the_first_members() {
     let members = members(&[("a", member(&["t", "u"])), ("b", member(&["t", "u"]))]);
-    let shares = Assignor::Range.share(&topics(&[("t", 3), ("u", 3)]), &members, &Racks::new());
-    assert_eq!(shown(&shares, "a"), ["t-0", "t-1", "u-0", "u-1"]);
-    assert_eq!(shown(&shares, "b"), ["t-2", "u-2"]);
+    let assignments =
+        Assignor::Range.assign(&topics(&[("t", 3), ("u", 3)]), &members, &Racks::new());
+    assert_eq!(shown(&assignments, "a"), ["t-0", "t-1", "u-0", "u-1"]);
+    assert_eq!(shown(&assignments, "b"), ["t-2", "u-2"]);
 }
 
 #[test]
 fn round_robin_continues_across_topics() {
     let members = members(&[("a", member(&["t", "u"])), ("b", member(&["t", "u"]))]);
-    let shares =
-        Assignor::RoundRobin.share(&topics(&[("t", 3), ("u", 3)]), &members, &Racks::new());
-    assert_eq!(shown(&shares, "a"), ["t-0", "t-2", "u-1"]);
-    assert_eq!(shown(&shares, "b"), ["t-1", "u-0", "u-2"]);
+    let assignments =
+        Assignor::RoundRobin.assign(&topics(&[("t", 3), ("u", 3)]), &members, &Racks::new());
+    assert_eq!(shown(&assignments, "a"), ["t-0", "t-2", "u-1"]);
+    assert_eq!(shown(&assignments, "b"), ["t-1", "u-0", "u-2"]);
 }
 
 #[test]
 fn static_members_come_first_sorted_by_instance_id() {
-    let named =
-        |name: &'static str| Claim { instance_id: Some(Str::from_static(name)), ..member(&["t"]) };
+    let named = |name: &'static str| Subscription {
+        instance_id: Some(Str::from_static(name)),
+        ..member(&["t"])
+    };
     let members = members(&[("1", member(&["t"])), ("2", named("y")), ("3", named("x"))]);
-    let shares = Assignor::Range.share(&topics(&[("t", 3)]), &members, &Racks::new());
-    assert_eq!(shown(&shares, "3"), ["t-0"]);
-    assert_eq!(shown(&shares, "2"), ["t-1"]);
-    assert_eq!(shown(&shares, "1"), ["t-2"]);
+    let assignments = Assignor::Range.assign(&topics(&[("t", 3)]), &members, &Racks::new());
+    assert_eq!(shown(&assignments, "3"), ["t-0"]);
+    assert_eq!(shown(&assignments, "2"), ["t-1"]);
+    assert_eq!(shown(&assignments, "1"), ["t-2"]);
 }
 
 #[test]
 fn a_cooperative_move_takes_two_rounds() {
     let topics = topics(&[("t", 4)]);
     let old: BTreeSet<_> = (0..4).map(|at| TopicPartition::new("t", at)).collect();
-    let had_all = Claim { owned: old, generation: 1, ..member(&["t"]) };
+    let had_all = Subscription { owned: old, generation: 1, ..member(&["t"]) };
     let mut members = members(&[("a", had_all), ("b", member(&["t"]))]);
-    let first = Assignor::CooperativeSticky.share(&topics, &members, &Racks::new());
+    let first = Assignor::CooperativeSticky.assign(&topics, &members, &Racks::new());
     assert_eq!((first["a"].len(), first["b"].len()), (2, 0), "b waits until a has let go");
     members.get_mut("a").unwrap().owned = first["a"].clone();
-    let second = Assignor::CooperativeSticky.share(&topics, &members, &Racks::new());
+    let second = Assignor::CooperativeSticky.assign(&topics, &members, &Racks::new());
     assert_eq!(second["a"], first["a"]);
     assert_eq!(second["b"].len(), 2);
 }
@@ -94,17 +100,17 @@ proptest! {
     #[test]
     fn each_partition_has_one_owner_who_subscribes((topics, members) in group()) {
         for assignor in Assignor::ALL {
-            let shares = assignor.share(&topics, &members, &Racks::new());
-            prop_assert_eq!(shares.len(), members.len());
+            let assignments = assignor.assign(&topics, &members, &Racks::new());
+            prop_assert_eq!(assignments.len(), members.len());
             let mut seen = BTreeSet::new();
-            for (member, share) in &shares {
-                for partition in share {
+            for (member, assignment) in &assignments {
+                for partition in assignment {
                     prop_assert!(members[member].topics.contains(&partition.topic));
                     prop_assert!(seen.insert(partition.clone()), "{} twice", partition);
                 }
             }
             let wanted = topics.iter().filter(|(topic, _)| {
-                members.values().any(|claim| claim.topics.contains(*topic))
+                members.values().any(|subscription| subscription.topics.contains(*topic))
             });
             let wanted: i32 = wanted.map(|(_, count)| count).sum();
             prop_assert_eq!(i32::try_from(seen.len()).unwrap(), wanted, "{:?}", assignor);
@@ -113,18 +119,18 @@ proptest! {
 
     #[test]
     fn a_sticky_assignment_is_balanced_and_stable((topics, mut members) in group()) {
-        let first = Assignor::Sticky.share(&topics, &members, &Racks::new());
-        for (member, claim) in &mut members {
-            claim.owned = first[member].clone();
-            claim.generation = 1;
+        let first = Assignor::Sticky.assign(&topics, &members, &Racks::new());
+        for (member, subscription) in &mut members {
+            subscription.owned = first[member].clone();
+            subscription.generation = 1;
         }
-        prop_assert_eq!(&Assignor::Sticky.share(&topics, &members, &Racks::new()), &first);
+        prop_assert_eq!(&Assignor::Sticky.assign(&topics, &members, &Racks::new()), &first);
         // No move of a partition to another subscriber would improve the balance.
-        for (owner, share) in &first {
-            for partition in share {
-                let takers = members.iter().filter(|(_, claim)| claim.topics.contains(&partition.topic));
+        for (owner, assignment) in &first {
+            for partition in assignment {
+                let takers = members.iter().filter(|(_, subscription)| subscription.topics.contains(&partition.topic));
                 for (taker, _) in takers {
-                    prop_assert!(first[taker].len() + 2 > share.len(), "{} {}", owner, taker);
+                    prop_assert!(first[taker].len() + 2 > assignment.len(), "{} {}", owner, taker);
                 }
             }
         }
@@ -135,15 +141,15 @@ proptest! {
         let topics = topics(&[("t", partitions)]);
         let mut members: Members =
             IDS.iter().take(before).map(|id| (Str::from_static(id), member(&["t"]))).collect();
-        let first = Assignor::Sticky.share(&topics, &members, &Racks::new());
-        for (member, claim) in &mut members {
-            claim.owned = first[member].clone();
-            claim.generation = 1;
+        let first = Assignor::Sticky.assign(&topics, &members, &Racks::new());
+        for (member, subscription) in &mut members {
+            subscription.owned = first[member].clone();
+            subscription.generation = 1;
         }
         members.insert(Str::from_static("new"), member(&["t"]));
-        let second = Assignor::Sticky.share(&topics, &members, &Racks::new());
-        for (member, share) in &first {
-            prop_assert!(second[member].is_subset(share), "{} got another's", member);
+        let second = Assignor::Sticky.assign(&topics, &members, &Racks::new());
+        for (member, assignment) in &first {
+            prop_assert!(second[member].is_subset(assignment), "{} got another's", member);
         }
     }
 }
@@ -152,7 +158,7 @@ proptest! {
 fn in_racks(partitions: i32, places: u64) -> (Topics, Members, Racks) {
     let rack = |right: bool| Str::from_static(if right { "b" } else { "a" });
     let members = IDS.iter().take(4).zip([false, false, true, true]).map(|(id, right)| {
-        (Str::from_static(id), Claim { rack: Some(rack(right)), ..member(&["t"]) })
+        (Str::from_static(id), Subscription { rack: Some(rack(right)), ..member(&["t"]) })
     });
     let racks = (0..partitions).map(|at| {
         let racks = [rack(places & (1 << at) != 0)].into();
@@ -161,9 +167,11 @@ fn in_racks(partitions: i32, places: u64) -> (Topics, Members, Racks) {
     (topics(&[("t", partitions)]), members.collect(), racks.collect())
 }
 
-fn near(shares: &Shares, members: &Members, racks: &Racks) -> usize {
+fn near(assignments: &Assignments, members: &Members, racks: &Racks) -> usize {
     let is_near = |(member, at)| racks[at].contains(members[member].rack.as_ref().unwrap());
-    let all = shares.iter().flat_map(|(member, share)| share.iter().map(move |at| (member, at)));
+    let all = assignments
+        .iter()
+        .flat_map(|(member, assignment)| assignment.iter().map(move |at| (member, at)));
     all.filter(|one| is_near(*one)).count()
 }
 
@@ -175,22 +183,22 @@ proptest! {
     ) {
         let (topics, mut members, racks) = in_racks(partitions, places);
         for assignor in [Assignor::RoundRobin, Assignor::Sticky] {
-            let blind = assignor.share(&topics, &members, &Racks::new());
-            let shares = assignor.share(&topics, &members, &racks);
-            let counts = |shares: &Shares| shares.values().map(BTreeSet::len).collect::<Vec<_>>();
-            prop_assert_eq!(counts(&shares), counts(&blind));
+            let blind = assignor.assign(&topics, &members, &Racks::new());
+            let assignments = assignor.assign(&topics, &members, &racks);
+            let counts = |assignments: &Assignments| assignments.values().map(BTreeSet::len).collect::<Vec<_>>();
+            prop_assert_eq!(counts(&assignments), counts(&blind));
             // A rack's local partitions are limited by how many it hosts, and by how many its members are assigned.
-            let taken: usize = counts(&shares).iter().take(2).sum();
+            let taken: usize = counts(&assignments).iter().take(2).sum();
             let left = racks.values().filter(|racks| racks.contains("a")).count();
             let all = racks.len();
             let most = left.min(taken) + (all - left).min(all - taken);
-            prop_assert_eq!(near(&shares, &members, &racks), most);
+            prop_assert_eq!(near(&assignments, &members, &racks), most);
         }
-        let first = Assignor::Sticky.share(&topics, &members, &racks);
-        for (member, claim) in &mut members {
-            claim.owned = first[member].clone();
-            claim.generation = 1;
+        let first = Assignor::Sticky.assign(&topics, &members, &racks);
+        for (member, subscription) in &mut members {
+            subscription.owned = first[member].clone();
+            subscription.generation = 1;
         }
-        prop_assert_eq!(Assignor::Sticky.share(&topics, &members, &racks), first);
+        prop_assert_eq!(Assignor::Sticky.assign(&topics, &members, &racks), first);
     }
 }

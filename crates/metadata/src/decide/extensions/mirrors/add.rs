@@ -4,7 +4,7 @@ use super::{epoch_above, invalid, put_topic, raise_epochs};
 use crate::command::{CommandError, ItemResult, MorePartitions};
 use crate::decide::configs::ElectionRules;
 use crate::decide::extensions::tiers;
-use crate::decide::topic_changes::plan_more;
+use crate::decide::topic_changes::plan_new_partitions;
 use crate::decide::topics::{check_cluster_size, emit_records, make_absent_eligible, plan};
 use crate::decide::{DecideContext, Emitter, INTERNAL_TOPICS, Placer, check_item_count};
 use crate::extension::{Mirror, MirrorState, MirrorTopic, Reply, SourceTopic};
@@ -26,7 +26,7 @@ pub(super) fn add(
     for source in topics {
         let (image, count) = (out.image.clone(), out.records.len());
         let result = add_one(out, mirror, source, &mut placer, context)
-            .and_then(|()| tiers::follow_configs(out, &source.topic.name, context));
+            .and_then(|()| tiers::handle_config_change(out, &source.topic.name, context));
         if result.is_err() {
             out.image = image;
             out.records.truncate(count);
@@ -72,7 +72,7 @@ fn add_one(
             put_topic(out, new_entry(id, mirror.state))
         }
         (Some(own), Some(topic)) if own.source_id == source.source_id => {
-            widen(out, topic, source, placer, context)
+            add_partitions(out, topic, source, placer, context)
         }
         (Some(_), _) => Err(invalid(format!("Topic '{name}' has another id at the source now."))),
         (None, _) if !mirror.state.is_copying() => {
@@ -85,7 +85,7 @@ fn add_one(
                 && !entry.is_some_and(MirrorTopic::is_read_only) =>
         {
             raise_epochs(out, topic.id, source.epoch.max(epoch_above(&image, topic.id, 1)?))?;
-            widen(out, topic, source, placer, context)?;
+            add_partitions(out, topic, source, placer, context)?;
             put_topic(out, new_entry(topic.id, mirror.state))
         }
         (None, Some(_)) => {
@@ -122,7 +122,7 @@ pub(in crate::decide) fn create_topic(
     Ok(id)
 }
 
-fn widen(
+fn add_partitions(
     out: &mut Emitter,
     topic: &TopicImage,
     source: &SourceTopic,
@@ -135,7 +135,7 @@ fn widen(
         return Ok(());
     }
     let more = MorePartitions { name: source.topic.name.clone(), count, assignments: None };
-    let (_, mut partitions) = plan_more(out.image(), &more, placer)?;
+    let (_, mut partitions) = plan_new_partitions(out.image(), &more, placer)?;
     make_absent_eligible(&mut partitions, ElectionRules::of(out.image(), topic, context));
     for (index, mut partition) in (first..count).map(PartitionIndex).zip(partitions) {
         partition.leader_epoch = partition.leader_epoch.max(source.epoch);

@@ -6,7 +6,7 @@ mod tests;
 
 pub(super) use add::create_topic;
 
-use super::{bounded, check_room, emit, invalid};
+use super::{check_capacity, check_record_size, emit, invalid};
 use crate::command::{CommandError, ItemResult};
 use crate::decide::{DecideContext, Emitter, check_item_count, check_topic_name};
 use crate::extension::{
@@ -62,7 +62,10 @@ pub(super) fn decide(
             let mirror = mirror?.name;
             check_item_count(keys.len())?;
             for key in keys {
-                emit(out, &bounded(Record::MirrorMark { mirror: mirror.clone(), key, is_set })?)?;
+                emit(
+                    out,
+                    &check_record_size(Record::MirrorMark { mirror: mirror.clone(), key, is_set })?,
+                )?;
             }
         }
     }
@@ -83,14 +86,14 @@ fn put_mirror(out: &mut Emitter, mirror: Mirror) -> Result<(), CommandError> {
     if out.image().mirror(&mirror.name) == Some(&mirror) {
         return Ok(());
     }
-    emit(out, &bounded(Record::Mirror(mirror))?)
+    emit(out, &check_record_size(Record::Mirror(mirror))?)
 }
 
 fn put_topic(out: &mut Emitter, topic: MirrorTopic) -> Result<(), CommandError> {
     if out.image().mirror_entry(&topic.name) == Some(&topic) {
         return Ok(());
     }
-    emit(out, &bounded(Record::MirrorTopic(topic))?)
+    emit(out, &check_record_size(Record::MirrorTopic(topic))?)
 }
 
 /// Returns the topic if it belongs to this mirror and has not stopped. A late command may refer to any other topic.
@@ -122,7 +125,7 @@ fn create(
             "The source has the id of this cluster. A cluster cannot mirror itself.",
         ));
     }
-    check_room(out.image().mirrors().len(), MIRRORS_MAX, "mirrors")?;
+    check_capacity(out.image().mirrors().len(), MIRRORS_MAX, "mirrors")?;
     let (name, state) = (name.to_owned(), MirrorState::Mirroring);
     put_mirror(out, Mirror { name, source_cluster_id, settings, state, fences_source: false })?;
     // Both clusters count producer ids from 0. A batch of a new producer with a mirrored id could pass for a duplicate.

@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-use super::{bounded, emit, invalid, mirrors};
+use super::{check_record_size, emit, invalid, mirrors};
 use crate::command::{CommandError, ItemResult, NewTopic};
 use crate::config::{REMOTE_STORAGE_ENABLE, is_tiered};
 use crate::decide::{
@@ -17,7 +17,7 @@ use headwater_types::{ErrorCode, PartitionIndex, TopicId, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of records needed to delete a tiered topic.
-const RECORDS_OF_DELETION: usize = 3;
+const DELETION_RECORDS: usize = 3;
 
 pub(super) fn decide(
     out: &mut Emitter,
@@ -63,7 +63,7 @@ pub(in crate::decide) fn check_level(image: &Image, configs: &Configs) -> ItemRe
 }
 
 /// Begins or ends the tiering of a topic, if its configs say so.
-pub(in crate::decide) fn follow_configs(
+pub(in crate::decide) fn handle_config_change(
     out: &mut Emitter,
     name: &str,
     context: &mut DecideContext<'_>,
@@ -84,7 +84,7 @@ pub(in crate::decide) fn delete_data(out: &mut Emitter, topic: &TopicImage) -> I
     let Some(tier_id) = out.image().tier_topic(topic.id).map(|tier| tier.tier_id) else {
         return Ok(());
     };
-    if out.room() < RECORDS_OF_DELETION {
+    if out.remaining_capacity() < DELETION_RECORDS {
         return Err(too_large());
     }
     emit(out, &Record::TierDeletion(TierDeletion { name: topic.name.to_string(), tier_id }))?;
@@ -100,7 +100,7 @@ pub(super) fn keep_data(out: &mut Emitter, topic: TopicId) -> ItemResult<()> {
 }
 
 fn put(out: &mut Emitter, topic: TierTopic) -> Result<(), CommandError> {
-    emit(out, &bounded(Record::TierTopic(topic))?)
+    emit(out, &check_record_size(Record::TierTopic(topic))?)
 }
 
 fn is_being_deleted(image: &Image, tier_id: Uuid) -> bool {

@@ -6,7 +6,7 @@ use crate::command::{
     DeleteTopics, IncrementalAlterConfigs, InitializeCluster, RegisterBroker, ResourceChanges,
     TopicRef,
 };
-use crate::decide::tests::{World, broker, create};
+use crate::decide::tests::{TestCluster, broker, create};
 use crate::extension::{Extension, MirrorChange, MirrorSettings, MirrorState};
 use crate::image::{ConfigResource, FeatureRange, ImageBuilder, apply, delta};
 use headwater_types::{BrokerId, LeaderEpoch, TopicPartition};
@@ -14,22 +14,22 @@ use headwater_types::{BrokerId, LeaderEpoch, TopicPartition};
 const STORED: Uuid = Uuid([7; 16]);
 
 /// A cluster with one broker that supports the levels up to `max_level`.
-fn cluster(max_level: i16) -> World {
-    let mut world = World::default();
+fn cluster(max_level: i16) -> TestCluster {
+    let mut cluster = TestCluster::default();
     let features = vec![(version::FEATURE.into(), version::FIRST)];
     let initialize = InitializeCluster { cluster_id: "c".into(), features };
-    world.run(Command::InitializeCluster(initialize)).unwrap();
+    cluster.run(Command::InitializeCluster(initialize)).unwrap();
     let features = vec![(version::FEATURE.into(), FeatureRange { min_level: 1, max_level })];
-    world.run(Command::RegisterBroker(RegisterBroker { features, ..broker(1) })).unwrap();
-    world
+    cluster.run(Command::RegisterBroker(RegisterBroker { features, ..broker(1) })).unwrap();
+    cluster
 }
 
-fn run(world: &mut World, command: impl Into<Command>) -> Result<CommandReply, ErrorCode> {
+fn run(cluster: &mut TestCluster, command: impl Into<Command>) -> Result<CommandReply, ErrorCode> {
     let command: Command = command.into();
-    let reply = world.run(Command::decode(&command.encode()).unwrap());
+    let reply = cluster.run(Command::decode(&command.encode()).unwrap());
     let loaded =
-        world.image.to_records().try_fold(Image::default(), |image, one| apply(&image, &one));
-    assert_eq!(loaded.unwrap(), world.image);
+        cluster.image.to_records().try_fold(Image::default(), |image, one| apply(&image, &one));
+    assert_eq!(loaded.unwrap(), cluster.image);
     reply.map_err(|error| error.code)
 }
 
@@ -69,12 +69,12 @@ fn restoring(name: &str, tier_id: Uuid, partitions: i32) -> Extension {
     })
 }
 
-fn tier(world: &World, name: &str) -> Option<TierTopic> {
-    world.image.tier_topic(world.image.topic_id(name)?).map(|tier| TierTopic::clone(tier))
+fn tier(cluster: &TestCluster, name: &str) -> Option<TierTopic> {
+    cluster.image.tier_topic(cluster.image.topic_id(name)?).map(|tier| TierTopic::clone(tier))
 }
 
-fn deletions(world: &World) -> Vec<(&str, Uuid)> {
-    world.image.tier_deletions().map(|one| (one.name.as_str(), one.tier_id)).collect()
+fn deletions(cluster: &TestCluster) -> Vec<(&str, Uuid)> {
+    cluster.image.tier_deletions().map(|one| (one.name.as_str(), one.tier_id)).collect()
 }
 
 #[test]
@@ -138,7 +138,7 @@ fn an_upload_counts_only_for_the_current_tier_id_and_marks_the_topic_changed() {
 fn a_topic_with_the_most_partitions_fits_its_record() {
     let uploaded = (0..).take(PARTITIONS_PER_TOPIC_MAX).collect();
     let topic = TierTopic { topic_id: STORED, tier_id: STORED, uploaded };
-    assert!(bounded(Record::TierTopic(topic)).is_ok());
+    assert!(check_record_size(Record::TierTopic(topic)).is_ok());
 }
 
 #[test]

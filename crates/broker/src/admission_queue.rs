@@ -1,0 +1,124 @@
+//! The connections that wait for `max.connections` on a listener which clients and brokers share.
+//!
+//! They cannot wait in the listener's backlog, because replication would wait behind them. So the broker accepts them,
+//! and checks the `client.id` of their first request. A forged id gains only one of a few reserved slots.
+
+use crate::dial::CLIENT_ID_PREFIXES;
+use headwater_security::tls::NODE_MARK;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::task::{AbortHandle, JoinSet};
+
+/// The maximum number of waiting connections. One more closes the oldest.
+const WAITING_MAX: usize = 256;
+
+/// Bytes of a frame before the text of its client id: length, API, version, correlation id, and the text's length.
+const CLIENT_ID_AT: usize = 14;
+
+/// Enough bytes for the longest prefix of a broker's client id, or for its TLS ClientHello.
+const PEEKED_BYTES: usize = 2048;
+
+/// The first byte of a TLS handshake.
+const TLS_HANDSHAKE: u8 = 0x16;
+
+/// How long to wait for the rest of a TLS ClientHello.
+const SECOND_PACKET_TIME: Duration = Duration::from_millis(200);
+
+/// A task for each waiting connection. All of them end when the lobby is dropped.
+#[derive(Default)]
+pub(crate) struct AdmissionQueue {
+    tasks: JoinSet<()>,
+    oldest_first: VecDeque<AbortHandle>,
+    turn: Arc<Mutex<()>>,
+}
+
+impl AdmissionQueue {
+    pub fn is_empty(&self) -> bool {
+        self.oldest_first.iter().all(AbortHandle::is_finished)
+    }
+
+    /// Waits until all earlier connections have left the queue.
+    pub fn turn(&self) -> impl Future<Output = OwnedMutexGuard<()>> + use<> {
+        Arc::clone(&self.turn).lock_owned()
+    }
+
+    /// Spawns the task of a waiting connection.
+    pub fn push(&mut self, wait: impl Future<Output = ()> + Send + 'static) {
+        while self.tasks.try_join_next().is_some() {}
+        self.oldest_first.retain(|task| !task.is_finished());
+        if self.oldest_first.len() >= WAITING_MAX
+            && let Some(oldest) = self.oldest_first.pop_front()
+        {
+            oldest.abort();
+        }
+        self.oldest_first.push_back(self.tasks.spawn(wait));
+    }
+}
+
+/// Whether the first request has the client id of a broker. A broker writes that small request in one piece.
+/// TLS hides the request, so a broker marks its handshake.
+pub(crate) async fn is_from_broker(stream: &TcpStream) -> bool {
+    let mut bytes = [0; PEEKED_BYTES];
+    let mut length = stream.peek(&mut bytes).await.unwrap_or(0);
+    if bytes.starts_with(&[TLS_HANDSHAKE]) {
+        // The message spans two packets. A peek cannot wait for the second, because the first stays readable.
+        let is_marked =
+            |bytes: &[u8]| bytes.windows(NODE_MARK.len()).any(|window| window == NODE_MARK);
+        if !is_marked(&bytes) {
+            tokio::time::sleep(SECOND_PACKET_TIME).await;
+            length = stream.peek(&mut bytes).await.unwrap_or(0);
+        }
+        return is_marked(bytes.get(..length).unwrap_or_default());
+    }
+    let id = bytes.get(CLIENT_ID_AT..length).unwrap_or_default();
+    CLIENT_ID_PREFIXES.iter().any(|prefix| id.starts_with(prefix.as_bytes()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::dial::Target;
+    use crate::testing::{TestCluster, TestSecurity};
+    use headwater_node::internal::PeerConnection;
+    use headwater_types::BrokerId;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    #[tokio::test]
+    async fn brokers_can_connect_to_a_full_tls_listener() {
+        let security = TestSecurity::new().tls().user("alice", "secret");
+        let mut cluster =
+            TestCluster::start_with(1, security.settings().chain([("max.connections", "1")]));
+        let target = Target::of(&cluster.broker(1).shared(), BrokerId(1)).unwrap();
+        let _has_the_place = target.dial(PeerConnection::Records, 1 << 20).await.unwrap();
+        target.dial(PeerConnection::Markers, 1 << 20).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn brokers_overtake_waiting_clients_on_a_shared_listener() {
+        const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0, 0];
+        let mut cluster = TestCluster::start_with(1, [("max.connections", "1")]);
+        let mut clients = VecDeque::new();
+        for _ in 0..WAITING_MAX + 1 {
+            let mut client = TcpStream::connect(cluster.bootstrap()).await.unwrap();
+            client.write_all(&API_VERSIONS).await.unwrap();
+            clients.push_back(client);
+        }
+        let target = Target::of(&cluster.broker(1).shared(), BrokerId(1)).unwrap();
+        for kind in
+            [PeerConnection::Records, PeerConnection::Markers, PeerConnection::TransactionalIds]
+        {
+            target.dial(kind, 1 << 20).await.unwrap();
+        }
+        assert!(clients[0].read_u32().await.is_ok(), "the first client has the place");
+        assert!(clients[1].read_u32().await.is_err(), "the oldest one in the lobby has made room");
+        assert_eq!(
+            clients[2].try_read(&mut [0]).unwrap_err().kind(),
+            std::io::ErrorKind::WouldBlock
+        );
+        clients.pop_front();
+        assert!(clients[1].read_u32().await.is_ok(), "the next one gets the free place");
+    }
+}

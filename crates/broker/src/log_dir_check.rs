@@ -1,0 +1,43 @@
+//! Checks the log directories before a start, and finds a metadata log that a changed setting has left behind.
+
+use headwater_log::{Disk, LogDirError, MetadataLog, inspect_log_dir};
+use headwater_metadata::config::ServerConfig;
+use headwater_node::start::{self, OpenLogDirsError};
+use std::path::{Path, PathBuf};
+
+/// Gives a warning if the metadata log is in another directory than the settings say. That is an error for a single
+/// node. A node with other controllers may start, because it can copy the metadata from them.
+pub(crate) fn check(
+    server: &ServerConfig,
+    disk: &dyn Disk,
+) -> Result<Option<String>, OpenLogDirsError> {
+    let Some(found) = misplaced_metadata(server, disk) else {
+        return start::check_log_dirs(server, disk).map(|()| None);
+    };
+    let (wanted, shown) = (server.metadata_log_dir.display(), found.display());
+    let problem = format!(
+        "it has a metadata log, but there is no metadata log in {wanted}, where the settings expect it. \
+         If metadata.log.dir or the first of log.dirs has changed, set metadata.log.dir={shown}. \
+         If the disk of {wanted} is not mounted, mount it"
+    );
+    if !server.names_other_controllers() {
+        return Err(LogDirError::Foreign { file: found.to_owned(), problem }.into());
+    }
+    start::check_log_dirs(server, disk)?;
+    Ok(Some(format!(
+        "{shown}: {problem}. Otherwise this node waits until it can copy the metadata from another controller"
+    )))
+}
+
+/// The log directory that has a metadata log although `metadata.log.dir` has none.
+fn misplaced_metadata<'a>(server: &'a ServerConfig, disk: &dyn Disk) -> Option<&'a Path> {
+    // `start::check_folders` reports a directory that cannot be read.
+    let has = |log_dir: &Path, log: MetadataLog| {
+        inspect_log_dir(disk, log_dir).is_ok_and(|survey| survey.metadata == log)
+    };
+    let wanted = server.metadata_log_dir.as_path();
+    let mut log_dirs = server.log_dirs.iter().map(PathBuf::as_path);
+    let found =
+        log_dirs.find(|&log_dir| log_dir != wanted && has(log_dir, MetadataLog::Headwater))?;
+    has(wanted, MetadataLog::Missing).then_some(found)
+}

@@ -1,0 +1,149 @@
+//! Collects the findings of a pass.
+
+use headwater_client::AdminError;
+use headwater_node::internal::MirrorDiagnostic;
+use headwater_protocol::ApiKey;
+use headwater_protocol::extension::mirror::finding;
+use headwater_types::ErrorCode;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Further notes of one kind are only counted.
+const FINDINGS_PER_KIND_MAX: usize = 1_000;
+
+/// These kinds need an operator, so they go into the log too.
+const LOGGED: [&str; 4] = [finding::SOURCE, finding::PERMISSION, finding::CONFLICT, finding::ERROR];
+
+/// The cluster that has answered a call.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Side {
+    Source,
+    Local,
+}
+
+/// Whether each note is a blocker, by its kind, subject and message.
+#[derive(Default)]
+pub(super) struct Findings(BTreeMap<(&'static str, String, String), bool>);
+
+impl Findings {
+    pub fn add(&mut self, kind: &'static str, subject: &str, message: String, is_blocker: bool) {
+        *self.0.entry((kind, subject.to_owned(), message)).or_default() |= is_blocker;
+    }
+
+    pub fn warn(&mut self, kind: &'static str, subject: &str, message: String) {
+        self.add(kind, subject, message, false);
+    }
+
+    pub fn block(&mut self, kind: &'static str, subject: &str, message: String) {
+        self.add(kind, subject, message, true);
+    }
+
+    /// Records a failed call. The message begins with "Cannot" and `action`.
+    pub fn record_failure(
+        &mut self,
+        side: Side,
+        action: &str,
+        error: &AdminError,
+        is_blocker: bool,
+    ) {
+        let is_denied = matches!(
+            error.error_code(),
+            Some(
+                ErrorCode::TopicAuthorizationFailed
+                    | ErrorCode::GroupAuthorizationFailed
+                    | ErrorCode::ClusterAuthorizationFailed
+            )
+        );
+        let kind = if is_denied { finding::PERMISSION } else { finding::ERROR };
+        let place = if side == Side::Source { "at the source" } else { "in this cluster" };
+        let cause = missing_permission(error).unwrap_or_else(|| error.to_string());
+        let mut message = format!("Cannot {action} {place}: {cause}");
+        if is_denied && side == Side::Local {
+            message.push_str(". Add the brokers' principal to super.users.");
+        }
+        self.add(kind, "", message, is_blocker);
+    }
+
+    pub fn extend(&mut self, other: &Self) {
+        for ((kind, subject, message), is_blocker) in &other.0 {
+            self.add(kind, subject, message.clone(), *is_blocker);
+        }
+    }
+
+    /// Logs the problems that the last pass did not have.
+    pub fn log_new(&self, mirror: &str, logged: &mut BTreeSet<(&'static str, String)>) {
+        let before = std::mem::take(logged);
+        for (kind, subject, message) in self.0.keys().filter(|key| LOGGED.contains(&key.0)) {
+            let key = (*kind, subject.clone());
+            if !before.contains(&key) {
+                tracing::warn!(mirror, kind = *kind, "{message}");
+            }
+            logged.insert(key);
+        }
+    }
+
+    pub fn finish(self) -> Vec<MirrorDiagnostic> {
+        let mut findings = Vec::new();
+        // For each kind, the number of notes and whether an omitted one is a blocker.
+        let mut kinds: BTreeMap<&'static str, (usize, bool)> = BTreeMap::new();
+        for ((kind, subject, message), is_blocker) in self.0 {
+            let (count, hides_blocker) = kinds.entry(kind).or_default();
+            *count += 1;
+            if *count <= FINDINGS_PER_KIND_MAX {
+                findings.push(MirrorDiagnostic { kind, subject, message, is_blocker });
+            } else {
+                *hides_blocker |= is_blocker;
+            }
+        }
+        for (kind, (count, is_blocker)) in kinds {
+            if count > FINDINGS_PER_KIND_MAX {
+                let message =
+                    format!("There are {} more of this kind.", count - FINDINGS_PER_KIND_MAX);
+                findings.push(MirrorDiagnostic {
+                    kind,
+                    subject: String::new(),
+                    message,
+                    is_blocker,
+                });
+            }
+        }
+        findings
+    }
+}
+
+/// Names the permission that a denied call needs. Kafka's own message is a dump of the request.
+fn missing_permission(error: &AdminError) -> Option<String> {
+    let AdminError::Refused(refusal) = error else { return None };
+    let operation = match refusal.api {
+        ApiKey::CreateAcls | ApiKey::DeleteAcls => "ALTER",
+        ApiKey::DescribeConfigs | ApiKey::DescribeClientQuotas => "DESCRIBE_CONFIGS",
+        ApiKey::OffsetCommit | ApiKey::AlterShareGroupOffsets => "READ",
+        _ => "DESCRIBE",
+    };
+    let resource = match error.error_code()? {
+        ErrorCode::ClusterAuthorizationFailed => "the cluster".to_owned(),
+        ErrorCode::TopicAuthorizationFailed => format!("the topic ({})", refusal.subject),
+        ErrorCode::GroupAuthorizationFailed => format!("the group ({})", refusal.subject),
+        _ => return None,
+    };
+    Some(format!("the principal lacks {operation} on {resource}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn notes_beyond_the_limit_are_counted_and_still_block() {
+        let mut findings = Findings::default();
+        for number in 0..FINDINGS_PER_KIND_MAX + 1 {
+            findings.warn(finding::CONFLICT, &format!("a{number}"), String::new());
+        }
+        findings.block(finding::CONFLICT, "b", String::new());
+        findings.warn(finding::CONFLICT, "b", String::new());
+        let findings = findings.finish();
+        assert_eq!(findings.len(), FINDINGS_PER_KIND_MAX + 1);
+        let last = findings.last().unwrap();
+        assert_eq!(last.message, "There are 2 more of this kind.");
+        assert!(last.is_blocker);
+    }
+}

@@ -1,0 +1,137 @@
+//! Leader changes that do not wait for the election timeout: the leader hands over before it stops, or its process is
+//! known to be gone.
+
+use super::{Core, DiskHealth, node_of};
+use raft::StateRole;
+use std::cmp::Reverse;
+
+/// The maximum number of early election attempts. After that, a node waits for its usual timeout, because the others
+/// evidently still hear the leader.
+const ATTEMPTS_MAX: usize = 5;
+
+/// The state of the early election attempts.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct EarlyElection {
+    /// Ticks until this node stands for election.
+    ticks: usize,
+    /// The number of attempts left.
+    attempts: usize,
+}
+
+impl<T> Core<T> {
+    /// If this node leads, transfers leadership to a voter with working disks and the longest log. Returns whether
+    /// there is a successor.
+    #[doc(alias = "hand_over")]
+    pub fn transfer_leadership(&mut self) -> bool {
+        let raft = &self.node.raft;
+        if raft.state != StateRole::Leader {
+            return false;
+        }
+        let members = raft.prs().iter();
+        let voters = raft.prs().conf().voters();
+        let others =
+            members.filter(|(id, _)| **id != self.options.raft_id && voters.contains(**id));
+        let living = others.filter(|(id, _)| self.is_alive(**id));
+        let works = |id: u64| self.disk_of(id).is_none_or(DiskHealth::works);
+        let rank = |id: u64, matched: u64| {
+            (works(id), matched, Reverse(self.contacts.silent_ticks(id)), id)
+        };
+        let Some((&heir, _)) = living.max_by_key(|(id, progress)| rank(**id, progress.matched))
+        else {
+            return false;
+        };
+        self.node.transfer_leader(heir);
+        true
+    }
+
+    /// Reports that a member's process is gone, because its port refuses connections. If it was the leader, the
+    /// followers need not wait for its lease to expire.
+    pub fn handle_gone(&mut self, member: u64) {
+        let raft = &mut self.node.raft;
+        let led = raft.leader_id != raft::INVALID_ID && node_of(raft.leader_id) == node_of(member);
+        if !led || raft.state != StateRole::Follower || !raft.promotable() {
+            return;
+        }
+        // The term and the vote stay. Without a leader this node may vote at once.
+        let term = raft.term;
+        raft.become_follower(term, raft::INVALID_ID);
+        self.timeouts.set(&mut self.node);
+        let ticks = self.timeouts.draw_early_election();
+        self.early_election = Some(EarlyElection { ticks, attempts: ATTEMPTS_MAX });
+    }
+
+    /// A new quorum has no leader to wait for, so its first voter stands for election at once.
+    pub(crate) fn schedule_first_election(&mut self) {
+        if self.node.raft.term == 0 && self.options.voters.first() == Some(&self.options.raft_id) {
+            self.early_election = Some(EarlyElection { ticks: 1, attempts: ATTEMPTS_MAX });
+        }
+    }
+
+    /// Whether an election is safe for the crate `raft` now. A sole voter wins at once, and a winner's log must be
+    /// durable.
+    pub(super) fn may_campaign(&self) -> bool {
+        let raft = &self.node.raft;
+        let is_durable = raft.raft_log.persisted == raft.raft_log.last_index();
+        !self.is_installing()
+            && (is_durable || raft.state == StateRole::Leader || !self.is_sole_voter())
+    }
+
+    fn is_sole_voter(&self) -> bool {
+        self.node.raft.promotable() && self.node.raft.prs().is_singleton()
+    }
+
+    /// Elects a sole voter without a timeout. The crate `raft` ignores the campaign while a committed voter change is
+    /// not applied yet.
+    pub(super) fn elect_sole_voter(&mut self) -> raft::Result<()> {
+        let raft = &self.node.raft;
+        let is_replaying = self.has_peers() && raft.raft_log.applied < raft.raft_log.committed;
+        if raft.state != StateRole::Leader
+            && self.is_sole_voter()
+            && self.may_campaign()
+            && !is_replaying
+        {
+            self.node.campaign()?;
+            self.timeouts.set(&mut self.node);
+        }
+        Ok(())
+    }
+
+    /// Acts on the timeouts that the crate `raft` does not have.
+    pub(super) fn tick_failover(&mut self) {
+        let raft = &mut self.node.raft;
+        let is_due = self.timeouts.has_expired(raft.election_elapsed);
+        match (raft.state, raft.promotable()) {
+            // This leader was removed from the voters.
+            (StateRole::Leader, false) if raft.lead_transferee.is_none() => {
+                self.transfer_leadership();
+            }
+            (StateRole::Leader, _) => {}
+            // Otherwise an observer would follow a dead leader forever.
+            (_, false) if is_due => raft.become_follower(raft.term, raft::INVALID_ID),
+            (_, false) => {}
+            (StateRole::Candidate | StateRole::PreCandidate, true) if is_due => {
+                raft.election_elapsed = 0;
+                // If this fails, the next timeout retries.
+                let _ = self.node.campaign();
+            }
+            (_, true) => self.tick_early_election(),
+        }
+    }
+
+    /// Stands for election if that is due because the leader is gone.
+    fn tick_early_election(&mut self) {
+        let Some(EarlyElection { ticks, attempts }) = self.early_election else { return };
+        self.early_election = if self.node.raft.leader_id != raft::INVALID_ID || attempts == 0 {
+            None
+        } else if ticks > 1 {
+            Some(EarlyElection { ticks: ticks - 1, attempts })
+        } else {
+            // If this fails, the next attempt or the usual timeout retries.
+            let _ = self.node.campaign();
+            Some(EarlyElection {
+                ticks: self.timeouts.draw_early_election(),
+                attempts: attempts - 1,
+            })
+        };
+    }
+}

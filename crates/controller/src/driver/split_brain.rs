@@ -1,0 +1,241 @@
+//! Decides which node stops when a recovered quorum meets the former one.
+//!
+//! The two must not serve side by side. If the former quorum has a leader, it has not lost its majority, so it
+//! continues and the recovered node (the survivor) stops. Otherwise the former member stops. No node changes its log:
+//! the operator chooses which metadata to keep.
+
+use crate::core::SnapshotMark;
+use crate::first_start::{Report, View, VoterSet};
+use crate::recovery::EPOCH_JUMP;
+
+/// Ticks for which a former member waits for an election before it stops: ten seconds.
+const LEADERLESS_TICKS_MAX: usize = 100;
+
+const JUMP: u64 = EPOCH_JUMP.unsigned_abs() as u64;
+
+const BOTH_WRITTEN: &str = "If clients have written to the recovered node, each side has records that the other \
+                            lacks: copy the log directories first (docs/operating/recovery.md)";
+
+/// The end of a metadata log.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LogEnd {
+    pub(super) term: u64,
+    pub(super) index: u64,
+}
+
+/// Whether another node's report arrived as a request or as a response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ReportKind {
+    Request,
+    Response,
+}
+
+/// A member's state for resolving a conflict between a recovered quorum and the former one.
+#[derive(Debug, Default)]
+pub(super) struct SplitBrainGuard {
+    /// The end of this node's log before it was recovered. It is known if the node started from the recovery's snapshot.
+    pub(super) recovered_from: Option<LogEnd>,
+    /// The first term of the newest recovered quorum that this node has met. The driver stores it before the node stops.
+    pub(super) rival_term: Option<u64>,
+    has_had_leader: bool,
+    leaderless_ticks: usize,
+    /// Whether the conflict with a running rival quorum has been logged.
+    logged_conflict: bool,
+}
+
+impl SplitBrainGuard {
+    /// `snapshot` is the one from which the node starts.
+    pub(super) fn new(own: Option<&Report>, snapshot: &SnapshotMark) -> Self {
+        let is_of_recovery =
+            own.and_then(Report::quorum).is_some_and(|set| set.recovered_term == snapshot.term);
+        let before = snapshot.term.checked_sub(JUMP).zip(snapshot.index.checked_sub(JUMP));
+        let before = before.filter(|_| is_of_recovery).map(|(term, index)| LogEnd { term, index });
+        Self { recovered_from: before, ..Self::default() }
+    }
+
+    /// `has_leader` is false for a node without other members.
+    pub(super) fn tick(&mut self, has_leader: bool) {
+        self.has_had_leader |= has_leader;
+        self.leaderless_ticks =
+            if has_leader { 0 } else { self.leaderless_ticks.saturating_add(1) };
+    }
+
+    /// Adds this node's log end from before the recovery to a response for a former member.
+    pub(super) fn add_former_log_end(&self, request: &Report, response: &mut Report) {
+        if let Some(LogEnd { term, index }) = self.recovered_from
+            && replaces(response, request).is_some()
+        {
+            response.view = View { term, applied: index, ..View::default() };
+        }
+    }
+
+    /// Checks another node's report, and returns the reason if this node must stop.
+    pub(super) fn check_report(
+        &mut self,
+        own: &Report,
+        own_end: LogEnd,
+        other: &Report,
+        kind: ReportKind,
+    ) -> Option<String> {
+        if let Some(reason) = refusal_of_survivor(own, other) {
+            if own.view.members.len() <= 1 {
+                // Stop only on a response. A node without peers keeps sending requests, and only to the controllers in
+                // its own settings.
+                return (kind == ReportKind::Response).then_some(reason);
+            }
+        } else {
+            let (recovered, former) = replaces(other, own)?;
+            self.rival_term = self.rival_term.max(Some(recovered.recovered_term));
+            // A starting node waits for the survivor's response, because only that shows which metadata is newer.
+            let is_survivor = recovered.voters.iter().any(|voter| voter.node == other.node);
+            let is_starting = !self.has_had_leader && kind == ReportKind::Response && is_survivor;
+            if !has_elected_leader(&own.view) {
+                return (is_starting || self.leaderless_ticks >= LEADERLESS_TICKS_MAX)
+                    .then(|| advice_to_former(own_end, former, recovered, &other.view));
+            }
+        }
+        if !std::mem::replace(&mut self.logged_conflict, true) {
+            tracing::error!(
+                other_node = other.node.0,
+                "a recovered quorum and the former one both run, and this node keeps running: stop the recovered nodes, \
+                 and keep all directories (docs/operating/recovery.md)"
+            );
+        }
+        None
+    }
+}
+
+/// Why a recovered node must not run, if the other node shows that the former quorum works.
+pub(crate) fn refusal_of_survivor(own: &Report, other: &Report) -> Option<String> {
+    replaces(own, other).filter(|_| has_elected_leader(&other.view))?;
+    Some(format!(
+        "this node was recovered, but the former quorum has a working majority (node {} answers). Leave those nodes \
+         as they are. {BOTH_WRITTEN}. To join them again, move the directory __cluster_metadata-0 out of the log \
+         directory of node {}, and start it",
+        other.node, own.node
+    ))
+}
+
+/// Whether a quorum has a leader. A node without other members proves nothing, because it elects itself.
+fn has_elected_leader(view: &View) -> bool {
+    view.leader.is_some() && view.members.len() > 1
+}
+
+/// The quorums of two nodes, if the first is a later recovery of the second one's cluster.
+fn replaces<'r>(later: &'r Report, former: &'r Report) -> Option<(&'r VoterSet, &'r VoterSet)> {
+    later.quorum().zip(former.quorum()).filter(|(later, former)| {
+        later.cluster_id == former.cluster_id && later.recovered_term > former.recovered_term
+    })
+}
+
+fn advice_to_former(
+    own: LogEnd,
+    former: &VoterSet,
+    recovered: &VoterSet,
+    reported: &View,
+) -> String {
+    let survivor = recovered.voters.first().map_or(-1, |voter| voter.node.0);
+    let join = "move the directory __cluster_metadata-0 out of the log directory of this node, and start it";
+    let go_back = format!(
+        "stop all nodes, move the directory __cluster_metadata-0 out of the log directory of node {survivor} and of each \
+         node that has joined it, and start all nodes; if no majority of the former voters is left, recover this \
+         node before that start"
+    );
+    // After two recoveries the positions belong to different logs.
+    let is_comparable = reported.term.saturating_add(JUMP) == recovered.recovered_term
+        && (former.recovered_term..former.recovered_term.saturating_add(JUMP))
+            .contains(&reported.term);
+    let advice = if !is_comparable {
+        format!(
+            "This node may have newer metadata (epoch {}, end {}): compare that with the plan of the recovery. If it \
+             is not newer, {join}. If it is newer, joining can lose acknowledged records. {BOTH_WRITTEN}. Then \
+             {go_back}",
+            own.term, own.index
+        )
+    } else if own.term > reported.term || own.index > reported.applied {
+        format!(
+            "This node has newer metadata (epoch {}, end {}) than node {survivor} had (epoch {}, end {}), so joining \
+             it can lose topics and acknowledged records. {BOTH_WRITTEN}. To keep this node's metadata, {go_back}",
+            own.term, own.index, reported.term, reported.applied
+        )
+    } else {
+        format!(
+            "Node {survivor} had all of this node's metadata. If no other node reports newer metadata, {join}"
+        )
+    };
+    format!("the quorum was recovered without this node. {advice}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::first_start::Voter;
+    use headwater_types::{BrokerId, Uuid};
+
+    const END: LogEnd = LogEnd { term: 4, index: 50 };
+
+    fn report(node: i32, recovered_term: u64, members: u64, leader: Option<u64>) -> Report {
+        let (node, dir) = (BrokerId(node), Uuid([1; 16]));
+        let voters = vec![Voter { node, folder: dir }];
+        let set = VoterSet { cluster_id: "c".into(), voters, recovered_term };
+        let members = (1..=members).collect();
+        let view = View { term: recovered_term + 1, leader, members, ..View::default() };
+        Report { view, ..set.membership(node, dir).report.unwrap() }
+    }
+
+    fn survivor() -> Report {
+        report(3, JUMP + END.term, 1, Some(1))
+    }
+
+    #[test]
+    fn a_former_member_waits_out_an_election_but_stops_without_its_majority() {
+        let (led, leaderless) = (report(1, 0, 3, Some(2)), report(1, 0, 3, None));
+        let mut split_brain = SplitBrainGuard::default();
+        assert_eq!(split_brain.check_report(&led, END, &survivor(), ReportKind::Response), None);
+        split_brain.tick(has_elected_leader(&led.view));
+        for _ in 0..LEADERLESS_TICKS_MAX {
+            assert_eq!(
+                split_brain.check_report(&leaderless, END, &survivor(), ReportKind::Response),
+                None
+            );
+            split_brain.tick(has_elected_leader(&leaderless.view));
+        }
+        let reason =
+            split_brain.check_report(&leaderless, END, &survivor(), ReportKind::Request).unwrap();
+        assert!(reason.contains("may have newer metadata"), "{reason}");
+    }
+
+    #[test]
+    fn a_survivor_stops_only_if_it_is_alone_and_the_former_majority_works() {
+        let stops = |own, other| {
+            SplitBrainGuard::default()
+                .check_report(&own, END, &other, ReportKind::Response)
+                .is_some()
+        };
+        assert!(stops(survivor(), report(1, 0, 3, Some(2))));
+        assert!(!stops(survivor(), report(1, 0, 3, None)));
+        assert!(!stops(survivor(), report(1, JUMP, 1, Some(1))), "an earlier survivor");
+        assert!(!stops(report(3, JUMP, 2, Some(1)), report(1, 0, 3, Some(2))));
+    }
+
+    #[test]
+    fn a_former_member_that_starts_compares_its_metadata() {
+        let (former, mut response) = (report(1, 0, 3, None), survivor());
+        let mark =
+            SnapshotMark { term: JUMP + END.term, index: JUMP + END.index, ..Default::default() };
+        SplitBrainGuard::new(Some(&response), &mark).add_former_log_end(&former, &mut response);
+        assert_eq!(
+            SplitBrainGuard::default().check_report(&former, END, &survivor(), ReportKind::Request),
+            None
+        );
+        for (term, index, verdict) in
+            [(4, 50, "had all"), (3, 9, "had all"), (4, 51, "has newer"), (5, 49, "has newer")]
+        {
+            let end = LogEnd { term, index };
+            let reason = SplitBrainGuard::default()
+                .check_report(&former, end, &response, ReportKind::Response)
+                .unwrap();
+            assert!(reason.contains(verdict), "{reason}");
+        }
+    }
+}

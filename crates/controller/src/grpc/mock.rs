@@ -1,0 +1,97 @@
+//! A controller for tests of connections.
+
+use super::*;
+use crate::first_start::{MetadataDirRecord, Profile, Report, Stage, Voter, VoterSet};
+use headwater_metadata::command::{CommandReply, encode_outcome};
+use headwater_types::{BrokerId, Uuid};
+use std::net::{Shutdown, SocketAddr};
+use std::sync::{Arc, Mutex};
+use tokio::net::TcpStream;
+use tokio::sync::mpsc;
+use tonic::Status;
+use tonic::codegen::tokio_stream::StreamExt;
+use tonic::transport::server::TcpIncoming;
+
+fn voters(cluster: &str) -> VoterSet {
+    let voters = vec![Voter { node: BrokerId(1), folder: Uuid([1; 16]) }];
+    VoterSet { cluster_id: cluster.to_owned(), voters, recovered_term: 0 }
+}
+
+pub fn quorum_name(cluster: &str) -> String {
+    voters(cluster).name()
+}
+
+/// The report of a member of a cluster, or of an empty node.
+pub fn report(node: i32, cluster: Option<&str>) -> Report {
+    let stage = cluster.map(voters).map_or(Stage::Empty, Stage::Committed);
+    let record = MetadataDirRecord { folder: Uuid([1; 16]), cluster_id: String::new(), stage };
+    let mut report = Report::new(BrokerId(node), record, Profile::default());
+    report.view.members.extend(cluster.and(report.raft_id()));
+    report
+}
+
+/// A mock controller that responds to introductions. After receiving its first command, it drops its connections
+/// without a response.
+pub struct MockController {
+    pub report: Mutex<Report>,
+    pub commands: Mutex<Vec<Vec<u8>>>,
+    sockets: Mutex<Vec<std::net::TcpStream>>,
+}
+
+impl MockController {
+    pub fn start(report: Report) -> (Arc<Self>, SocketAddr) {
+        let incoming = TcpIncoming::bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let address = incoming.local_addr().unwrap();
+        let own = Arc::new(Self {
+            report: report.into(),
+            commands: Mutex::default(),
+            sockets: Mutex::default(),
+        });
+        let accepting = Arc::clone(&own);
+        let incoming = incoming.map(move |socket| accepting.accept(socket?));
+        tokio::spawn(router(Arc::clone(&own)).serve_with_incoming(incoming));
+        (own, address)
+    }
+
+    /// Keeps a handle with which the connection can be cut.
+    fn accept(&self, socket: TcpStream) -> std::io::Result<TcpStream> {
+        let socket = socket.into_std()?;
+        self.sockets.lock().unwrap().push(socket.try_clone()?);
+        TcpStream::from_std(socket)
+    }
+
+    pub fn cut(&self) {
+        for socket in self.sockets.lock().unwrap().drain(..) {
+            socket.shutdown(Shutdown::Both).unwrap();
+        }
+    }
+}
+
+impl Service for MockController {
+    fn introduce(&self, asking: VoterReport, reply: Reply<VoterReport>) {
+        assert!(Report::from_wire(asking).is_some());
+        let _ = reply.send(Ok(self.report.lock().unwrap().to_wire()));
+    }
+
+    fn submit(&self, request: CommandRequest, reply: Reply<CommandResponse>) {
+        let mut commands = self.commands.lock().unwrap();
+        commands.push(request.command.into());
+        if commands.len() == 1 {
+            self.cut();
+        }
+        let done = encode_outcome(&Ok(CommandReply::Done)).into();
+        let _ = reply.send(Ok(CommandResponse { reply: done, ..Default::default() }));
+    }
+
+    fn raft_message(&self, _: RaftMessage) -> bool {
+        true
+    }
+
+    fn snapshot(&self, _: SnapshotRequest, _: mpsc::Sender<Result<SnapshotChunk, Status>>) {}
+
+    fn register(&self, _: CommandRequest, _: Reply<CommandResponse>) {}
+
+    fn heartbeat(&self, _: HeartbeatRequest, _: Reply<HeartbeatResponse>) {}
+
+    fn metadata(&self, _: MetadataRequest, _: mpsc::Sender<Result<MetadataChunk, Status>>) {}
+}

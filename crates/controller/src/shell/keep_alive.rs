@@ -1,0 +1,108 @@
+//! Keeps a node's heartbeats going while the controller's thread decides or applies a large change.
+//!
+//! At each tick that thread stores its keep-alive messages here. If it misses ticks, the network thread sends them.
+//! They claim nothing about the log, so Raft treats them like any delayed or duplicate message.
+
+use super::handle::{SessionAnswer, Shared, lock};
+use super::links::Links;
+use crate::core::TICK;
+use crate::driver::Driver;
+use crate::grpc::RaftMessage;
+use crate::sessions::Heartbeat;
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio::time::Instant;
+
+/// The controller's thread counts as busy if its last tick is at least this old.
+const BUSY_MIN: Duration = TICK.saturating_mul(2);
+
+/// After this long the thread counts as stuck, and the node stops sending heartbeats. A change of a million partitions
+/// takes about 10 s.
+const BUSY_MAX: Duration = Duration::from_secs(30);
+
+/// The links of a member, shared between its threads.
+pub(super) struct KeepAlive {
+    links: Mutex<Links>,
+    state: Mutex<Option<ThreadState>>,
+    runtime: Handle,
+}
+
+/// A snapshot of the controller thread's state.
+struct ThreadState {
+    at: Instant,
+    /// The term and the leader.
+    leadership: (u64, Option<u64>),
+    raft_id: u64,
+    messages: Vec<RaftMessage>,
+}
+
+impl KeepAlive {
+    /// Must be called within the network's runtime.
+    pub(super) fn start(links: Links, shared: &Arc<Shared>) -> Arc<Self> {
+        let (links, state) = (Mutex::new(links), Mutex::default());
+        let keep_alive = Arc::new(Self { links, state, runtime: Handle::current() });
+        *lock(&shared.keep_alive) = Arc::downgrade(&keep_alive);
+        tokio::spawn(send_while_busy(Arc::downgrade(&keep_alive), Arc::clone(shared)));
+        keep_alive
+    }
+
+    /// The caller must not decide or apply anything while it holds the links.
+    pub(super) fn links(&self) -> MutexGuard<'_, Links> {
+        lock(&self.links)
+    }
+
+    /// Records that the controller's thread is making progress, and stores new keep-alive messages.
+    pub(super) fn renew<T>(&self, driver: &Driver<T>) {
+        let (leadership, messages) = (driver.leadership(), driver.keep_alive_messages());
+        let state =
+            ThreadState { at: Instant::now(), leadership, raft_id: driver.raft_id(), messages };
+        *lock(&self.state) = Some(state);
+    }
+
+    /// Refreshes the stored state after an election, because a large change often follows before the next tick.
+    pub(super) fn renew_after_election<T>(&self, driver: &Driver<T>) {
+        if lock(&self.state).as_ref().is_some_and(|state| state.leadership != driver.leadership()) {
+            self.renew(driver);
+        }
+    }
+
+    /// Stops the keep-alive messages at shutdown, so that the other nodes do not wait for this one.
+    pub(super) fn stop(&self) {
+        *lock(&self.state) = None;
+    }
+
+    /// The active controller, if it is another node and this node is not stuck.
+    pub(super) fn other_leader(&self) -> Option<u64> {
+        let state = lock(&self.state);
+        let state = state.as_ref().filter(|state| state.at.elapsed() < BUSY_MAX)?;
+        state.leadership.1.filter(|leader| *leader != state.raft_id)
+    }
+
+    /// Sends the broker's heartbeat from any thread.
+    pub(super) fn heartbeat(&self, leader: u64, heartbeat: &Heartbeat, answer: SessionAnswer) {
+        let (sender, outcome) = tokio::sync::oneshot::channel();
+        let _entered = self.runtime.enter();
+        self.links().heartbeat(leader, heartbeat, Box::new(|state| drop(sender.send(state))));
+        // The caller's code must not run under the lock, because it may send the next heartbeat.
+        tokio::spawn(async { outcome.await.map(answer) });
+    }
+}
+
+async fn send_while_busy(keep_alive: Weak<KeepAlive>, shared: Arc<Shared>) {
+    loop {
+        tokio::time::sleep(TICK).await;
+        let Some(keep_alive) = keep_alive.upgrade() else { return };
+        // If the disk hangs, the controller's thread may be blocked on it, for example to write a log line.
+        if lock(&shared.disk).hangs() {
+            continue;
+        }
+        let messages = match &*lock(&keep_alive.state) {
+            Some(state) if (BUSY_MIN..BUSY_MAX).contains(&state.at.elapsed()) => {
+                state.messages.clone()
+            }
+            _ => continue,
+        };
+        messages.into_iter().for_each(|message| keep_alive.links().send(message));
+    }
+}

@@ -1,0 +1,237 @@
+//! Calls to the controllers of a cluster on behalf of a node that does not run yet.
+//!
+//! The request carries a record that names no quorum and does not ask to join one, so it changes nothing on a
+//! controller.
+
+use super::links::no_leader;
+use crate::core::MEMBERS_MAX;
+use crate::driver::refusal_of_survivor;
+use crate::first_start::Report;
+use crate::grpc::dial::{DialError, Purpose, Target};
+use crate::grpc::{CONNECT_TIMEOUT, CommandRequest, Credentials, Peer};
+use crate::recovery::Recovery;
+use headwater_client::Security;
+use headwater_metadata::command::CommandError;
+use headwater_metadata::image::{Endpoint, SecurityProtocol};
+use headwater_metadata::internal::{OpenCommand, OpenOutcome, OpenReply};
+use headwater_types::{BrokerId, ErrorCode};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+/// How long a controller may take to answer a tool.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a command waits for an active controller. The node that has just stopped may have been the leader.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The pause between two searches for the active controller.
+const SEARCH_PAUSE: Duration = Duration::from_millis(200);
+
+/// The other controllers that a stopped node knows. All calls block.
+#[derive(Debug)]
+pub struct OtherControllers {
+    own: Report,
+    recorded: BTreeMap<BrokerId, Endpoint>,
+    credentials: Arc<Credentials>,
+    addresses: BTreeSet<String>,
+    /// The address of the controller that accepted the last command.
+    active: Option<String>,
+}
+
+impl OtherControllers {
+    /// The controllers in a stopped node's metadata. `None` if the node is the only member of its quorum.
+    pub fn of(stopped: &Recovery) -> Option<Self> {
+        let own = stopped.report_to_others()?.clone();
+        let others = stopped.image().members().filter(|member| member.node != own.node);
+        let recorded: BTreeMap<_, _> =
+            others.filter_map(|one| Some((one.node, one.endpoint.clone()?))).collect();
+        let addresses = recorded.values().map(Endpoint::address).collect();
+        Some(Self { own, recorded, credentials: Arc::default(), addresses, active: None })
+    }
+
+    /// Connects with the TLS and the login that the controller listener demands. If the metadata knows only PLAINTEXT
+    /// listeners, it changes nothing, because a tool's settings may be meant for the brokers.
+    #[must_use]
+    pub fn with_security(self, security: Security) -> Self {
+        let is_closed =
+            self.recorded.values().any(|one| one.security_protocol != SecurityProtocol::Plaintext);
+        let listeners = Vec::from_iter(is_closed.then(|| (String::new(), security)));
+        Self { credentials: Arc::new(Credentials { listeners, ..Credentials::default() }), ..self }
+    }
+
+    /// The controllers that run with metadata of this cluster, and their addresses. A controller that rejects the
+    /// caller counts too, and so does any open port of a listener with TLS or SASL.
+    ///
+    /// # Errors
+    /// The OS cannot provide a thread or a file handle.
+    pub fn running(&self) -> io::Result<BTreeMap<BrokerId, String>> {
+        let responses = block_on(fetch_reports(
+            &self.own,
+            &self.addresses,
+            &self.credentials,
+            RESPONSE_TIMEOUT,
+        ))?;
+        let closed = self.recorded.iter().filter(|(_, endpoint)| {
+            match responses.errors.get(&endpoint.address()) {
+                Some(DialError::Rejected(_)) => true,
+                Some(DialError::NoController) => {
+                    endpoint.security_protocol != SecurityProtocol::Plaintext
+                }
+                _ => false,
+            }
+        });
+        let open =
+            responses.reports.iter().map(|(address, _, report)| (report.node, address.clone()));
+        Ok(closed.map(|(node, endpoint)| (*node, endpoint.address())).chain(open).collect())
+    }
+
+    /// Submits a command to the active controller of the node's quorum.
+    ///
+    /// # Errors
+    /// The controller's error. `NotController` if none is active, and `RequestTimedOut` if the outcome is unknown.
+    /// `ClusterAuthorizationFailed` if the controllers reject the caller.
+    #[doc(hidden)]
+    pub fn submit_open(&mut self, command: &OpenCommand) -> OpenOutcome {
+        let request = CommandRequest {
+            cluster_id: self.own.quorum().ok_or_else(no_leader)?.name(),
+            command: command.encode().into(),
+            ..Default::default()
+        };
+        let outcome = block_on(async {
+            let deadline = Instant::now() + ELECTION_TIMEOUT;
+            while Instant::now() < deadline && !self.addresses.is_empty() {
+                if let Some((address, peer)) = self.find_active().await? {
+                    match submit_at(&address, &peer, request.clone()).await {
+                        Err(error) if error.code == ErrorCode::NotController => {}
+                        outcome => return outcome,
+                    }
+                }
+                sleep(SEARCH_PAUSE).await;
+            }
+            Err(no_leader())
+        });
+        outcome
+            .map_err(|error| CommandError::new(ErrorCode::UnknownServerError, error.to_string()))?
+    }
+
+    async fn find_active(&mut self) -> Result<Option<(String, Peer)>, CommandError> {
+        let asked = self.active.take().map_or_else(|| self.addresses.clone(), |last| [last].into());
+        let responses = fetch_reports(&self.own, &asked, &self.credentials, RESPONSE_TIMEOUT).await;
+        if let Some(why) = responses.rejection().filter(|_| responses.reports.is_empty()) {
+            return Err(CommandError::new(ErrorCode::ClusterAuthorizationFailed, why));
+        }
+        let mut active = None;
+        for (address, peer, report) in responses.reports {
+            if report.quorum() != self.own.quorum() {
+                continue;
+            }
+            if report.is_leader() {
+                (self.active, active) = (Some(address.clone()), Some((address, peer)));
+            }
+            // A controller that has joined since the node stopped may lead.
+            let room = MEMBERS_MAX.saturating_sub(self.addresses.len());
+            self.addresses.extend(report.view.controllers.into_values().take(room));
+        }
+        Ok(active)
+    }
+}
+
+/// Returns the reason, if any, why a recovered node must not start its quorum. The node checks before it leads
+/// anything, because clients would cache its epochs, and because members on release 0.1.0 stop when they see its
+/// record.
+pub(super) async fn check_survivor(
+    own: &Report,
+    credentials: &Arc<Credentials>,
+    timeout: Duration,
+) -> Option<String> {
+    let mut addresses = credentials.configured.clone();
+    if let Some(endpoint) = &own.profile.endpoint {
+        addresses.remove(&endpoint.address());
+    }
+    let responses = fetch_reports(own, &addresses, credentials, timeout).await;
+    let unknown = responses.rejection().map(|why| {
+        format!("{why}. It may belong to the quorum before the recovery: stop it, or correct the settings")
+    });
+    responses.reports.iter().find_map(|(.., other)| refusal_of_survivor(own, other)).or(unknown)
+}
+
+/// The results of a request to several addresses.
+#[derive(Default)]
+struct Responses {
+    /// The reports of the controllers that have metadata of the node's cluster.
+    reports: Vec<(String, Peer, Report)>,
+    errors: BTreeMap<String, DialError>,
+}
+
+impl Responses {
+    fn rejection(&self) -> Option<String> {
+        let (address, why) =
+            self.errors.iter().find(|(_, why)| matches!(why, DialError::Rejected(_)))?;
+        Some(format!("the controller at {address} cannot be asked: {why}"))
+    }
+}
+
+async fn fetch_reports(
+    own: &Report,
+    addresses: &BTreeSet<String>,
+    credentials: &Arc<Credentials>,
+    patience: Duration,
+) -> Responses {
+    let mut responses = Responses::default();
+    let Some(set) = own.quorum() else { return responses };
+    let mut calls = JoinSet::new();
+    for address in addresses {
+        let target = Target {
+            address: address.clone(),
+            node: None,
+            quorum_name: set.name(),
+            purpose: Purpose::Introductions,
+            connect_timeout: CONNECT_TIMEOUT,
+            credentials: Arc::clone(credentials),
+        };
+        calls.spawn(async move {
+            let outcome = timeout(patience, target.connect_once(patience)).await;
+            (target.address, outcome.unwrap_or(Err(DialError::NoController)))
+        });
+    }
+    let is_ours =
+        |report: &Report| report.quorum().is_some_and(|one| one.cluster_id == set.cluster_id);
+    for (address, outcome) in calls.join_all().await {
+        match outcome {
+            Ok((peer, report)) if is_ours(&report) => {
+                responses.reports.push((address, peer, report))
+            }
+            Ok(_) => {}
+            Err(problem) => drop(responses.errors.insert(address, problem)),
+        }
+    }
+    responses
+}
+
+async fn submit_at(address: &str, peer: &Peer, request: CommandRequest) -> OpenOutcome {
+    let response = timeout(RESPONSE_TIMEOUT, peer.submit(request)).await.ok().and_then(Result::ok);
+    let outcome = response.and_then(|response| OpenReply::decode_outcome(&response.reply).ok());
+    outcome.unwrap_or_else(|| {
+        let text =
+            format!("The controller at {address} did not answer, so the outcome is unknown.");
+        Err(CommandError::new(ErrorCode::RequestTimedOut, text))
+    })
+}
+
+/// Runs calls on a thread of their own, because the caller's thread may belong to a runtime.
+fn block_on<T: Send>(calls: impl Future<Output = T> + Send) -> io::Result<T> {
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().spawn_scoped(scope, || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            let outcome = runtime.block_on(calls);
+            // A DNS lookup may hang.
+            runtime.shutdown_background();
+            Ok(outcome)
+        })?;
+        thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })
+}

@@ -1,0 +1,189 @@
+//! The cluster metadata and the settings that a group coordinator needs.
+
+use headwater_protocol::wire::Str;
+use headwater_types::TopicId;
+
+/// The coordinator's read-only view of cluster metadata and settings.
+#[doc(alias = "World")]
+pub trait ClusterView {
+    /// The broker's settings.
+    fn settings(&self) -> &Settings;
+
+    /// The overrides for one group (config resources of type GROUP).
+    fn group_settings(&self, group: &str) -> GroupSettings;
+
+    /// The settings of one streams group.
+    fn streams_settings(&self, _group: &str) -> StreamsSettings {
+        StreamsSettings::default()
+    }
+
+    /// The settings of one share group.
+    #[doc(hidden)]
+    fn share_settings(&self, _group: &str) -> ShareSettings {
+        ShareSettings::default()
+    }
+
+    /// Looks up a topic by name.
+    fn topic(&self, name: &str) -> Option<Topic>;
+
+    /// The name of a topic.
+    fn topic_name(&self, id: TopicId) -> Option<Str>;
+
+    /// The racks on which a partition has replicas, in no particular order.
+    fn racks(&self, topic: TopicId, partition: i32) -> Vec<Str>;
+
+    /// Visits the name of every topic that is visible to the caller, in name order.
+    fn each_topic(&self, visit: &mut dyn FnMut(&Str));
+}
+
+/// A topic as groups see it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Topic {
+    /// Its identity.
+    pub id: TopicId,
+    /// How many partitions it has; `>= 1`.
+    pub partitions: i32,
+}
+
+/// The overrides for one group. `None` means that the broker's setting applies.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct GroupSettings {
+    /// `consumer.session.timeout.ms`.
+    pub consumer_session_timeout_ms: Option<i32>,
+    /// `consumer.heartbeat.interval.ms`.
+    pub consumer_heartbeat_interval_ms: Option<i32>,
+    /// `consumer.assignment.interval.ms`.
+    pub consumer_assignment_interval_ms: Option<i32>,
+}
+
+/// The settings of one streams group: its own `streams.*`, or the broker's `group.streams.*`. Times are in ms.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StreamsSettings {
+    /// `group.coordinator.rebalance.protocols` has `streams`.
+    pub is_enabled: bool,
+    /// How long a member may go without a heartbeat.
+    pub session_timeout_ms: i32,
+    /// How often members send heartbeats.
+    pub heartbeat_interval_ms: i32,
+    /// The least time between two assignments.
+    pub assignment_interval_ms: i32,
+    /// How long an empty group waits for more members.
+    pub initial_rebalance_delay_ms: i32,
+    /// The number of standby replicas of each stateful task.
+    pub standby_replicas: i32,
+    /// The maximum number of members.
+    pub max_size: usize,
+}
+
+impl Default for StreamsSettings {
+    fn default() -> Self {
+        Self {
+            is_enabled: true,
+            session_timeout_ms: 45_000,
+            heartbeat_interval_ms: 5_000,
+            assignment_interval_ms: 1_000,
+            initial_rebalance_delay_ms: 3_000,
+            standby_replicas: 0,
+            max_size: usize::MAX,
+        }
+    }
+}
+
+/// The settings of one share group: its own `share.*`, or the broker's `group.share.*`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ShareSettings {
+    /// How long a member may go without a heartbeat.
+    pub session_timeout_ms: i32,
+    /// How often members send heartbeats.
+    pub heartbeat_interval_ms: i32,
+    /// The least time between two assignments.
+    pub assignment_interval_ms: i32,
+    /// How long the group waits for the share coordinator.
+    pub initialize_retry_interval_ms: u64,
+    /// The maximum number of members.
+    pub max_size: usize,
+}
+
+impl Default for ShareSettings {
+    fn default() -> Self {
+        Self {
+            session_timeout_ms: 45_000,
+            heartbeat_interval_ms: 5_000,
+            assignment_interval_ms: 1_000,
+            initialize_retry_interval_ms: 30_000,
+            max_size: 200,
+        }
+    }
+}
+
+/// Whether groups may move between the classic and the consumer protocol while they are in use.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum MigrationPolicy {
+    /// Neither way.
+    Disabled,
+    /// From the classic protocol to the consumer protocol.
+    Upgrade,
+    /// From the consumer protocol to the classic protocol.
+    Downgrade,
+    /// Both ways.
+    #[default]
+    Bidirectional,
+}
+
+/// The broker's settings. They have Kafka's names, with underscores for dots, and the units that those names imply.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Settings {
+    /// `group.coordinator.rebalance.protocols` has `consumer`.
+    pub consumer_protocol: bool,
+    /// How long a new classic group waits for more members.
+    pub group_initial_rebalance_delay_ms: i32,
+    /// The shortest session timeout that a classic member may ask for.
+    pub group_min_session_timeout_ms: i32,
+    /// The longest session timeout that a classic member may ask for.
+    pub group_max_session_timeout_ms: i32,
+    /// The maximum number of members of a classic group.
+    pub group_max_size: usize,
+    /// The maximum length of an offset's metadata, in characters.
+    pub offset_metadata_max_bytes: usize,
+    /// How long an unused offset is kept.
+    pub offsets_retention_ms: i64,
+    /// How often the coordinator scans for expired offsets.
+    pub offsets_retention_check_interval_ms: i64,
+    /// How long a member of a consumer group may go without a heartbeat.
+    pub group_consumer_session_timeout_ms: i32,
+    /// How often members of a consumer group send heartbeats.
+    pub group_consumer_heartbeat_interval_ms: i32,
+    /// The least time between two assignments of a consumer group.
+    pub group_consumer_assignment_interval_ms: i32,
+    /// The maximum number of members of a consumer group.
+    pub group_consumer_max_size: usize,
+    /// Names of the assignors that members may ask for; the first is the default.
+    pub group_consumer_assignors: Vec<String>,
+    /// Whether groups may change their protocol.
+    pub group_consumer_migration_policy: MigrationPolicy,
+    /// How often topic patterns are matched anew.
+    pub group_consumer_regex_refresh_interval_ms: i32,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            consumer_protocol: true,
+            group_initial_rebalance_delay_ms: 3_000,
+            group_min_session_timeout_ms: 6_000,
+            group_max_session_timeout_ms: 1_800_000,
+            group_max_size: usize::MAX,
+            offset_metadata_max_bytes: 4_096,
+            offsets_retention_ms: 7 * 24 * 60 * 60 * 1_000,
+            offsets_retention_check_interval_ms: 600_000,
+            group_consumer_session_timeout_ms: 45_000,
+            group_consumer_heartbeat_interval_ms: 5_000,
+            group_consumer_assignment_interval_ms: 1_000,
+            group_consumer_max_size: usize::MAX,
+            group_consumer_assignors: vec!["uniform".to_owned(), "range".to_owned()],
+            group_consumer_migration_policy: MigrationPolicy::default(),
+            group_consumer_regex_refresh_interval_ms: 600_000,
+        }
+    }
+}

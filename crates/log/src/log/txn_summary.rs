@@ -1,0 +1,86 @@
+//! A summary of a segment's aborted transactions, so that a fetch looks at a few blocks of them.
+//!
+//! The entries are in marker order, and a fetch also needs those that begin in its range and end much later. Their last
+//! stable offsets cannot end that search early: one open transaction holds them all back, and followers of earlier
+//! releases wrote values that were too high. So each block records where its transactions begin.
+
+use super::types::AbortedTransaction;
+use headwater_types::{EndOffset, Offset};
+use std::ops::Range;
+
+/// Entries of a block. They take about one page of the index.
+pub(super) const BLOCK_ENTRIES: usize = 120;
+
+/// The blocks of one segment.
+#[derive(Debug, Default)]
+pub(crate) struct TxnSummary {
+    blocks: Vec<Block>,
+    entries_count: usize,
+    /// No transaction that a later segment aborts begins before it.
+    pub last_stable: EndOffset,
+}
+
+#[derive(Debug)]
+struct Block {
+    last_marker: Offset,
+    /// The lowest first offset of its transactions.
+    first: Offset,
+    /// The lowest first offset in this block and all later ones.
+    first_onward: Offset,
+}
+
+impl TxnSummary {
+    pub fn of(entries: &[AbortedTransaction]) -> Self {
+        let mut summary = Self::default();
+        summary.catch_up(entries);
+        summary
+    }
+
+    /// Takes in the entries that the segment has gained since the last call.
+    pub fn catch_up(&mut self, all: &[AbortedTransaction]) {
+        for entry in all.get(self.entries_count..).unwrap_or_default() {
+            let AbortedTransaction { first, last, last_stable, .. } = *entry;
+            let later = self.blocks.iter_mut().rev().take_while(|block| block.first_onward > first);
+            later.for_each(|block| block.first_onward = first);
+            match self.blocks.get_mut(self.entries_count / BLOCK_ENTRIES) {
+                Some(block) => (block.last_marker, block.first) = (last, block.first.min(first)),
+                None => self.blocks.push(Block { last_marker: last, first, first_onward: first }),
+            }
+            self.entries_count += 1;
+            self.last_stable = last_stable;
+        }
+    }
+
+    /// The numbers of the blocks that may have transactions with records in a range.
+    pub fn blocks_for(&self, range: &Range<Offset>) -> impl Iterator<Item = usize> {
+        let from = self.blocks.partition_point(|block| block.last_marker < range.start);
+        (self.blocks.iter().enumerate().skip(from))
+            .take_while(|(_, block)| block.first_onward < range.end)
+            .filter_map(|(number, block)| (block.first < range.end).then_some(number))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use headwater_types::ProducerId;
+
+    #[test]
+    fn the_blocks_read_do_not_grow_with_the_aborts_even_beside_a_long_transaction() {
+        let entry = |first, last| AbortedTransaction {
+            producer: ProducerId(first),
+            first: Offset(first),
+            last: Offset(last),
+            last_stable: EndOffset(0),
+        };
+        for count in [1_000, 10_000] {
+            let mut all: Vec<_> = (1..count).map(|n| entry(2 * n, 2 * n + 1)).collect();
+            let (mut summary, range) = (TxnSummary::default(), Offset(300)..Offset(310));
+            summary.catch_up(&all);
+            assert_eq!(Vec::from_iter(summary.blocks_for(&range)), [1]);
+            all.push(entry(0, 2 * count));
+            summary.catch_up(&all);
+            assert_eq!(Vec::from_iter(summary.blocks_for(&range)), [1, all.len() / BLOCK_ENTRIES]);
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! `.headwater-run` identifies the last broker run that used this log directory, so that a stale copy of the directory
+//! is detected.
+//!
+//! The line has the run's incarnation id and the epoch of the previous registration. A run writes it before it
+//! registers, so the cluster knows one of the two no matter when the broker crashes.
+
+use super::{LogDir, LogDirError, SMALL_FILE_BYTES_MAX};
+use crate::disk::{DiskTask, read_whole, write_whole_durably};
+use headwater_types::Uuid;
+
+const FILE: &str = ".headwater-run";
+
+impl LogDir {
+    /// Whether [`LogDir::begin_run`] has ever noted a run here.
+    ///
+    /// # Errors
+    /// The file cannot be read.
+    pub fn has_run(&self) -> Result<bool, LogDirError> {
+        Ok(read_whole(&*self.disk, &self.path.join(FILE), SMALL_FILE_BYTES_MAX)?.is_some())
+    }
+
+    /// Records a run that is about to register. `known` is the incarnation id and the epoch of the last registration,
+    /// if it lists this log directory. If the directory has missed that run, it is stale: it [begins
+    /// anew](Self::begins_anew) and the result is true.
+    ///
+    /// # Errors
+    /// A file cannot be read or written.
+    pub fn begin_run(
+        &self,
+        incarnation: Uuid,
+        known: Option<(Uuid, i64)>,
+    ) -> Result<bool, LogDirError> {
+        let path = self.path.join(FILE);
+        let recorded =
+            read_whole(&*self.disk, &path, SMALL_FILE_BYTES_MAX)?.and_then(|bytes| parse(&bytes));
+        let is_old = recorded
+            .zip(known)
+            .is_some_and(|((run, before), (last, epoch))| run != last && before < epoch);
+        if is_old {
+            self.set_replacement(true)?;
+        }
+        let line = format!("{incarnation} {}\n", known.map_or(-1, |(_, epoch)| epoch));
+        match write_whole_durably(&*self.disk, &path, line.as_bytes()) {
+            // A broker must be able to start on a full disk. Remove the old line, because it would make this directory
+            // look like a stale copy.
+            Err(error) if error.is_retriable_full() => {
+                if recorded.is_some() {
+                    self.disk.run(&DiskTask::Unlink(path))?;
+                    self.disk.run(&DiskTask::SyncFolder(self.path.clone()))?;
+                }
+            }
+            written => written?,
+        }
+        Ok(is_old)
+    }
+}
+
+fn parse(bytes: &[u8]) -> Option<(Uuid, i64)> {
+    let (incarnation, epoch) = str::from_utf8(bytes).ok()?.trim().split_once(' ')?;
+    Some((incarnation.parse().ok()?, epoch.parse().ok()?))
+}

@@ -1,0 +1,154 @@
+//! Warnings about settings that do not prevent the broker from starting.
+
+use super::listener_settings::find_spec;
+use super::sources::SourceLocation;
+use super::spec::Status;
+use super::table::ConfigTable;
+use super::topic::broker_names;
+use headwater_types::nearest;
+use std::fmt;
+
+/// A warning about a setting.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Warning {
+    /// No config has that name.
+    Unknown {
+        /// The name.
+        name: String,
+        /// Where it was given.
+        place: SourceLocation,
+        /// The name that was probably meant.
+        nearest: Option<&'static str>,
+    },
+    /// The setting controls a feature that Headwater does not have.
+    Inapplicable {
+        /// The name.
+        name: String,
+        /// Where it was given.
+        place: SourceLocation,
+    },
+    /// It will take effect in a later version.
+    NotYet {
+        /// The name.
+        name: String,
+        /// Where it was given.
+        place: SourceLocation,
+    },
+    /// Kafka 4 no longer has it.
+    Removed {
+        /// The name.
+        name: String,
+        /// Where it was given.
+        place: SourceLocation,
+        /// The suggested fix.
+        instead: &'static str,
+    },
+    /// A node whose settings name no quorum does not listen for controllers.
+    ControllerListener {
+        /// The listener.
+        listener: String,
+        /// Where it was given.
+        place: SourceLocation,
+    },
+}
+
+impl fmt::Display for Warning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Warning::Unknown { name, place: location, nearest: Some(nearest) } => {
+                write!(f, "{location}: unknown configuration key {name}; did you mean {nearest}?")
+            }
+            Warning::Unknown { name, place: location, nearest: None } => {
+                write!(f, "{location}: unknown configuration key {name}")
+            }
+            Warning::Inapplicable { name, place: location } => {
+                write!(f, "{location}: {name} has no effect in Headwater")
+            }
+            Warning::NotYet { name, place: location } => {
+                write!(f, "{location}: {name} has no effect yet")
+            }
+            Warning::Removed { name, place: location, instead } => {
+                write!(
+                    f,
+                    "{location}: {name} is no longer part of Kafka and has no effect; {instead}"
+                )
+            }
+            Warning::ControllerListener { listener, place: location } => write!(
+                f,
+                "{location}: nothing listens on {listener}: one node needs no controller listener"
+            ),
+        }
+    }
+}
+
+/// Settings from older Kafka versions, each with advice for the user.
+const REMOVED: &[(&str, &str)] = &[
+    ("zookeeper.", "Headwater needs no ZooKeeper, delete the line"),
+    ("advertised.host.name", USE_ADVERTISED),
+    ("advertised.port", USE_ADVERTISED),
+    ("auto.include.jmx.reporter", "delete the line"),
+    ("broker.id.generation.enable", "set node.id"),
+    ("control.plane.listener.name", "delete the line"),
+    ("controlled.shutdown.max.retries", "delete the line"),
+    ("controlled.shutdown.retry.backoff.ms", "delete the line"),
+    ("controller.id", "use node.id"),
+    ("controller.message.queue.size", "delete the line"),
+    ("delegation.token.master.key", "use delegation.token.secret.key"),
+    ("eligible.leader.replicas.enable", "delete the line"),
+    ("group.coordinator.new.enable", "delete the line"),
+    ("group.share.enable", "delete the line"),
+    ("host.name", USE_LISTENERS),
+    ("inter.broker.protocol.version", "delete the line"),
+    ("kafka.csv.metrics.", "delete the line"),
+    ("leader.imbalance.per.broker.percentage", "delete the line"),
+    ("log.message.format.version", "delete the line"),
+    ("log.message.downconversion.enable", "delete the line"),
+    (
+        "log.message.timestamp.difference.max.ms",
+        "use log.message.timestamp.before.max.ms and log.message.timestamp.after.max.ms",
+    ),
+    ("offsets.commit.required.acks", "delete the line"),
+    ("password.encoder.", "delete the line"),
+    ("port", USE_LISTENERS),
+    ("quota.consumer.default", USE_QUOTAS),
+    ("quota.producer.default", USE_QUOTAS),
+    ("replica.lag.max.messages", "use replica.lag.time.max.ms"),
+    ("reserved.broker.max.id", "delete the line"),
+];
+
+const USE_LISTENERS: &str = "write listeners=PLAINTEXT://HOST:PORT";
+const USE_ADVERTISED: &str = "write advertised.listeners=PLAINTEXT://HOST:PORT";
+const USE_QUOTAS: &str = "Kafka sets quotas with kafka-configs instead";
+
+/// Prefixes of names whose suffix the user chooses.
+const OPEN_ENDED: &[&str] = &["listener.name.", "rlmm.config.", "rsm.config."];
+
+/// The warning for a setting, if any.
+pub(super) fn warning_for(name: &str, location: &SourceLocation) -> Option<Warning> {
+    let (name, location) = (name.to_owned(), location.clone());
+    if let Some(spec) = find_spec(&name) {
+        return match spec.status {
+            Status::Works => None,
+            Status::Later => Some(Warning::NotYet { name, place: location }),
+            Status::Inapplicable => Some(Warning::Inapplicable { name, place: location }),
+        };
+    }
+    if name.starts_with("config.providers.") {
+        return None;
+    }
+    let removed = REMOVED.iter().find(|(old, _)| match old.strip_suffix('.') {
+        Some(_) => name.starts_with(old),
+        None => name == *old,
+    });
+    if let Some((_, instead)) = removed {
+        return Some(Warning::Removed { name, place: location, instead });
+    }
+    if OPEN_ENDED.iter().any(|open| name.starts_with(open)) {
+        return Some(Warning::NotYet { name, place: location });
+    }
+    // For a topic config, suggest the name of the corresponding broker config.
+    let of_topic = broker_names(&name).first().map(|broker| broker.name);
+    let known = ConfigTable::get().brokers().map(|spec| spec.name);
+    let nearest = of_topic.or_else(|| nearest(&name, known));
+    Some(Warning::Unknown { name, place: location, nearest })
+}

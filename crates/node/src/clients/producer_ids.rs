@@ -1,0 +1,138 @@
+//! Producer ids: handed out from a block that the controller has set aside for this broker.
+
+use headwater_types::{ProducerId, Ticket};
+use parking_lot::Mutex;
+use std::ops::Range;
+
+/// The block in use, and the requests that wait for the next one.
+#[derive(Debug, Default)]
+pub(crate) struct ProducerIds {
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    block: Range<i64>,
+    waiting: Vec<Ticket>,
+    /// The request that has asked for the next block, if it is still waiting.
+    requester: Option<Ticket>,
+    /// Whether a coordinator has found the block used up.
+    needs_block: bool,
+}
+
+/// The outcome of a request for an id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Allocation {
+    /// An id that no other producer has or will have.
+    Id(ProducerId),
+    /// The block is used up, and the caller is the one to ask the controller for another.
+    RequestBlock,
+    /// The block is used up, and another was requested. The ticket is woken when it arrives.
+    Wait,
+}
+
+impl ProducerIds {
+    /// Allocates the next id.
+    pub fn allocate(&self, ticket: impl FnOnce() -> Option<Ticket>) -> Allocation {
+        let mut state = self.state.lock();
+        if let Some(id) = state.block.next() {
+            return Allocation::Id(ProducerId(id));
+        }
+        let Some(ticket) = ticket() else { return Allocation::Wait };
+        state.waiting.push(ticket);
+        if state.requester.is_some() {
+            return Allocation::Wait;
+        }
+        state.requester = Some(ticket);
+        Allocation::RequestBlock
+    }
+
+    /// Allocates the next id for a coordinator, unless the block is used up.
+    pub fn try_allocate(&self) -> Option<ProducerId> {
+        let mut state = self.state.lock();
+        let id = state.block.next();
+        state.needs_block = id.is_none();
+        id.map(ProducerId)
+    }
+
+    /// Whether a coordinator has rejected a request for lack of an id, and no block has arrived since.
+    pub fn needs_block(&self) -> bool {
+        self.state.lock().needs_block
+    }
+
+    /// Stores a new block from the controller. Returns the requests that may retry.
+    pub fn refill(&self, block: Range<i64>) -> Vec<Ticket> {
+        let mut state = self.state.lock();
+        if state.block.is_empty() {
+            state.block = block;
+        }
+        state.needs_block = false;
+        state.requester = None;
+        std::mem::take(&mut state.waiting)
+    }
+
+    /// Drops the block if it begins below `end`, because the source of a mirror may have the same ids.
+    pub fn drop_block_below(&self, end: i64) {
+        let mut state = self.state.lock();
+        if state.block.start < end {
+            state.block = Range::default();
+        }
+    }
+
+    /// Removes a request that no longer waits. If it requested a block, the reply will be dropped, so the next request
+    /// asks again.
+    pub fn stop_waiting(&self, ticket: Ticket) {
+        let mut state = self.state.lock();
+        state.waiting.retain(|waiting| *waiting != ticket);
+        if state.requester == Some(ticket) {
+            state.requester = None;
+        }
+    }
+
+    /// Handles a failed request for a block. Returns the waiting requests.
+    pub fn handle_failure(&self) -> Vec<Ticket> {
+        let mut state = self.state.lock();
+        state.requester = None;
+        std::mem::take(&mut state.waiting)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use headwater_types::WorkerId;
+
+    fn ticket(index: u32) -> Option<Ticket> {
+        Some(Ticket { worker: WorkerId(0), place: index, generation: 0 })
+    }
+
+    #[test]
+    fn one_request_asks_for_a_block_and_the_others_wait() {
+        let ids = ProducerIds::default();
+        assert_eq!(ids.allocate(|| ticket(0)), Allocation::RequestBlock);
+        assert_eq!(ids.allocate(|| ticket(1)), Allocation::Wait);
+        assert_eq!(ids.refill(5..7).len(), 2);
+        assert_eq!(ids.allocate(|| ticket(0)), Allocation::Id(ProducerId(5)));
+        assert_eq!(ids.allocate(|| ticket(1)), Allocation::Id(ProducerId(6)));
+        assert_eq!(ids.allocate(|| ticket(2)), Allocation::RequestBlock);
+    }
+
+    #[test]
+    fn if_the_request_that_asked_for_a_block_ends_the_next_one_asks() {
+        let ids = ProducerIds::default();
+        let requester = ticket(0).expect("a ticket");
+        assert_eq!(ids.allocate(|| Some(requester)), Allocation::RequestBlock);
+        assert_eq!(ids.allocate(|| ticket(1)), Allocation::Wait);
+        ids.stop_waiting(requester);
+        assert_eq!(ids.allocate(|| ticket(2)), Allocation::RequestBlock);
+        assert_eq!(ids.refill(0..9).len(), 2, "the one who waited is woken, too");
+    }
+
+    #[test]
+    fn after_a_failure_the_next_request_asks_for_a_block() {
+        let ids = ProducerIds::default();
+        ids.allocate(|| ticket(0));
+        assert_eq!(ids.handle_failure().len(), 1);
+        assert_eq!(ids.allocate(|| ticket(1)), Allocation::RequestBlock);
+    }
+}

@@ -1,0 +1,100 @@
+//! The producers whose batch this broker has just rejected for a transient reason, such as a leader change.
+//!
+//! If the problem clears while further batches are in flight, those get the error of the rejected batch. Apache Kafka
+//! does not do that, which causes two problems:
+//!
+//! - It answers OUT_OF_ORDER_SEQUENCE_NUMBER. librdkafka then raises its epoch and sends the unanswered batches of all
+//!   partitions as new ones, so records are stored twice.
+//! - If the rejected batch was the producer's first, it appends the second, because an unknown producer may begin with
+//!   any sequence.
+//!
+//! A log has a rule of its own for a full disk, because it is used without a node too.
+
+use headwater_protocol::records::BatchHeader;
+use headwater_types::{ErrorCode, Now, ProducerId, TopicPartition};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// How many batches may follow a rejected one: an idempotent producer has five in flight. After that, a sequence gap is
+/// real.
+const LATER_BATCHES_MAX: u8 = 4;
+
+/// How long a rejection explains a sequence gap, in ms. A request may wait 15 s for a log to be opened.
+const KEPT_MS: u64 = 20_000;
+
+/// The maximum number of remembered rejections. Further ones do not explain a sequence gap.
+const REFUSALS_MAX: usize = 100_000;
+
+/// The last rejection for each producer and partition.
+#[derive(Default)]
+pub(crate) struct RefusedBatches {
+    refusals: Mutex<BTreeMap<(TopicPartition, ProducerId), Refusal>>,
+    /// Whether any rejection was of a producer's first batch. If not, only a failing produce takes the lock.
+    has_first: AtomicBool,
+}
+
+struct Refusal {
+    error: ErrorCode,
+    at_ms: u64,
+    later_batches_left: u8,
+    /// The lowest sequence of the rejected batches that may be their producer's first in the log: those with sequence
+    /// 0, and transactional ones, because a failed verification rejects them while the log accepts others.
+    first_sequence: Option<i32>,
+}
+
+impl RefusedBatches {
+    /// Whether a batch follows a rejected first batch of its producer.
+    pub fn follows_first(&self, partition: TopicPartition, batch: &BatchHeader) -> bool {
+        let is_first = |one: &Refusal| {
+            one.first_sequence.is_some_and(|first| first < batch.base_sequence)
+                && one.later_batches_left > 0
+        };
+        batch.base_sequence > 0
+            && self.has_first.load(Ordering::Relaxed)
+            && self.refusals.lock().get(&(partition, batch.producer_id)).is_some_and(is_first)
+    }
+
+    /// Records that a batch is rejected. Returns the error for the response.
+    pub fn refuse(
+        &self,
+        partition: TopicPartition,
+        batch: &BatchHeader,
+        error: ErrorCode,
+        now: Now,
+    ) -> ErrorCode {
+        if batch.producer_id.0 < 0 {
+            return error;
+        }
+        let (refusals, key) = (&mut *self.refusals.lock(), (partition, batch.producer_id));
+        if error == ErrorCode::OutOfOrderSequenceNumber {
+            let before = refusals.get_mut(&key).filter(|before| before.later_batches_left > 0);
+            return before.map_or(error, |before| {
+                before.later_batches_left -= 1;
+                before.error
+            });
+        }
+        let before = refusals.get(&key);
+        if error.is_retriable() && (refusals.len() < REFUSALS_MAX || before.is_some()) {
+            let own = Some(batch.base_sequence)
+                .filter(|own| *own == 0 || batch.attributes.is_transactional());
+            let first_sequence =
+                own.into_iter().chain(before.and_then(|one| one.first_sequence)).min();
+            let (at_ms, followers_left) = (now.monotonic_ms, LATER_BATCHES_MAX);
+            refusals.insert(
+                key,
+                Refusal { error, at_ms, later_batches_left: followers_left, first_sequence },
+            );
+            self.has_first.fetch_or(first_sequence.is_some(), Ordering::Relaxed);
+        }
+        error
+    }
+
+    /// Expires old rejections.
+    pub fn tick(&self, now: Now) {
+        let refusals = &mut *self.refusals.lock();
+        refusals.retain(|_, one| now.monotonic_ms.saturating_sub(one.at_ms) < KEPT_MS);
+        self.has_first
+            .store(refusals.values().any(|one| one.first_sequence.is_some()), Ordering::Relaxed);
+    }
+}

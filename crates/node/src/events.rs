@@ -1,0 +1,379 @@
+//! Events that the broker's operator should know about.
+//!
+//! The node does no logging. It queues events here, and the shell periodically drains them and logs one line for each.
+
+use headwater_group::Event;
+use headwater_log::{CleaningStats, Damage, DiskError, KeptRecords, Recovered};
+use headwater_protocol::wire::Str;
+use headwater_types::{BrokerId, EndOffset, ErrorCode, Now, Offset, PartitionIndex, ProducerId};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// The maximum number of queued events. Further ones are only counted. A restart after a crash produces one per
+/// partition.
+const QUEUED_MAX: usize = 20_000;
+
+/// How long a full log directory must go without a rejected append before it counts as having space again, in ms. On a
+/// nearly full disk, small appends succeed between large ones that fail.
+const SPACE_RECOVERED_AFTER_MS: u64 = 10_000;
+
+/// An event to report.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(alias = "Fact")]
+pub enum NodeEvent {
+    /// A log was recovered after an unclean shutdown, and is in service.
+    LogRecovered {
+        /// Which partition.
+        replica: Replica,
+        /// The work that recovery did.
+        recovered: Recovered,
+    },
+    /// A log is corrupt. Until it is repaired, records after the damage are not served, and nothing is appended.
+    LogDamaged {
+        /// Which partition.
+        replica: Replica,
+        /// Where, and what is wrong.
+        damage: Arc<Damage>,
+    },
+    /// A log cannot be opened: its partition is out of service.
+    LogUnusable {
+        /// Which partition.
+        replica: Replica,
+        /// The error.
+        problem: String,
+    },
+    /// An event in a group that this broker coordinates.
+    Group {
+        /// The event.
+        event: Event,
+    },
+    /// Some group or transaction records could not be decoded and were skipped, so the older values of their keys stay
+    /// in force.
+    GroupRecordsSkipped {
+        /// Which partition of the internal topic.
+        replica: Replica,
+        /// The number of skipped records.
+        count: usize,
+        /// The offset of the first one.
+        first: Offset,
+        /// The error for the first one.
+        problem: String,
+    },
+    /// The groups or transactions of a partition cannot be coordinated: its log cannot be read.
+    GroupsNotLoaded {
+        /// Which partition of the internal topic.
+        replica: Replica,
+        /// The error.
+        problem: String,
+    },
+    /// A coordinator aborts a transaction, because it is open for longer than its timeout.
+    TransactionTimedOut {
+        /// Its transactional id.
+        id: Str,
+        /// Its timeout, in ms.
+        timeout_ms: i32,
+    },
+    /// A coordinator aborts a transaction, because a new producer takes its id over.
+    TransactionFenced {
+        /// Its transactional id.
+        id: Str,
+    },
+    /// Writing a transaction marker has been failing for a long time, or a partition cannot accept markers.
+    MarkerNotWritten {
+        /// The transactional id.
+        id: Str,
+        /// The partition's topic.
+        topic: Str,
+        /// The partition index.
+        partition: PartitionIndex,
+        /// The last failure.
+        error: ErrorCode,
+    },
+    /// A transaction has been open in a partition for longer than `transaction.max.timeout.ms`.
+    PartitionBlocked {
+        /// Which partition.
+        replica: Replica,
+        /// The transaction's producer.
+        producer: ProducerId,
+        /// Its first record.
+        first: Offset,
+        /// Its transactional id, if a coordinator knows the producer.
+        id: Option<Str>,
+    },
+    /// A replica has moved to another log directory.
+    ReplicaMoved {
+        /// The replica, with its new log directory.
+        replica: Replica,
+        /// The previous log directory.
+        from: PathBuf,
+    },
+    /// A replica could not move to another log directory, and stays where it is.
+    MoveFailed {
+        /// The replica, with its current log directory.
+        replica: Replica,
+        /// The target log directory.
+        to: PathBuf,
+        /// The error.
+        problem: String,
+    },
+    /// Retention, or a deletion of records, has taken segments out of a log.
+    SegmentsRemoved {
+        /// Which partition.
+        replica: Replica,
+        /// The number of segments.
+        count: usize,
+        /// Their size.
+        bytes: u64,
+    },
+    /// A log was compacted.
+    LogCompacted {
+        /// Which partition.
+        replica: Replica,
+        /// The statistics of the compaction.
+        stats: CleaningStats,
+        /// How long it took, in ms.
+        took_ms: u64,
+    },
+    /// A log cannot be compacted, and grows until the problem is fixed. Other logs are still compacted.
+    LogUncleanable {
+        /// Which partition.
+        replica: Replica,
+        /// The error.
+        problem: String,
+    },
+    /// A log directory has become full: the first append has failed for lack of space.
+    FolderFull {
+        /// The log directory.
+        folder: PathBuf,
+        /// The operating system's error.
+        problem: String,
+    },
+    /// A full log directory accepts appends again.
+    FolderHasRoom {
+        /// The log directory.
+        folder: PathBuf,
+    },
+    /// The leader of partitions that this broker follows cannot be reached.
+    LeaderUnreachable {
+        /// The leader.
+        leader: BrokerId,
+        /// The error.
+        problem: String,
+    },
+    /// The leader is reachable again.
+    LeaderReached {
+        /// The leader.
+        leader: BrokerId,
+    },
+    /// A replica has failed to copy its leader's records many times in a row. It goes on trying.
+    FetchFailed {
+        /// Which partition.
+        replica: Replica,
+        /// The leader.
+        leader: BrokerId,
+        /// The last error.
+        problem: String,
+    },
+    /// A replica has discarded its log. Unless it was reassigned, it copies the leader's log again.
+    LogDiscarded {
+        /// Which partition.
+        replica: Replica,
+        /// The reason.
+        reason: DiscardReason,
+    },
+    /// The new copy of a damaged replica is in sync, and the damaged files were removed.
+    ReplicaRepaired {
+        /// Which partition.
+        replica: Replica,
+    },
+    /// A log directory holds a partition that the metadata does not assign to this broker. The files stay.
+    StrayReplica {
+        /// Which partition.
+        replica: Replica,
+    },
+    /// The files of a deleted replica, or those that an unfinished move has left, could not be removed. The next start tries again.
+    RemovalFailed {
+        /// Which partition, and where the files are.
+        replica: Replica,
+        /// The disk's error.
+        problem: String,
+    },
+    /// Events were dropped, because the queue was full.
+    Lost {
+        /// The number of dropped events.
+        count: usize,
+    },
+}
+
+/// Why a replica discards its log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "each message says it")]
+pub enum DiscardReason {
+    #[error("the replica was assigned to another broker")]
+    Reassigned,
+    #[error("the log is damaged, and is copied again from the leader")]
+    Damaged,
+    #[error(
+        "the leader may have removed tombstones that this replica lacks, so the log is copied again"
+    )]
+    MissedMarkers,
+    #[error(
+        "the leader's log differs where this one is compacted or deleted, so it is copied again"
+    )]
+    CannotBeCut,
+    #[error("the topic was deleted before this start")]
+    TopicDeleted,
+}
+
+/// Records that a replica truncates because its leader lacks them, though they were or may have been committed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+#[doc(alias = "CutRecords")]
+pub struct TruncatedRecords {
+    /// Which partition.
+    pub replica: Replica,
+    /// The first of them.
+    pub first: Offset,
+    /// Their end.
+    pub end: EndOffset,
+    /// The replica's high watermark: it knew that the records below it were committed.
+    pub high_watermark: EndOffset,
+    /// Their copy, or the reason why there is none.
+    pub kept: Result<KeptRecords, String>,
+}
+
+/// A transaction of a mirror's source that was open when mirroring stopped, and that the leader has aborted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MirrorAbort {
+    /// Which partition.
+    pub replica: Replica,
+    /// The transaction's producer.
+    pub producer: ProducerId,
+    /// Its first offset.
+    pub first: Offset,
+}
+
+/// A partition and its log directory on this broker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Replica {
+    /// The topic's name.
+    pub topic: Arc<str>,
+    /// The partition.
+    pub partition: PartitionIndex,
+    /// The log directory.
+    pub folder: PathBuf,
+}
+
+/// The events that the shell has not drained yet.
+#[derive(Debug, Default)]
+pub(crate) struct NodeEvents {
+    queue: Mutex<EventQueue>,
+    truncations: Mutex<Vec<TruncatedRecords>>,
+    aborts: Mutex<Vec<MirrorAbort>>,
+    /// The full log directories, each with the time of its last rejected append.
+    full: Mutex<BTreeMap<PathBuf, u64>>,
+    /// Whether `full` has entries. Every append checks this.
+    any_full: AtomicBool,
+}
+
+#[derive(Debug, Default)]
+struct EventQueue {
+    events: Vec<NodeEvent>,
+    lost: usize,
+}
+
+impl NodeEvents {
+    pub fn record(&self, event: NodeEvent) {
+        let mut waiting = self.queue.lock();
+        if waiting.events.len() < QUEUED_MAX {
+            waiting.events.push(event);
+        } else {
+            waiting.lost += 1;
+        }
+    }
+
+    pub fn record_truncation(&self, cut: TruncatedRecords) {
+        let mut truncations = self.truncations.lock();
+        if truncations.len() < QUEUED_MAX {
+            truncations.push(cut);
+        } else {
+            self.queue.lock().lost += 1;
+        }
+    }
+
+    pub fn take_truncations(&self) -> Vec<TruncatedRecords> {
+        std::mem::take(&mut *self.truncations.lock())
+    }
+
+    pub fn record_abort(&self, abort: MirrorAbort) {
+        let mut aborts = self.aborts.lock();
+        if aborts.len() < QUEUED_MAX {
+            aborts.push(abort);
+        } else {
+            self.queue.lock().lost += 1;
+        }
+    }
+
+    pub fn take_aborts(&self) -> Vec<MirrorAbort> {
+        std::mem::take(&mut *self.aborts.lock())
+    }
+
+    /// Records that an append failed for lack of space.
+    pub fn record_full(&self, error: &DiskError, log_dir: &Path, now: Now) {
+        self.any_full.store(true, Ordering::Release);
+        if self.full.lock().insert(log_dir.to_owned(), now.monotonic_ms).is_none() {
+            let problem = error.to_string();
+            self.record(NodeEvent::FolderFull { folder: log_dir.to_owned(), problem });
+        }
+    }
+
+    /// Records that an append had enough space.
+    pub fn record_has_space(&self, log_dir: &Path, now: Now) {
+        if !self.any_full.load(Ordering::Acquire) {
+            return;
+        }
+        let mut full = self.full.lock();
+        let lasts = |refused_ms: &u64| {
+            now.monotonic_ms.saturating_sub(*refused_ms) < SPACE_RECOVERED_AFTER_MS
+        };
+        if full.get(log_dir).is_none_or(lasts) {
+            return;
+        }
+        full.remove(log_dir);
+        self.any_full.store(!full.is_empty(), Ordering::Release);
+        self.record(NodeEvent::FolderHasRoom { folder: log_dir.to_owned() });
+    }
+
+    /// Drains the queued events, oldest first.
+    pub fn take(&self) -> Vec<NodeEvent> {
+        let EventQueue { mut events, lost } = std::mem::take(&mut *self.queue.lock());
+        if lost > 0 {
+            events.push(NodeEvent::Lost { count: lost });
+        }
+        events
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn events_beyond_the_limit_are_only_counted() {
+        let events = NodeEvents::default();
+        let replica =
+            Replica { topic: Arc::from("t"), partition: PartitionIndex(0), folder: "/logs".into() };
+        let event = NodeEvent::LogRecovered { replica, recovered: Recovered::default() };
+        for _ in 0..QUEUED_MAX + 2 {
+            events.record(event.clone());
+        }
+        let taken = events.take();
+        assert_eq!(taken.len(), QUEUED_MAX + 1);
+        assert_eq!(taken.last(), Some(&NodeEvent::Lost { count: 2 }));
+        assert!(events.take().is_empty());
+    }
+}

@@ -1,0 +1,173 @@
+//! The cluster as groups see it.
+
+use crate::authorizer::{Operation, Resource};
+use crate::context::RequestContext;
+use crate::node::View;
+use crate::security::authorization::{Authorization, Check};
+use headwater_group::internal::ShareSettings;
+use headwater_group::{
+    ClusterView, GroupSettings, MigrationPolicy, Settings, StreamsSettings, Topic,
+};
+use headwater_metadata::config::{BrokerConfig, ShareGroupConfig};
+use headwater_metadata::image::{ConfigResource, ConfigResourceKind};
+use headwater_protocol::wire::Str;
+use headwater_types::{PartitionIndex, TopicId};
+use std::sync::Arc;
+
+impl View {
+    /// Looks up a group's integer configs. They were validated when they were set.
+    fn group_configs(&self, group: &str) -> impl Fn(&str) -> Option<i32> {
+        let set = self
+            .image
+            .configs(&ConfigResource { kind: ConfigResourceKind::Group, name: Arc::from(group) });
+        move |name| set?.get(name)?.trim().parse().ok()
+    }
+}
+
+impl ClusterView for View {
+    fn settings(&self) -> &Settings {
+        &self.group_settings
+    }
+
+    fn group_settings(&self, group: &str) -> GroupSettings {
+        let int = self.group_configs(group);
+        GroupSettings {
+            consumer_session_timeout_ms: int("consumer.session.timeout.ms"),
+            consumer_heartbeat_interval_ms: int("consumer.heartbeat.interval.ms"),
+            consumer_assignment_interval_ms: int("consumer.assignment.interval.ms"),
+        }
+    }
+
+    fn streams_settings(&self, group: &str) -> StreamsSettings {
+        let (int, broker, mut own) =
+            (self.group_configs(group), &self.settings, StreamsSettings::default());
+        own.is_enabled = broker
+            .group_coordinator_rebalance_protocols
+            .iter()
+            .any(|protocol| protocol == "streams");
+        own.session_timeout_ms =
+            int("streams.session.timeout.ms").unwrap_or(broker.group_streams_session_timeout_ms);
+        own.heartbeat_interval_ms = int("streams.heartbeat.interval.ms")
+            .unwrap_or(broker.group_streams_heartbeat_interval_ms);
+        own.assignment_interval_ms = int("streams.assignment.interval.ms")
+            .unwrap_or(broker.group_streams_assignment_interval_ms);
+        own.initial_rebalance_delay_ms = int("streams.initial.rebalance.delay.ms")
+            .unwrap_or(broker.group_streams_initial_rebalance_delay_ms);
+        own.standby_replicas = int("streams.num.standby.replicas")
+            .unwrap_or(broker.group_streams_num_standby_replicas);
+        own.max_size = broker.group_streams_max_size;
+        own
+    }
+
+    fn share_settings(&self, group: &str) -> ShareSettings {
+        let own = ShareGroupConfig::resolve(&self.settings, &self.image, group);
+        ShareSettings {
+            session_timeout_ms: own.session_timeout_ms,
+            heartbeat_interval_ms: own.heartbeat_interval_ms,
+            assignment_interval_ms: own.assignment_interval_ms,
+            initialize_retry_interval_ms: self.settings.group_share_initialize_retry_interval_ms,
+            max_size: self.settings.group_share_max_size,
+        }
+    }
+
+    fn topic(&self, name: &str) -> Option<Topic> {
+        let topic = self.image.topic_named(name)?;
+        let partitions = i32::try_from(topic.partition_count()).unwrap_or(i32::MAX);
+        Some(Topic { id: topic.id, partitions })
+    }
+
+    fn topic_name(&self, id: TopicId) -> Option<Str> {
+        self.image.topic(id).map(|topic| Str::from(&*topic.name))
+    }
+
+    fn racks(&self, topic: TopicId, partition: i32) -> Vec<Str> {
+        let topic = self.image.topic(topic);
+        let partition = topic.and_then(|topic| topic.partition(PartitionIndex(partition)));
+        let replicas = partition.map(|partition| &*partition.replicas).unwrap_or_default();
+        let brokers = replicas.iter().filter_map(|replica| self.image.broker(*replica));
+        brokers.filter_map(|broker| broker.rack.as_deref().map(Str::from)).collect()
+    }
+
+    fn each_topic(&self, visit: &mut dyn FnMut(&Str)) {
+        for topic in self.image.topics_by_name() {
+            visit(&Str::from(&*topic.name));
+        }
+    }
+}
+
+/// The cluster as a request's sender may see it: a regex must not match topics that the sender may not describe. As in
+/// Kafka, the permissions of the member that triggers the matching apply to the whole group.
+pub(super) struct AuthorizedView {
+    pub view: Arc<View>,
+    pub authorization: Arc<Authorization>,
+    pub context: RequestContext,
+}
+
+impl ClusterView for AuthorizedView {
+    fn settings(&self) -> &Settings {
+        self.view.settings()
+    }
+
+    fn group_settings(&self, group: &str) -> GroupSettings {
+        self.view.group_settings(group)
+    }
+
+    fn streams_settings(&self, group: &str) -> StreamsSettings {
+        self.view.streams_settings(group)
+    }
+
+    fn share_settings(&self, group: &str) -> ShareSettings {
+        self.view.share_settings(group)
+    }
+
+    fn topic(&self, name: &str) -> Option<Topic> {
+        self.view.topic(name)
+    }
+
+    fn topic_name(&self, id: TopicId) -> Option<Str> {
+        self.view.topic_name(id)
+    }
+
+    fn racks(&self, topic: TopicId, partition: i32) -> Vec<Str> {
+        self.view.racks(topic, partition)
+    }
+
+    fn each_topic(&self, visit: &mut dyn FnMut(&Str)) {
+        let check = Check::silent(&self.authorization, &self.view);
+        self.view.each_topic(&mut |name| {
+            if check.allows(&self.context, Operation::Describe, Resource::Topic(name)) {
+                visit(name);
+            }
+        });
+    }
+}
+
+/// The group coordinator's part of the broker's settings.
+pub(crate) fn settings(broker: &BrokerConfig) -> Settings {
+    let policy = broker.group_consumer_migration_policy.to_ascii_lowercase();
+    Settings {
+        consumer_protocol: broker
+            .group_coordinator_rebalance_protocols
+            .iter()
+            .any(|protocol| protocol == "consumer"),
+        group_initial_rebalance_delay_ms: broker.group_initial_rebalance_delay_ms,
+        group_min_session_timeout_ms: broker.group_min_session_timeout_ms,
+        group_max_session_timeout_ms: broker.group_max_session_timeout_ms,
+        group_max_size: broker.group_max_size,
+        offset_metadata_max_bytes: broker.offset_metadata_max_bytes,
+        offsets_retention_ms: broker.offsets_retention_ms,
+        offsets_retention_check_interval_ms: broker.offsets_retention_check_interval_ms,
+        group_consumer_session_timeout_ms: broker.group_consumer_session_timeout_ms,
+        group_consumer_heartbeat_interval_ms: broker.group_consumer_heartbeat_interval_ms,
+        group_consumer_assignment_interval_ms: broker.group_consumer_assignment_interval_ms,
+        group_consumer_max_size: broker.group_consumer_max_size,
+        group_consumer_assignors: broker.group_consumer_assignors.clone(),
+        group_consumer_migration_policy: match policy.as_str() {
+            "disabled" => MigrationPolicy::Disabled,
+            "upgrade" => MigrationPolicy::Upgrade,
+            "downgrade" => MigrationPolicy::Downgrade,
+            _ => MigrationPolicy::Bidirectional,
+        },
+        group_consumer_regex_refresh_interval_ms: broker.group_consumer_regex_refresh_interval_ms,
+    }
+}

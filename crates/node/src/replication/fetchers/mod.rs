@@ -1,0 +1,213 @@
+//! Copies the records of partitions that other brokers lead.
+//!
+//! There is a [`Fetcher`] for each broker that leads a local partition. It has one fetch for records in flight, which
+//! the leader delays until it has some. If a local sync completes meanwhile, the fetcher reports the new position at
+//! once on another connection, because with `durability=fsync` a producer waits for it. Both requests are Kafka's
+//! Fetch, and the leader treats them alike.
+//!
+//! Nothing here does I/O: requests leave through the outbox, and [`Node::handle_fetch_response`] receives the responses.
+
+mod fetcher;
+mod request;
+mod response;
+
+use crate::events::NodeEvent;
+use crate::node::{Node, View};
+use crate::outbox::{Outbox, Pool};
+use crate::partition::Partition;
+use crate::peers::{PeerConnection, RequestId};
+use crate::replication::replication_throttle::ReplicationThrottle;
+use crate::shell::Timer;
+use crate::storage::log_starts;
+use fetcher::Fetcher;
+use headwater_metadata::image::{Delta, Image};
+use headwater_protocol::messages::fetch::FetchResponse;
+use headwater_types::{BrokerId, ErrorCode, Now, TopicPartition};
+use parking_lot::Mutex;
+use request::LocalIdentity;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// All fetchers of a broker.
+#[derive(Default)]
+pub(crate) struct Fetchers {
+    /// A fetcher stays when it has nothing left to fetch, because its fetch numbers must keep increasing.
+    by_leader: Mutex<BTreeMap<BrokerId, Fetcher>>,
+    /// Partitions with a new position that their leaders may wait for. The lock is held for one
+    /// insertion, never while another one is taken.
+    changed: Mutex<BTreeSet<TopicPartition>>,
+    /// Partitions whose log start has advanced to that of their leader or manifest, but is not durable yet. A task is
+    /// queued for them.
+    unwritten_starts: Mutex<BTreeMap<TopicPartition, PartitionRef>>,
+    throttle: Arc<ReplicationThrottle>,
+}
+
+impl Fetchers {
+    /// Records that a partition's position has changed without a fetch response, mostly through a sync.
+    pub fn mark_changed(&self, partition: TopicPartition) {
+        self.changed.lock().insert(partition);
+    }
+
+    /// Queues a task that makes a partition's log start durable, together with all others that are added before it
+    /// runs.
+    pub fn checkpoint_log_start(self: Arc<Self>, partition: &PartitionRef, out: &mut Outbox) {
+        let mut unwritten = self.unwritten_starts.lock();
+        let has_task = !unwritten.is_empty();
+        unwritten.insert(partition.id(), Arc::clone(partition));
+        drop(unwritten);
+        if has_task {
+            return;
+        }
+        let task = Box::new(move |out: &mut Outbox| {
+            let unwritten = std::mem::take(&mut *self.unwritten_starts.lock());
+            let partitions = Vec::from_iter(unwritten.into_values());
+            // After an error the leader sends its log start again, and housekeeping logs the error.
+            if log_starts::write(&partitions).is_ok() {
+                partitions.iter().for_each(|partition| partition.wake_deleters(out));
+                for leader in self.leaders() {
+                    out.schedule(Timer::Replication(leader), None);
+                }
+            }
+        });
+        out.run_task(Pool::Background, task);
+    }
+
+    /// Gives each partition that a new image has changed to the fetcher of its leader.
+    pub fn apply_metadata(&self, me: BrokerId, view: &View, delta: &Delta, out: &mut Outbox) {
+        let created = delta.topics_created.iter().flat_map(|topic| {
+            topic.partitions().map(|(partition, image)| (topic.id, partition, image))
+        });
+        let changed = delta.topics_changed.iter().flat_map(|change| {
+            let indexes = change.partitions.iter();
+            indexes.filter_map(|&at| Some((change.new.id, at, change.new.partition(at)?)))
+        });
+        let mut leaders = BTreeSet::new();
+        let mut fetchers = self.by_leader.lock();
+        for topic in &delta.topics_deleted {
+            for (partition, _) in topic.partitions() {
+                let id = TopicPartition { topic: topic.id, partition };
+                fetchers.values_mut().for_each(|fetcher| fetcher.remove(&id));
+            }
+        }
+        for (topic, partition, image) in created.chain(changed) {
+            let id = TopicPartition { topic, partition };
+            let leader = image.leader.filter(|leader| *leader != me);
+            let held = view.partitions.get(&id).filter(|_| image.replicas.contains(&me));
+            for (known, fetcher) in fetchers.iter_mut() {
+                if Some(*known) != leader || held.is_none() {
+                    fetcher.remove(&id);
+                }
+            }
+            if let (Some(leader), Some(held)) = (leader, held) {
+                fetchers
+                    .entry(leader)
+                    .or_insert_with(|| Fetcher::new(&self.throttle, &view.settings))
+                    .add(id, held);
+                leaders.insert(leader);
+            }
+        }
+        drop(fetchers);
+        for leader in leaders {
+            out.schedule(Timer::Replication(leader), None);
+        }
+    }
+
+    /// The leaders that have a fetcher.
+    pub fn leaders(&self) -> Vec<BrokerId> {
+        self.by_leader.lock().keys().copied().collect()
+    }
+}
+
+impl Node {
+    /// Sends the next fetch to the leader of partitions that this broker follows, unless one is in flight.
+    /// [`Timer::Replication`] requests this call.
+    pub fn replicate(&self, leader: BrokerId, now: Now, out: &mut Outbox) {
+        let view = self.view();
+        let Some(me) = LocalIdentity::of(&view.image, self.me(), self.incarnation()) else {
+            return;
+        };
+        self.report_changes(out);
+        if let Some(fetcher) = self.replication.fetchers.by_leader.lock().get_mut(&leader) {
+            fetcher.fetch(leader, &me, &view.settings, now, out);
+            fetcher.report(leader, &me, Some(now), out);
+        }
+    }
+
+    /// Tells leaders how far this broker has synced their records.
+    pub(crate) fn report_changes(&self, out: &mut Outbox) {
+        let changed = std::mem::take(&mut *self.replication.fetchers.changed.lock());
+        if changed.is_empty() {
+            return;
+        }
+        let view = self.view();
+        let Some(me) = LocalIdentity::of(&view.image, self.me(), self.incarnation()) else {
+            return;
+        };
+        for (leader, fetcher) in self.replication.fetchers.by_leader.lock().iter_mut() {
+            fetcher.mark_changed(&changed);
+            fetcher.report(*leader, &me, None, out);
+        }
+    }
+
+    /// Handles a fetch response, or the reason why the leader is unreachable.
+    pub(crate) fn handle_fetch_response(
+        &self,
+        RequestId { broker: leader, connection, number }: RequestId,
+        result: Result<FetchResponse, String>,
+        now: Now,
+        out: &mut Outbox,
+    ) {
+        let result = result.and_then(|response| match ErrorCode::from_code(response.error_code) {
+            Some(ErrorCode::None) => Ok(response),
+            error => {
+                Err(format!("it answers {}", error.map_or("an unknown error", ErrorCode::name)))
+            }
+        });
+        let partition_responses = {
+            let mut fetchers = self.replication.fetchers.by_leader.lock();
+            let Some(fetcher) = fetchers.get_mut(&leader) else { return };
+            if !fetcher.awaits(connection, number) {
+                return;
+            }
+            if let Some(event) = fetcher.update_reachability(leader, result.as_ref().err(), now) {
+                self.events().record(event);
+            }
+            fetcher.begin_response(connection, result.ok(), now)
+        };
+        // Without the lock, because this writes to disk and takes the partitions' locks.
+        let outcomes = response::apply_responses(partition_responses, now, out);
+        self.end_round(out);
+        let mut fetchers = self.replication.fetchers.by_leader.lock();
+        let Some(fetcher) = fetchers.get_mut(&leader) else { return };
+        for (partition, outcome) in outcomes {
+            match outcome {
+                Ok(()) => fetcher.record_success(connection, partition.id()),
+                Err(problem) => {
+                    if fetcher.record_failure(partition.id(), now) {
+                        let replica = partition.replica();
+                        self.events().record(NodeEvent::FetchFailed { replica, leader, problem });
+                    }
+                }
+            }
+        }
+        fetcher.end_response(connection);
+        let view = self.view();
+        let Some(me) = LocalIdentity::of(&view.image, self.me(), self.incarnation()) else {
+            return;
+        };
+        match connection {
+            PeerConnection::Records => fetcher.fetch(leader, &me, &view.settings, now, out),
+            _ => fetcher.report(leader, &me, Some(now), out),
+        }
+    }
+}
+
+/// A broker's address for inter-broker requests.
+pub(crate) fn address_of(image: &Image, broker: BrokerId, listener: &str) -> Option<(String, u16)> {
+    let endpoints = &image.broker(broker)?.endpoints;
+    let endpoint = endpoints.iter().find(|endpoint| *endpoint.name == *listener)?;
+    Some((endpoint.host.to_string(), endpoint.port))
+}
+
+/// A fetcher's reference to a followed partition.
+type PartitionRef = Arc<Partition>;

@@ -1,0 +1,134 @@
+//! Maintains the ISRs of the partitions that this broker leads.
+//!
+//! Leaders check their followers at each tick, or at every fourth for idle partitions. The proposed ISR changes go to
+//! the controller together, one command at a time. A leader does not depend on a response: it counts both the old and
+//! the new ISR until it knows which is in force, and retries.
+
+use crate::node::{Node, View};
+use crate::outbox::Outbox;
+use crate::partition::Partition;
+use headwater_metadata::command::{
+    AlterPartition, AlteredPartition, CommandReply, ItemResult, PartitionAlteration,
+};
+use headwater_metadata::image::Image;
+use headwater_metadata::internal::{OpenOutcome, OpenReply};
+use headwater_metadata::limits::RECORDS_PER_COMMAND_MAX;
+use headwater_replication::{IsrLimits, IsrResponse};
+use headwater_types::{ErrorCode, Now};
+use parking_lot::Mutex;
+
+/// The longest gap between two reviews for which a follower's silence counts, in ms. After a longer gap this process
+/// may have been paused, with the followers' fetches still unread.
+const CHECK_GAP_MAX_MS: u64 = 3_000;
+
+/// The maximum lag of a replica that joins the ISR, in ms.
+const JOIN_LAG_MAX_MS: u64 = 2_000;
+
+/// The timeout for the controller's response, in ms. After it the outcome is unknown, and the leaders retry.
+const RESPONSE_TIMEOUT_MS: u64 = 30_000;
+
+/// When the ISRs were last reviewed, on the monotonic clock.
+#[derive(Default)]
+pub(crate) struct IsrCheckSchedule(Mutex<Times>);
+
+#[derive(Default)]
+struct Times {
+    checked_ms: Option<u64>,
+    /// When the command in flight was sent.
+    sent_ms: Option<u64>,
+}
+
+impl IsrCheckSchedule {
+    /// Whether a review may take place now.
+    fn begin(&self, now_ms: u64) -> bool {
+        let times = &mut *self.0.lock();
+        let is_within = |at_ms: u64, max_ms: u64| now_ms.saturating_sub(at_ms) <= max_ms;
+        let before_ms = times.checked_ms.replace(now_ms);
+        times.sent_ms = times.sent_ms.filter(|asked_ms| is_within(*asked_ms, RESPONSE_TIMEOUT_MS));
+        times.sent_ms.is_none()
+            && before_ms.is_some_and(|before_ms| is_within(before_ms, CHECK_GAP_MAX_MS))
+    }
+}
+
+/// One review of the in-sync sets, while a tick visits the partitions.
+pub(crate) struct IsrCheck<'a> {
+    image: &'a Image,
+    limits: IsrLimits,
+    command: AlterPartition,
+}
+
+impl IsrCheck<'_> {
+    /// Adds a partition's proposed ISR change, if this broker leads it and the command has room.
+    pub fn visit(&mut self, partition: &Partition, now: Now, out: &mut Outbox) {
+        let proposals = &mut self.command.partitions;
+        if proposals.len() < RECORDS_PER_COMMAND_MAX {
+            proposals.extend(partition.propose_isr_change(now, &self.limits, self.image, out));
+        }
+    }
+}
+
+impl Node {
+    /// Begins a review, if one is allowed now.
+    pub(crate) fn begin_isr_check<'a>(&self, view: &'a View, now: Now) -> Option<IsrCheck<'a>> {
+        let image = &view.image;
+        let is_alone = image.brokers().nth(1).is_none();
+        // The controller rejects ISR changes from a broker that is fenced or about to stop.
+        let me = image.broker(self.me()).filter(|me| me.is_active() && !is_alone);
+        let me = me.filter(|_| self.replication.isr_checks.begin(now.monotonic_ms))?;
+        let limits = IsrLimits {
+            silence_max_ms: view.settings.broker_session_timeout_ms,
+            lag_max_ms: view.settings.replica_lag_time_max_ms,
+            join_lag_max_ms: JOIN_LAG_MAX_MS,
+        };
+        let command =
+            AlterPartition { broker: me.id, broker_epoch: me.epoch, partitions: Vec::new() };
+        Some(IsrCheck { image, limits, command })
+    }
+
+    /// Sends the proposed ISR changes to the controller.
+    pub(crate) fn end_isr_check(&self, isr_check: IsrCheck<'_>, now: Now, out: &mut Outbox) {
+        if !isr_check.command.partitions.is_empty() {
+            self.replication.isr_checks.0.lock().sent_ms = Some(now.monotonic_ms);
+            out.alter_partition(isr_check.command);
+        }
+    }
+
+    /// Handles the controller's response to proposed ISR changes, or its loss. This broker's metadata
+    /// includes the decision by now, unless it lags.
+    pub(crate) fn handle_alter_partition_reply(
+        &self,
+        requested: &AlterPartition,
+        outcome: OpenOutcome,
+        out: &mut Outbox,
+    ) {
+        self.replication.isr_checks.0.lock().sent_ms = None;
+        let results = match outcome {
+            Ok(OpenReply::Plain(CommandReply::PartitionsAltered(results))) => results,
+            Ok(_) | Err(_) => Vec::new(),
+        };
+        let view = self.view();
+        let mut results = results.into_iter().map(|(_, result)| result);
+        for proposal in &requested.partitions {
+            let response =
+                results.next().map_or(IsrResponse::Unknown, |one| isr_response(proposal, one));
+            if let Some(partition) = view.partitions.get(&proposal.partition) {
+                partition.handle_isr_response(proposal, &response, out);
+            }
+        }
+    }
+}
+
+fn isr_response(
+    proposal: &PartitionAlteration,
+    result: ItemResult<AlteredPartition>,
+) -> IsrResponse {
+    match result {
+        Ok(now) if now.leader_epoch == proposal.leader_epoch => {
+            IsrResponse::Decided { in_sync: now.isr, partition_epoch: now.partition_epoch }
+        }
+        // A member of the proposed ISR is fenced or has restarted. All other errors mean that the controller and this
+        // broker have different metadata, so an earlier proposal may have been accepted.
+        Err(error) if error.code == ErrorCode::IneligibleReplica => IsrResponse::Refused,
+        Ok(_) | Err(_) => IsrResponse::Unknown,
+    }
+}

@@ -1,0 +1,181 @@
+//! The state that the API `Mirror` shares with the shell's mirror tasks: probes of a source, progress and findings.
+//!
+//! The node reads no other cluster itself. Nothing here is stored, because the tasks report it again after a restart.
+
+use crate::internal::MirrorPosition;
+use crate::outbox::{Outbox, Wake};
+use headwater_metadata::command::CommandError;
+use headwater_metadata::extension::MirrorSettings;
+use headwater_types::{EndOffset, Ticket, TopicPartition};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
+
+/// Requests that may wait for a probe at a time.
+const PROBES_MAX: usize = 8;
+
+/// A finding about a mirror.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MirrorDiagnostic {
+    /// One of `headwater_protocol::extension::mirror::finding`.
+    pub kind: &'static str,
+    /// The topic, group or user, if it is about one.
+    pub subject: String,
+    /// A sentence for the operator. It holds no secret.
+    pub message: String,
+    /// Whether it keeps a cut-over or a new mirror from working.
+    pub is_blocker: bool,
+}
+
+/// The mirroring progress of one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MirrorProgress {
+    /// The position of the local log.
+    pub position: MirrorPosition,
+    /// The source's last known high watermark.
+    pub source_end: Option<EndOffset>,
+    /// When the source last answered, on the monotonic clock.
+    pub contact_ms: Option<u64>,
+    /// The rate at which the lag shrinks. It is negative while the lag grows.
+    pub offsets_per_second: i64,
+}
+
+/// A query about a source cluster, made on behalf of a request.
+#[derive(Debug)]
+pub struct MirrorProbe {
+    /// The mirror's name. It need not exist.
+    pub name: String,
+    /// All its settings.
+    pub settings: MirrorSettings,
+    /// Whether topics and findings are wanted besides the cluster id.
+    pub is_thorough: bool,
+    /// For [`SharedMirrorState::complete_probe`].
+    pub ticket: Ticket,
+}
+
+/// The answer to a [`MirrorProbe`].
+#[derive(Clone, Debug, Default)]
+pub struct MirrorProbeResult {
+    /// The id of the cluster that has answered.
+    pub source_cluster_id: String,
+    /// The included topics, each with its number of partitions.
+    pub topics: Vec<(String, i32)>,
+    /// The findings.
+    pub diagnostics: Vec<MirrorDiagnostic>,
+}
+
+#[derive(Default)]
+struct Probes {
+    queued: Vec<MirrorProbe>,
+    /// The requests that wait for a probe, whether it is queued or the shell has taken it.
+    waiting: BTreeSet<Ticket>,
+}
+
+/// The state that a node's requests share with its mirror tasks.
+#[derive(Default)]
+pub struct SharedMirrorState {
+    wake: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    probes: Mutex<Probes>,
+    progress: Mutex<BTreeMap<TopicPartition, MirrorProgress>>,
+    source_problems: Mutex<BTreeMap<String, String>>,
+    /// The findings of each mirror, with the time of the sync pass that made them.
+    diagnostics: Mutex<BTreeMap<String, (Vec<MirrorDiagnostic>, u64)>>,
+}
+
+impl SharedMirrorState {
+    /// Sets the function that wakes the shell. Only the first call counts.
+    pub fn on_change(&self, wake: Box<dyn Fn() + Send + Sync>) {
+        self.wake.get_or_init(|| wake);
+    }
+
+    /// Tells the shell that there is a new probe or a new image.
+    pub fn notify(&self) {
+        if let Some(wake) = self.wake.get() {
+            wake();
+        }
+    }
+
+    /// Queues a probe. Returns `false` if too many requests wait.
+    pub(crate) fn queue_probe(&self, probe: MirrorProbe) -> bool {
+        let mut probes = self.probes.lock();
+        if probes.waiting.len() >= PROBES_MAX {
+            return false;
+        }
+        probes.waiting.insert(probe.ticket);
+        probes.queued.push(probe);
+        drop(probes);
+        self.notify();
+        true
+    }
+
+    /// Withdraws the probe of a request that no longer waits.
+    pub(crate) fn withdraw_probe(&self, ticket: Ticket) {
+        let mut probes = self.probes.lock();
+        probes.waiting.remove(&ticket);
+        probes.queued.retain(|probe| probe.ticket != ticket);
+    }
+
+    /// The new probes. The shell answers each with [`complete_probe`](Self::complete_probe).
+    pub fn take_probes(&self) -> Vec<MirrorProbe> {
+        std::mem::take(&mut self.probes.lock().queued)
+    }
+
+    /// Resumes the request of a probe.
+    pub fn complete_probe(
+        &self,
+        ticket: Ticket,
+        outcome: Result<MirrorProbeResult, CommandError>,
+        out: &mut Outbox,
+    ) {
+        out.resume(ticket, Wake::MirrorProbed(Box::new(outcome)));
+    }
+
+    /// Notes the progress of a partition that this broker leads, by its local id.
+    pub fn set_progress(&self, partition: TopicPartition, progress: MirrorProgress) {
+        self.progress.lock().insert(partition, progress);
+    }
+
+    /// The last progress of a partition.
+    pub fn progress(&self, partition: TopicPartition) -> Option<MirrorProgress> {
+        self.progress.lock().get(&partition).copied()
+    }
+
+    /// Drops the progress of the partitions that `keep` rejects. `keep` must not use the board.
+    pub fn retain_progress(&self, mut keep: impl FnMut(TopicPartition) -> bool) {
+        self.progress.lock().retain(|&partition, _| keep(partition));
+    }
+
+    /// Notes why the fetcher cannot read the source, or that it can again.
+    pub fn set_source_problem(&self, mirror: &str, problem: Option<String>) {
+        let mut problems = self.source_problems.lock();
+        match problem {
+            Some(problem) => problems.insert(mirror.to_owned(), problem),
+            None => problems.remove(mirror),
+        };
+    }
+
+    /// Why the fetcher cannot read the source.
+    pub fn source_problem(&self, mirror: &str) -> Option<String> {
+        self.source_problems.lock().get(mirror).cloned()
+    }
+
+    /// Replaces the notes of the sync task. `at_ms` is the monotonic time when that pass began.
+    pub fn set_diagnostics(&self, mirror: &str, diagnostics: Vec<MirrorDiagnostic>, at_ms: u64) {
+        self.diagnostics.lock().insert(mirror.to_owned(), (diagnostics, at_ms));
+    }
+
+    /// The notes of the sync task, if this broker runs it.
+    pub fn diagnostics(&self, mirror: &str) -> Vec<MirrorDiagnostic> {
+        self.timed_diagnostics(mirror).map(|(diagnostics, _)| diagnostics).unwrap_or_default()
+    }
+
+    /// Like `diagnostics`, with the time when their sync pass began.
+    pub(crate) fn timed_diagnostics(&self, mirror: &str) -> Option<(Vec<MirrorDiagnostic>, u64)> {
+        self.diagnostics.lock().get(mirror).cloned()
+    }
+
+    /// Drops a mirror's notes when its sync task ends on this broker.
+    pub fn clear_diagnostics(&self, mirror: &str) {
+        self.diagnostics.lock().remove(mirror);
+    }
+}

@@ -1,0 +1,46 @@
+//! The node's part in mirrors. The shell reads the sources, and `partition/mirroring.rs` appends their batches.
+
+use crate::events::MirrorAbort;
+use crate::node::Node;
+use crate::replication::mirror_state::SharedMirrorState;
+use headwater_metadata::config::Mirroring;
+use headwater_metadata::extension::MirrorTopic;
+use headwater_metadata::image::Image;
+
+impl Node {
+    /// The state that the shell's mirror tasks share with requests.
+    #[doc(hidden)]
+    pub fn mirror_state(&self) -> &SharedMirrorState {
+        &self.replication.mirrors
+    }
+
+    /// The source's transactions that were aborted since the last call. The operator should be warned of them.
+    #[doc(hidden)]
+    pub fn take_mirror_aborts(&self) -> Vec<MirrorAbort> {
+        self.events().take_aborts()
+    }
+
+    /// Applies a new metadata image.
+    pub(crate) fn apply_mirror_metadata(&self, old: &Image, new: &Image) {
+        self.clients.producer_ids.drop_block_below(new.early_producer_ids_end());
+        if old.mirrors().chain(new.mirrors()).next().is_some() {
+            self.replication.mirrors.notify();
+        }
+    }
+}
+
+/// The entry of a topic that only its mirror may change.
+pub(crate) fn read_only<'a>(image: &'a Image, topic: &str) -> Option<&'a MirrorTopic> {
+    image.mirror_topic(topic).filter(|entry| entry.is_read_only())
+}
+
+pub(crate) fn mode_of(image: &Image, topic: &str) -> Mirroring {
+    match image.mirror_topic(topic) {
+        None => Mirroring::No,
+        Some(entry) if entry.is_read_only() => Mirroring::ReadOnly,
+        Some(entry) => Mirroring::Stopped {
+            epoch: entry.stop_epoch,
+            early_ids_end: image.early_producer_ids_end(),
+        },
+    }
+}

@@ -1,0 +1,137 @@
+//! The fetch sessions of followers. A fetch's cost depends on the number of changed partitions, not on how many the
+//! follower has.
+//!
+//! A follower sends its position in a partition once. The partition stores it, and queues itself in the session when it
+//! has an update. A response takes partitions from the front of the queue, so none starves.
+//!
+//! One rule differs from the sessions of consumers (KIP-227): **a partition leaves the session when a response includes
+//! it.** The follower adds it again when it wants more. So a follower that backs off after an error gets nothing
+//! meanwhile, and does not count as alive in that partition.
+
+use crate::clients::fetch_session::{FINAL_EPOCH, INITIAL_EPOCH, NO_SESSION, next_epoch};
+use crate::outbox::Outbox;
+use headwater_replication::FollowerRun;
+use headwater_types::{BrokerId, ErrorCode, Now, Ticket, TopicPartition};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// How soon a follower needs an update.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Urgency {
+    /// With the next response.
+    Later,
+    /// At once: the update completes the waiting fetch.
+    Now,
+}
+
+/// One follower's session.
+#[derive(Debug)]
+pub(crate) struct ReplicaSession {
+    /// [`NO_SESSION`] if it ends with its one fetch.
+    pub id: i32,
+    /// The follower, and the fetch that began the session.
+    pub run: FollowerRun,
+    /// When the last fetch came, on the monotonic clock.
+    last_fetch_ms: AtomicU64,
+    /// Partitions take this lock under their own.
+    updates: Mutex<PendingUpdates>,
+}
+
+#[derive(Debug, Default)]
+struct PendingUpdates {
+    partitions: VecDeque<TopicPartition>,
+    is_urgent: bool,
+    parked: Option<Ticket>,
+}
+
+impl ReplicaSession {
+    fn new(id: i32, run: FollowerRun, now: Now) -> Arc<Self> {
+        Arc::new(Self {
+            id,
+            run,
+            last_fetch_ms: now.monotonic_ms.into(),
+            updates: Mutex::default(),
+        })
+    }
+
+    /// When the last fetch came, on the monotonic clock.
+    pub fn last_fetch_ms(&self) -> u64 {
+        self.last_fetch_ms.load(Ordering::Relaxed)
+    }
+
+    /// Queues a partition that has an update. `partition` is `None` if it is queued already.
+    pub fn notify(&self, partition: Option<TopicPartition>, urgency: Urgency, out: &mut Outbox) {
+        let updates = &mut *self.updates.lock();
+        updates.partitions.extend(partition);
+        updates.is_urgent |= urgency == Urgency::Now;
+        if let Some(ticket) = updates.parked.take_if(|_| updates.is_urgent) {
+            out.wake(ticket);
+        }
+    }
+
+    /// Registers `ticket` to be woken by an urgent update. Returns false if there already is one.
+    pub fn park(&self, ticket: Ticket) -> bool {
+        let updates = &mut *self.updates.lock();
+        updates.parked = (!updates.is_urgent).then_some(ticket);
+        !updates.is_urgent
+    }
+
+    /// Takes the queued partitions for a response.
+    pub fn take_updates(&self) -> VecDeque<TopicPartition> {
+        std::mem::take(&mut *self.updates.lock()).partitions
+    }
+
+    /// Puts partitions that the response left out back at the front of the queue.
+    pub fn requeue(&self, mut partitions: VecDeque<TopicPartition>, urgency: Urgency) {
+        let updates = &mut *self.updates.lock();
+        updates.is_urgent |= urgency == Urgency::Now && !partitions.is_empty();
+        partitions.append(&mut updates.partitions);
+        updates.partitions = partitions;
+    }
+}
+
+/// The session of each other broker, with the epoch that its next fetch must name.
+#[derive(Default)]
+pub(crate) struct ReplicaSessions(Mutex<BTreeMap<BrokerId, (Arc<ReplicaSession>, i32)>>);
+
+impl ReplicaSessions {
+    /// Finds or begins the session of a fetch.
+    ///
+    /// # Errors
+    /// The fetch does not continue the follower's session. The follower begins a new one.
+    pub fn begin(
+        &self,
+        run: FollowerRun,
+        id: i32,
+        epoch: i32,
+        now: Now,
+    ) -> Result<Arc<ReplicaSession>, ErrorCode> {
+        if epoch == FINAL_EPOCH {
+            return Ok(ReplicaSession::new(NO_SESSION, run, now));
+        }
+        let mut sessions = self.0.lock();
+        let known = sessions.get_mut(&run.replica);
+        if epoch == INITIAL_EPOCH {
+            let age = |run: FollowerRun| (run.broker_epoch, run.fetch_number);
+            // A fetch that the follower has abandoned may arrive after the one that replaces it.
+            if known.as_ref().is_some_and(|(known, _)| age(known.run) > age(run)) {
+                return Err(ErrorCode::InvalidFetchSessionEpoch);
+            }
+            let id = next_epoch(known.map_or(NO_SESSION, |(known, _)| known.id));
+            let session = ReplicaSession::new(id, run, now);
+            sessions.insert(run.replica, (Arc::clone(&session), next_epoch(epoch)));
+            return Ok(session);
+        }
+        let (session, expected) = known
+            .filter(|(known, _)| known.id == id && known.run.broker_epoch == run.broker_epoch)
+            .ok_or(ErrorCode::FetchSessionIdNotFound)?;
+        if *expected != epoch {
+            return Err(ErrorCode::InvalidFetchSessionEpoch);
+        }
+        *expected = next_epoch(epoch);
+        session.last_fetch_ms.fetch_max(now.monotonic_ms, Ordering::Relaxed);
+        Ok(Arc::clone(session))
+    }
+}

@@ -1,0 +1,36 @@
+//! Limits how fast replicas catch up (KIP-73), so that a reassignment leaves room for clients.
+//!
+//! Apache Kafka also counts the bytes of replicas that are in sync. A reassignment never ends there if producers write
+//! faster than the rate. Here only the bytes of replicas that catch up count.
+
+use crate::storage::cleaning::Throttle;
+use headwater_types::{BrokerId, Now, PartitionIndex};
+use parking_lot::Mutex;
+
+/// The allowance of all throttled replicas of a broker, in one direction.
+#[derive(Default)]
+pub(crate) struct ReplicationThrottle(Mutex<Throttle>);
+
+impl ReplicationThrottle {
+    /// The bytes that may be copied now. `rate` is in bytes per second. `None` if there is no limit.
+    pub fn allowance(&self, rate: Option<u64>, now: Now) -> Option<usize> {
+        let rate = rate?;
+        let mut throttle = self.0.lock();
+        throttle.tick(rate as f64, now.monotonic_ms);
+        Some(usize::try_from(throttle.left_bytes().unwrap_or(0)).unwrap_or(usize::MAX))
+    }
+
+    /// Charges copied bytes. A batch is copied whole, so they may exceed the allowance.
+    pub fn take(&self, bytes: usize) {
+        self.0.lock().take(bytes as u64);
+    }
+}
+
+/// Whether a topic's list of throttled replicas has `*` or `partition:broker`.
+pub(crate) fn is_listed(list: &[String], partition: PartitionIndex, broker: BrokerId) -> bool {
+    let is = |text: &str, number: i32| text.trim().parse() == Ok(number);
+    list.iter().any(|entry| match entry.split_once(':') {
+        Some((index, id)) => is(index, partition.0) && is(id, broker.0),
+        None => entry.trim() == "*",
+    })
+}

@@ -1,0 +1,239 @@
+//! The permissions of a request's sender: the cluster's ACLs, and the [`Authorizer`] of a program that embeds the
+//! broker. Both must allow an operation.
+//!
+//! No decision is cached. Each one uses the current metadata, so a changed ACL also applies to open connections, fetch
+//! sessions and resumed requests.
+
+mod audit;
+
+pub use audit::{Audit, AuditEntry};
+
+use crate::authorizer::{self, Authorizer, Operation, Resource, Verdict};
+use crate::call::Call;
+use crate::context::RequestContext;
+use crate::node::{Node, View};
+use headwater_metadata::config::ServerConfig;
+use headwater_metadata::image::Image;
+use headwater_security::acl::{self, Access, Acls, CLUSTER, Policy, ResourceType, WILDCARD};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+pub(crate) struct Authorization {
+    pub embedded: Arc<dyn Authorizer>,
+    /// `None` if `authorizer.class.name` is not set.
+    policy: Option<Policy>,
+    denied: Audit,
+    allowed: Audit,
+}
+
+/// Which verdicts of a check go into the audit log.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum AuditMode {
+    Both,
+    IfAllowed,
+    Neither,
+}
+
+impl Authorization {
+    pub fn new(server: &ServerConfig, embedded: Arc<dyn Authorizer>) -> Self {
+        let policy = Policy::from_settings(&|name| server.setting(name));
+        // Invalid settings prevent startup. If any get here anyway, fail closed.
+        let policy = policy.unwrap_or(Some(Policy::default()));
+        let denied = Audit::default();
+        denied.enable(true);
+        Self { embedded, policy, denied, allowed: Audit::default() }
+    }
+
+    /// Whether ACLs are in force.
+    pub fn has_acls(&self) -> bool {
+        self.policy.is_some()
+    }
+}
+
+impl Node {
+    /// Whether the ACLs let a caller use the controller listener. It takes the controller's own metadata, because the
+    /// node catches up through that listener. With an empty image only super users pass.
+    #[doc(hidden)]
+    pub fn allows_member(&self, principal: &str, peer: IpAddr, image: &Image) -> bool {
+        let Some(policy) = &self.security.authorization.policy else { return true };
+        let access = Access::new(
+            principal,
+            peer,
+            acl::Operation::ClusterAction,
+            ResourceType::Cluster,
+            CLUSTER,
+        );
+        let decision = policy.decide(image.cluster_id().map(|_| image.acls()), &access);
+        if !decision.is_allowed() {
+            self.security.authorization.denied.record(&access, decision);
+        }
+        decision.is_allowed()
+    }
+
+    /// The accesses that the ACLs have denied.
+    #[doc(hidden)]
+    pub fn denied_accesses(&self) -> &Audit {
+        &self.security.authorization.denied
+    }
+
+    /// The accesses that the ACLs have allowed. The node notes none until the shell enables that.
+    #[doc(hidden)]
+    pub fn allowed_accesses(&self) -> &Audit {
+        &self.security.authorization.allowed
+    }
+}
+
+/// Checks permissions at one position of the metadata log.
+pub(crate) struct Check<'a> {
+    authorization: &'a Authorization,
+    view: &'a View,
+    audit_mode: AuditMode,
+}
+
+impl<'a> Check<'a> {
+    /// A check that leaves no trace in the audit log.
+    pub fn silent(authorization: &'a Authorization, view: &'a View) -> Self {
+        Self { authorization, view, audit_mode: AuditMode::Neither }
+    }
+
+    #[inline]
+    pub fn allows(
+        &self,
+        context: &RequestContext,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> bool {
+        (!self.authorization.has_acls()
+            || self.acls_allow(&access(context, acl_operation(operation), acl_resource(resource))))
+            && self.authorization.embedded.authorize(context, operation, resource)
+                == Verdict::Allowed
+    }
+
+    fn acls_allow(&self, access: &Access<'_>) -> bool {
+        let Some(policy) = &self.authorization.policy else { return true };
+        self.audit_decision(access, policy.decide(self.acls(), access))
+    }
+
+    /// `None` until the metadata has caught up, because older metadata may lack a deny ACL.
+    fn acls(&self) -> Option<&Acls> {
+        self.view.has_caught_up.then(|| self.view.image.acls())
+    }
+
+    fn audit_decision(&self, access: &Access<'_>, decision: acl::Decision<'_>) -> bool {
+        match (decision.is_allowed(), self.audit_mode) {
+            (true, AuditMode::Both | AuditMode::IfAllowed) => {
+                self.authorization.allowed.record(access, decision)
+            }
+            (false, AuditMode::Both) => self.authorization.denied.record(access, decision),
+            _ => {}
+        }
+        decision.is_allowed()
+    }
+}
+
+impl Authorizer for Check<'_> {
+    fn authorize(
+        &self,
+        context: &RequestContext,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Verdict {
+        if self.allows(context, operation, resource) { Verdict::Allowed } else { Verdict::Denied }
+    }
+}
+
+impl Call<'_> {
+    /// Whether the sender may do `operation` to `resource`. The verdict goes into the audit log.
+    pub fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        self.check(AuditMode::Both).allows(self.context, operation, resource)
+    }
+
+    /// Like `allows`, without the audit log. Use it to filter a list, or if the handler checks again later.
+    pub(crate) fn would_allow(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        self.check(AuditMode::Neither).allows(self.context, operation, resource)
+    }
+
+    /// Whether the sender has a cluster permission that makes another permission unnecessary. A negative result is not
+    /// audited, because it denies nothing yet.
+    pub(crate) fn has_cluster_permission(&self, operation: Operation) -> bool {
+        self.check(AuditMode::IfAllowed).allows(self.context, operation, Resource::Cluster)
+    }
+
+    /// [`Call::allows`] for users and delegation tokens, which only ACLs know.
+    pub fn allows_acl(&self, operation: acl::Operation, kind: ResourceType, name: &str) -> bool {
+        self.check(AuditMode::Both).acls_allow(&access(self.context, operation, (kind, name)))
+    }
+
+    /// Like `allows_acl`, without the audit log.
+    pub fn would_allow_acl(
+        &self,
+        operation: acl::Operation,
+        kind: ResourceType,
+        name: &str,
+    ) -> bool {
+        self.check(AuditMode::Neither).acls_allow(&access(self.context, operation, (kind, name)))
+    }
+
+    /// Whether the sender may write to at least one topic. With ACLs, that topic need not exist yet.
+    pub(crate) fn may_write_some_topic(&self) -> bool {
+        let check = self.check(AuditMode::Both);
+        let by_acls = check.authorization.policy.as_ref().is_none_or(|policy| {
+            let access =
+                access(self.context, acl::Operation::Write, (ResourceType::Topic, WILDCARD));
+            check.audit_decision(&access, policy.decide_for_some(check.acls(), &access))
+        });
+        let embedded = |operation, resource| {
+            check.authorization.embedded.authorize(self.context, operation, resource)
+                == Verdict::Allowed
+        };
+        let mut topics = self.view.image.topics_by_name();
+        by_acls
+            && (embedded(Operation::IdempotentWrite, Resource::Cluster)
+                || topics.any(|topic| embedded(Operation::Write, Resource::Topic(&topic.name))))
+    }
+
+    /// The bit field of the sender's permissions on a resource (KIP-430). It is empty for a cluster that the sender may
+    /// not describe.
+    pub(crate) fn authorized_operations(&self, resource: Resource<'_>) -> i32 {
+        if resource == Resource::Cluster && !self.would_allow(Operation::Describe, resource) {
+            return 0;
+        }
+        authorizer::authorized_operations(&self.check(AuditMode::Neither), self.context, resource)
+    }
+
+    fn check(&self, audit_mode: AuditMode) -> Check<'_> {
+        Check { authorization: &self.node.security.authorization, view: &self.view, audit_mode }
+    }
+}
+
+fn access<'a>(
+    context: &'a RequestContext,
+    operation: acl::Operation,
+    (kind, name): (ResourceType, &'a str),
+) -> Access<'a> {
+    Access::new(&context.principal, context.peer, operation, kind, name)
+}
+
+fn acl_resource(resource: Resource<'_>) -> (ResourceType, &str) {
+    match resource {
+        Resource::Cluster => (ResourceType::Cluster, CLUSTER),
+        Resource::Topic(name) => (ResourceType::Topic, name),
+        Resource::TransactionalId(id) => (ResourceType::TransactionalId, id),
+        Resource::Group(id) => (ResourceType::Group, id),
+    }
+}
+
+fn acl_operation(operation: Operation) -> acl::Operation {
+    match operation {
+        Operation::Read => acl::Operation::Read,
+        Operation::Write => acl::Operation::Write,
+        Operation::Create => acl::Operation::Create,
+        Operation::Delete => acl::Operation::Delete,
+        Operation::Alter => acl::Operation::Alter,
+        Operation::Describe => acl::Operation::Describe,
+        Operation::ClusterAction => acl::Operation::ClusterAction,
+        Operation::DescribeConfigs => acl::Operation::DescribeConfigs,
+        Operation::AlterConfigs => acl::Operation::AlterConfigs,
+        Operation::IdempotentWrite => acl::Operation::IdempotentWrite,
+    }
+}

@@ -1,0 +1,169 @@
+//! The metrics and log lines of share partitions.
+
+use crate::node::Node;
+use headwater_protocol::extension::share::ShareProgress;
+use headwater_share::internal::{Counts, ShareKey};
+use headwater_types::Now;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Notices that wait for the shell. It takes them each second.
+const NOTICES_MAX: usize = 1_000;
+/// The limit of share partitions gets one log line in this many ms.
+const LIMIT_NOTICE_EVERY_MS: u64 = 60_000;
+
+/// A warning about a share partition, for the log.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ShareNotice {
+    /// The group.
+    pub group: Arc<str>,
+    /// The topic.
+    pub topic: Arc<str>,
+    /// The partition.
+    pub partition: i32,
+    /// The kind of problem.
+    pub message: &'static str,
+    /// The offsets or the reason.
+    pub detail: String,
+}
+
+impl ShareNotice {
+    pub(super) fn new(
+        key: &ShareKey,
+        topic: &Arc<str>,
+        message: &'static str,
+        detail: String,
+    ) -> Self {
+        let (group, topic) = (Arc::clone(&key.group), Arc::clone(topic));
+        Self { group, topic, partition: key.partition.partition.0, message, detail }
+    }
+}
+
+/// The work of share groups on the partitions that this broker leads.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct ShareMetrics {
+    /// The open sessions.
+    pub sessions: usize,
+    /// The partitions in them.
+    pub session_partitions: usize,
+    /// Sessions that were lost with their connection.
+    pub evictions: u64,
+    /// Share partitions that were loaded since the start.
+    pub loads: u64,
+    /// The longest of those loads.
+    pub load_ms_max: u64,
+    /// The records of all groups since the start.
+    pub counts: Counts,
+    /// The counts by group and topic, while the group uses the topic.
+    pub by_topic: BTreeMap<(Arc<str>, Arc<str>), Counts>,
+    /// The loaded share partitions, each with its topic's name.
+    pub partitions: Vec<(ShareKey, Arc<str>, ShareProgress)>,
+}
+
+/// The broker's totals, and the notices that are not logged yet.
+#[derive(Default)]
+pub(super) struct ShareStats {
+    pub counts: Counts,
+    loads: u64,
+    load_ms_max: u64,
+    notices: Vec<ShareNotice>,
+    omitted: u64,
+    next_limit_notice_ms: u64,
+}
+
+impl ShareStats {
+    pub fn record(&mut self, notice: ShareNotice) {
+        if self.notices.len() < NOTICES_MAX {
+            self.notices.push(notice);
+        } else {
+            self.omitted += 1;
+        }
+    }
+
+    pub fn record_load(&mut self, took_ms: u64) {
+        self.loads += 1;
+        self.load_ms_max = self.load_ms_max.max(took_ms);
+    }
+
+    pub fn record_limit(&mut self, key: &ShareKey, topic: &Arc<str>, now: Now) {
+        if self.next_limit_notice_ms <= now.monotonic_ms {
+            self.next_limit_notice_ms = now.monotonic_ms + LIMIT_NOTICE_EVERY_MS;
+            let detail = format!("the limit is {}", super::SHARE_PARTITIONS_MAX);
+            self.record(ShareNotice::new(
+                key,
+                topic,
+                "the broker has too many share partitions",
+                detail,
+            ));
+        }
+    }
+}
+
+pub(super) fn add(sum: &mut Counts, more: &Counts) {
+    for (sum, more) in [
+        (&mut sum.acquired, more.acquired),
+        (&mut sum.redelivered, more.redelivered),
+        (&mut sum.accepted, more.accepted),
+        (&mut sum.released, more.released),
+        (&mut sum.rejected, more.rejected),
+        (&mut sum.renewed, more.renewed),
+        (&mut sum.expired, more.expired),
+        (&mut sum.dropped, more.dropped),
+        (&mut sum.dead_letters, more.dead_letters),
+        (&mut sum.deleted, more.deleted),
+    ] {
+        *sum = sum.saturating_add(more);
+    }
+}
+
+#[doc(hidden)]
+impl Node {
+    /// Queues a log line about a share partition's problem, unless its topic is gone.
+    pub(crate) fn record_share_problem(
+        &self,
+        key: &ShareKey,
+        message: &'static str,
+        detail: String,
+    ) {
+        if let Some(topic) = self.view().image.topic(key.partition.topic) {
+            self.shares.partitions.stats.lock().record(ShareNotice::new(
+                key,
+                &topic.name,
+                message,
+                detail,
+            ));
+        }
+    }
+
+    /// The figures of share groups, for the metrics.
+    pub fn share_metrics(&self, now: Now) -> ShareMetrics {
+        let mut metrics = ShareMetrics::default();
+        for entry in self.shares.partitions.all() {
+            let Some(progress) = entry.progress(now) else { continue };
+            let (group, topic) = (&entry.key.group, entry.log.name());
+            metrics.by_topic.insert((Arc::clone(group), Arc::clone(topic)), *entry.totals.lock());
+            metrics.partitions.push((entry.key.clone(), Arc::clone(topic), progress));
+        }
+        let open = self.shares.partitions.sessions.lock();
+        let ((sessions, session_partitions), evictions) = (open.counts(), open.evictions);
+        drop(open);
+        let ShareStats { counts, loads, load_ms_max, .. } = *self.shares.partitions.stats.lock();
+        ShareMetrics {
+            sessions,
+            session_partitions,
+            evictions,
+            loads,
+            load_ms_max,
+            counts,
+            ..metrics
+        }
+    }
+
+    /// The notices since the last call, and the number that were dropped because the queue was full.
+    pub fn take_share_notices(&self) -> (Vec<ShareNotice>, u64) {
+        let mut stats = self.shares.partitions.stats.lock();
+        (std::mem::take(&mut stats.notices), std::mem::take(&mut stats.omitted))
+    }
+}

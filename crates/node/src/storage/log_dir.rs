@@ -1,0 +1,270 @@
+//! One log directory, and the partitions in it that need a sync.
+//!
+//! Group commit: a sync begins when the last one has ended and a partition is dirty, or after a short [`CommitDelay`].
+//! Partitions that become dirty meanwhile share the next one. A failed sync is final for the log directory: the kernel
+//! may have dropped the pages that it could not write, so a second sync would report success for lost data. Partitions
+//! that are still dirty are notified that their records will not become durable.
+//!
+//! A deleted topic's partition may lose its directory during a sync that covers it. That is not a failure: the sync is
+//! repeated without it.
+
+use crate::node::Node;
+use crate::outbox::Outbox;
+use crate::partition::Partition;
+use crate::storage::commit_delay::CommitDelay;
+use headwater_log::{
+    Completion, Disk, DiskError, DiskTask, LogDir, LogDirError, LogIdentity, QueueFull, SyncPlan,
+};
+use headwater_types::{DirectoryId, Uuid, buggify};
+use parking_lot::Mutex;
+use std::path::Path;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::task::Waker;
+use std::time::Duration;
+
+/// A log directory with its group commit.
+#[doc(alias = "Folder")]
+pub struct BrokerLogDir {
+    storage: LogDir,
+    /// Cached, because it is read under partition locks and must not wait for the log directory's lock.
+    id: DirectoryId,
+    disk: Arc<dyn Disk>,
+    /// Identifies this log directory in completions.
+    token: u64,
+    /// The first write or sync that failed.
+    failure: OnceLock<DiskError>,
+    sync: Mutex<SyncState>,
+    /// Appends that wait for the next sync.
+    pending: AtomicU32,
+}
+
+#[derive(Default)]
+struct SyncState {
+    dirty: Vec<Arc<Partition>>,
+    /// Whether a caller has the exclusive turn to sync. It keeps the turn from one sync to the next until no partition
+    /// is dirty.
+    running: bool,
+    /// The plans of the sync in flight.
+    plans: Plans,
+    delay: CommitDelay,
+    /// Wakes the thread that waits for the end of a delay.
+    delayed: Option<Waker>,
+}
+
+type Plans = Vec<(Arc<Partition>, SyncPlan)>;
+
+impl BrokerLogDir {
+    /// Wraps a log directory that was opened and locked. The completions of its syncs carry `token`.
+    pub fn new(storage: LogDir, token: u64) -> Self {
+        Self {
+            disk: Arc::clone(storage.disk()),
+            id: storage.directory_id(),
+            storage,
+            token,
+            failure: OnceLock::new(),
+            sync: Mutex::new(SyncState::default()),
+            pending: AtomicU32::new(0),
+        }
+    }
+
+    /// The log directory's id.
+    pub fn id(&self) -> DirectoryId {
+        self.id
+    }
+
+    /// The log directory's path.
+    pub fn path(&self) -> &Path {
+        self.storage.path()
+    }
+
+    /// The underlying log directory of `headwater_log`.
+    #[doc(alias = "log_folder")]
+    pub fn storage(&self) -> &LogDir {
+        &self.storage
+    }
+
+    /// Deletes the files of a partition whose topic was deleted. May block.
+    pub(crate) fn delete_log(&self, identity: &LogIdentity) -> Result<(), LogDirError> {
+        // The topic id is random and never reused.
+        self.storage.delete_log(identity, Uuid(identity.topic_id.0))?;
+        self.storage.remove_damaged_log(identity)
+    }
+
+    /// The disk that holds its files.
+    pub fn disk(&self) -> &Arc<dyn Disk> {
+        &self.disk
+    }
+
+    /// Whether a write or a sync has failed. After that, nothing in this log directory is trusted to become durable.
+    pub fn has_failed(&self) -> bool {
+        self.failure.get().is_some()
+    }
+
+    /// The first disk error, if any, for reporting to the operator.
+    pub fn failure(&self) -> Option<&DiskError> {
+        self.failure.get()
+    }
+
+    /// Marks the log directory as failed after a failed write or sync, including syncs outside the group commit.
+    pub(crate) fn mark_failed(&self, error: &DiskError) {
+        let _ = self.failure.set(error.clone());
+    }
+
+    /// Lists a partition for the next sync. The caller holds the partition's lock, and ensures that it is listed only
+    /// once.
+    pub(crate) fn mark_dirty(&self, partition: Arc<Partition>) {
+        self.sync.lock().dirty.push(partition);
+    }
+
+    /// Counts appends that wait for the next sync.
+    pub(crate) fn count_appends(&self, count: usize) {
+        self.pending.fetch_add(u32::try_from(count).unwrap_or(0), Ordering::Relaxed);
+    }
+
+    /// Drops the partitions that wait for a sync, to break their reference cycle with the log directory.
+    pub(crate) fn clear_partitions(&self) {
+        let forgotten = std::mem::take(&mut *self.sync.lock());
+        drop(forgotten);
+    }
+
+    /// Begins a sync if none is running and a partition is dirty.
+    pub(crate) fn begin_sync(&self, out: &mut Outbox) {
+        let mut state = self.sync.lock();
+        if state.running {
+            let is_over = state.delay.is_over(self.pending.load(Ordering::Relaxed));
+            let delayed = state.delayed.take_if(|_| is_over);
+            drop(state);
+            delayed.into_iter().for_each(Waker::wake);
+        } else if !state.dirty.is_empty() {
+            state.running = true;
+            drop(state);
+            self.submit(out);
+        }
+    }
+
+    /// Submits the next sync to the disk, or runs it on this thread if the disk's queue is full. The caller has the
+    /// turn to sync.
+    fn submit(&self, out: &mut Outbox) {
+        while let Some(task) = self.next_task(out) {
+            let submitted = match buggify::fires("directory: the disk's queue is full") {
+                true => Err(QueueFull(task)),
+                false => self.disk.submit(self.token, task),
+            };
+            let Err(refused) = submitted else { return };
+            self.end_sync(self.disk.run(&refused.0), out);
+        }
+    }
+
+    /// The next sync. If there is none, the caller's turn to sync ends.
+    fn next_task(&self, out: &mut Outbox) -> Option<DiskTask> {
+        let (mut plans, mut appends) = (std::mem::take(&mut self.sync.lock().plans), 0);
+        while plans.is_empty() {
+            let dirty;
+            (dirty, appends) = self.take_dirty()?;
+            match self.failure() {
+                Some(failure) => dirty.iter().for_each(|one| one.fail(self, failure, out)),
+                None => {
+                    let plan = |one: Arc<Partition>| one.begin_sync(self, out).map(|it| (one, it));
+                    plans = dirty.into_iter().filter_map(plan).collect();
+                }
+            }
+        }
+        let task = self.storage.commit_task(plans.iter().map(|(_, plan)| plan));
+        let bytes = plans.iter().map(|(_, plan)| plan.journaled_bytes()).sum();
+        let mut state = self.sync.lock();
+        state.delay.begin_commit(appends, bytes);
+        state.plans = plans;
+        Some(task)
+    }
+
+    /// Takes the dirty partitions and their append count, or ends the turn to sync if there are none. Plans are made
+    /// without this lock, because a thread that holds a partition's lock may be waiting for it.
+    fn take_dirty(&self) -> Option<(Vec<Arc<Partition>>, u32)> {
+        let mut state = self.sync.lock();
+        let appends = self.pending.swap(0, Ordering::Relaxed);
+        state.delay.end_delay(appends);
+        state.delayed = None;
+        state.running = !state.dirty.is_empty();
+        state.running.then(|| (std::mem::take(&mut state.dirty), appends))
+    }
+
+    /// Handles a completed sync: notifies the partitions, and begins the next sync if any partition is dirty.
+    pub(crate) fn complete(&self, completion: Completion, out: &mut Outbox) {
+        self.end_sync(completion.result, out);
+        self.submit(out);
+    }
+
+    /// Notifies the partitions of the result. Plans that must run again stay for the next sync.
+    fn end_sync(&self, result: Result<(), DiskError>, out: &mut Outbox) {
+        // A sync that failed elsewhere meanwhile may have consumed the kernel's only report of the data loss.
+        let result = self.failure().map_or(result, |failure| Err(failure.clone()));
+        let mut plans = std::mem::take(&mut self.sync.lock().plans);
+        if result.as_ref().is_err_and(DiskError::is_not_found) {
+            let (gone, left): (Plans, Plans) =
+                plans.into_iter().partition(|(partition, _)| partition.is_deleted());
+            if !gone.is_empty() {
+                for (partition, plan) in gone {
+                    partition.complete_sync(plan, Ok(()), out);
+                }
+                // No file's sync has failed, so it is safe to retry.
+                self.sync.lock().plans = left;
+                return;
+            }
+            plans = left;
+        }
+        if let Err(error) = &result {
+            self.mark_failed(error);
+        }
+        for (partition, plan) in plans {
+            partition.complete_sync(plan, result.clone(), out);
+        }
+    }
+
+    /// The longest delay before the next sync. `waker` ends it early.
+    fn delay(&self, took: Option<Duration>, waker: Waker) -> Option<Duration> {
+        let mut state = self.sync.lock();
+        if !state.plans.is_empty() {
+            return None;
+        }
+        let delay = state.delay.end_commit(took, self.pending.load(Ordering::Relaxed))?;
+        state.delayed = Some(waker);
+        Some(delay)
+    }
+
+    pub(crate) fn token(&self) -> u64 {
+        self.token
+    }
+}
+
+/// [`Node::complete`] in two steps, for a shell that runs the next commit on the same thread.
+impl Node {
+    /// Handles a completed commit. `took` is its duration, if the shell has timed it. The shell must call
+    /// [`Node::next_commit`] after the returned delay, or when `waker` is woken.
+    #[doc(hidden)]
+    pub fn end_commit(
+        &self,
+        completion: Completion,
+        took: Option<Duration>,
+        waker: Waker,
+        out: &mut Outbox,
+    ) -> Option<Duration> {
+        let log_dir = self.log_dir_with_token(completion.token)?;
+        log_dir.end_sync(completion.result, out);
+        self.report_changes(out);
+        log_dir.delay(took, waker)
+    }
+
+    /// The next commit of the log directory, if it needs one. Its result goes to [`Node::end_commit`].
+    #[doc(hidden)]
+    pub fn next_commit(&self, token: u64, out: &mut Outbox) -> Option<(Arc<dyn Disk>, DiskTask)> {
+        let log_dir = self.log_dir_with_token(token)?;
+        let task = log_dir.next_task(out);
+        self.report_changes(out);
+        Some((Arc::clone(&log_dir.disk), task?))
+    }
+
+    pub(crate) fn log_dir_with_token(&self, token: u64) -> Option<&Arc<BrokerLogDir>> {
+        self.log_dirs().iter().find(|log_dir| log_dir.token == token)
+    }
+}

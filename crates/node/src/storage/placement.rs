@@ -1,0 +1,174 @@
+//! Finds or chooses the log directory for each partition on this broker.
+
+use crate::partition::Partition;
+use crate::storage::log_dir::BrokerLogDir;
+use headwater_log::LogIdentity;
+use headwater_metadata::config::BrokerConfig;
+use headwater_types::{DirectoryId, PartitionIndex, TopicPartition};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// The wildcard in a list of log directories.
+const ALL_LOG_DIRS: &str = "*";
+
+/// The log directories, and the partitions that they held at startup.
+pub(crate) struct LogDirs {
+    all: Vec<Arc<BrokerLogDir>>,
+    /// Their paths as configured.
+    configured: Vec<PathBuf>,
+    /// The indexes of the log directories that held each partition. There are several only after a crash at the end of
+    /// a move.
+    found: BTreeMap<TopicPartition, Vec<usize>>,
+    /// The partitions whose topic id cannot be read, by their topic's name. A power cut may have torn that file.
+    found_by_name: BTreeMap<String, BTreeMap<PartitionIndex, usize>>,
+    /// The entries of `found` that were set aside at startup.
+    set_aside: Mutex<BTreeSet<(TopicPartition, DirectoryId)>>,
+}
+
+/// How many partitions each log directory holds, while new ones are placed.
+pub(crate) struct PartitionCounts(Vec<usize>);
+
+impl LogDirs {
+    pub fn new(all: Vec<Arc<BrokerLogDir>>, configured: Vec<PathBuf>) -> Self {
+        let mut found: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let mut found_by_name: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
+        for (index, log_dir) in all.iter().enumerate() {
+            for partition in log_dir.storage().found() {
+                let Some(topic) = partition.topic_id else {
+                    found_by_name
+                        .entry(partition.topic.clone())
+                        .or_default()
+                        .insert(partition.partition, index);
+                    continue;
+                };
+                let key = TopicPartition { topic, partition: partition.partition };
+                found.entry(key).or_default().push(index);
+            }
+        }
+        Self { all, configured, found, found_by_name, set_aside: Mutex::default() }
+    }
+
+    /// All log directories.
+    pub fn all(&self) -> &[Arc<BrokerLogDir>] {
+        &self.all
+    }
+
+    /// The log directories that held a partition when the broker started.
+    pub fn found(&self, key: TopicPartition) -> impl Iterator<Item = &Arc<BrokerLogDir>> {
+        let indexes = self.found.get(&key).map_or(&[][..], Vec::as_slice);
+        let log_dirs = indexes.iter().filter_map(|index| self.all.get(*index));
+        log_dirs.filter(move |log_dir| !self.set_aside.lock().contains(&(key, log_dir.id())))
+    }
+
+    /// Records that a log directory no longer holds a partition that was found in it.
+    pub fn mark_set_aside(&self, key: TopicPartition, log_dir: &BrokerLogDir) {
+        self.set_aside.lock().insert((key, log_dir.id()));
+    }
+
+    /// The log directory with a partition's files. If there are several, the assigned one wins.
+    ///
+    /// If the files are gone or their topic id is damaged, this is the log directory that expects the log to have
+    /// records. Only that one notices the loss.
+    pub fn locate(&self, log: &LogIdentity, assigned: DirectoryId) -> Option<&Arc<BrokerLogDir>> {
+        let is_unassigned = |log_dir: &&Arc<BrokerLogDir>| log_dir.id() != assigned;
+        let key = TopicPartition { topic: log.topic_id, partition: log.partition };
+        let promising = self.all.iter().filter(|log_dir| log_dir.storage().expects_log(log));
+        // After an unfinished move, a log directory may expect a log whose files it lacks.
+        let lacks_files = |log_dir: &BrokerLogDir| {
+            let mut found = log_dir.storage().found().iter();
+            !found.any(|one| one.partition == log.partition && one.topic == log.topic)
+        };
+        self.found(key)
+            .min_by_key(is_unassigned)
+            .or_else(|| promising.min_by_key(|one| (lacks_files(one), is_unassigned(one))))
+            .or_else(|| self.all.get(*self.found_by_name.get(&log.topic)?.get(&log.partition)?))
+    }
+
+    /// The log directories other than `locate` that still have a partition's files, or still expect its log, after an
+    /// unfinished move.
+    pub fn with_leftovers(
+        &self,
+        log: &LogIdentity,
+        home: &Arc<BrokerLogDir>,
+    ) -> impl Iterator<Item = &Arc<BrokerLogDir>> {
+        let key = TopicPartition { topic: log.topic_id, partition: log.partition };
+        let others = self.all.iter().filter(move |log_dir| !Arc::ptr_eq(log_dir, home));
+        others.filter(move |log_dir| {
+            self.found(key).any(|found| Arc::ptr_eq(found, log_dir))
+                || log_dir.storage().expects_log(log)
+        })
+    }
+
+    /// Counts the partitions in each log directory.
+    pub fn partition_counts<'p>(
+        &self,
+        partitions: impl Iterator<Item = &'p Arc<Partition>>,
+    ) -> PartitionCounts {
+        let mut counts = PartitionCounts(vec![0; self.all.len()]);
+        // With one log directory there is no choice to make.
+        if self.all.len() > 1 {
+            for partition in partitions {
+                counts.add(self, &partition.log_dir());
+            }
+        }
+        counts
+    }
+
+    /// The log directory for a partition without files: the assigned one, or else the one with the fewest partitions
+    /// that is neither failed nor cordoned.
+    pub fn choose(
+        &self,
+        assigned: DirectoryId,
+        counts: &PartitionCounts,
+        settings: &BrokerConfig,
+    ) -> Option<&Arc<BrokerLogDir>> {
+        if let Some(log_dir) = self.all.iter().find(|log_dir| log_dir.id() == assigned) {
+            return Some(log_dir);
+        }
+        // Even if no log directory is suitable, the replica must be placed somewhere.
+        let chosen = self.all.iter().zip(&counts.0).min_by_key(|(log_dir, count)| {
+            (log_dir.has_failed(), self.is_cordoned(log_dir, settings), **count)
+        });
+        chosen.map(|(log_dir, _)| log_dir)
+    }
+
+    fn index_of(&self, log_dir: &Arc<BrokerLogDir>) -> Option<usize> {
+        self.all.iter().position(|one| Arc::ptr_eq(one, log_dir))
+    }
+
+    /// Whether a log directory gets no new replicas (KIP-1066).
+    pub fn is_cordoned(&self, log_dir: &Arc<BrokerLogDir>, settings: &BrokerConfig) -> bool {
+        settings
+            .cordoned_log_dirs
+            .iter()
+            .any(|named| named == ALL_LOG_DIRS || self.is_name_of(named, log_dir))
+    }
+
+    /// Whether a path is a log directory's configured or full path.
+    fn is_name_of(&self, named: &str, log_dir: &Arc<BrokerLogDir>) -> bool {
+        let named = Path::new(named);
+        let configured = self.index_of(log_dir).and_then(|index| self.configured.get(index));
+        log_dir.path() == named || configured.is_some_and(|configured| configured == named)
+    }
+
+    /// The entries in a list of log directories to cordon that this broker does not have.
+    pub fn unknown<'n>(&self, list: &'n str) -> Vec<&'n str> {
+        let named = list.split(',').map(str::trim).filter(|named| !named.is_empty());
+        let is_known = |named: &str| {
+            named == ALL_LOG_DIRS || self.all.iter().any(|one| self.is_name_of(named, one))
+        };
+        named.filter(|named| !is_known(named)).collect()
+    }
+}
+
+impl PartitionCounts {
+    /// Counts one more partition in a log directory.
+    pub fn add(&mut self, log_dirs: &LogDirs, log_dir: &Arc<BrokerLogDir>) {
+        let index = log_dirs.index_of(log_dir);
+        if let Some(count) = index.and_then(|index| self.0.get_mut(index)) {
+            *count += 1;
+        }
+    }
+}

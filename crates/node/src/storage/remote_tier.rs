@@ -1,0 +1,135 @@
+//! The interface between the node and the shell's tiered storage. `partition/tiering.rs` has a partition's part.
+
+use crate::node::{Node, View};
+use bytes::Bytes;
+use headwater_metadata::image::Image;
+use headwater_protocol::messages::tier::TierRequest;
+use headwater_tier::internal::{AbortedTxn, Error, Manifest, RemoteLocation};
+use headwater_types::{EndOffset, LeaderEpoch, Offset, Ticket, TopicPartition};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+/// The result of a call to the remote tier.
+#[derive(Debug)]
+pub enum RemoteLookup<T> {
+    /// The result.
+    Ready(T),
+    /// The work is running or queued. The ticket is woken when it has ended, or when a retry may succeed.
+    Pending,
+    /// The work has failed. A later call tries again.
+    Failed(Error),
+}
+
+/// Whole batches from the remote tier.
+#[derive(Debug)]
+pub struct RemoteRead {
+    /// The batches.
+    pub bytes: Bytes,
+    /// The next read begins here.
+    pub next: Offset,
+    /// The aborted transactions that overlap them.
+    pub aborted: Vec<AbortedTxn>,
+}
+
+/// The shell's tiered storage. No method may block or lock a partition, because the node calls them under a partition's lock.
+pub trait RemoteTier: Send + Sync {
+    /// Reads from one chunk, below its segment's end and `upper`. It skips chunks and segments without records, and
+    /// fails at a gap. If no bytes are returned, `next` is `from` if nothing fits, and otherwise the lower of `upper`
+    /// and the manifest's end. With a `bytes_max` of 0 and without `at_least_one` it only loads the chunk.
+    fn read(
+        &self,
+        manifest: &Arc<Manifest>,
+        from: Offset,
+        upper: EndOffset,
+        bytes_max: usize,
+        at_least_one: bool,
+        ticket: Option<Ticket>,
+    ) -> RemoteLookup<RemoteRead>;
+
+    /// The first record from the manifest's start to `upper` with at least that timestamp: its offset, timestamp and epoch.
+    fn find_time(
+        &self,
+        manifest: &Arc<Manifest>,
+        timestamp_ms: i64,
+        upper: EndOffset,
+        ticket: Option<Ticket>,
+    ) -> RemoteLookup<Option<(Offset, i64, LeaderEpoch)>>;
+
+    /// The start of a new replica, at or after `leaders_start`, and the producer snapshot there. The follower retries
+    /// after each fetch response, and gets the result once.
+    fn replica_start(
+        &self,
+        location: &RemoteLocation,
+        leaders_start: Offset,
+    ) -> RemoteLookup<(Offset, Option<Bytes>)>;
+
+    /// Runs this partition's uploader soon: it leads now, its log has opened, or its wanted start or config has changed.
+    fn wake_uploader(&self, partition: TopicPartition);
+
+    /// Called for a new image, if it or the previous one has tiered topics or pending tier deletions.
+    fn image_changed(&self);
+
+    /// The store's problem, if the last check has found one that only the operator can fix.
+    fn misconfiguration(&self) -> Option<String> {
+        None
+    }
+
+    /// An authorised request, copied out of its frame. The shell resumes the ticket with `Wake::Tier`.
+    fn request(&self, request: TierRequest, ticket: Ticket);
+}
+
+/// Holds the remote tier. The node shares it with its partitions, which may be created before the tier is set.
+pub(crate) struct TierSlot {
+    remote: OnceLock<Arc<dyn RemoteTier>>,
+    /// `remote.log.manager.task.interval.ms`.
+    pub interval_ms: u64,
+    has_caught_up: AtomicBool,
+}
+
+impl TierSlot {
+    pub fn new(interval_ms: u64) -> Self {
+        Self { remote: OnceLock::new(), interval_ms, has_caught_up: AtomicBool::new(false) }
+    }
+
+    pub fn remote(&self) -> Option<&Arc<dyn RemoteTier>> {
+        self.remote.get()
+    }
+
+    pub fn wake_uploader(&self, partition: TopicPartition) {
+        if let Some(remote) = self.remote() {
+            remote.wake_uploader(partition);
+        }
+    }
+
+    /// See [`View::has_caught_up`].
+    pub fn has_caught_up(&self) -> bool {
+        self.has_caught_up.load(Ordering::Acquire)
+    }
+}
+
+impl Node {
+    /// Only the first call counts. It must come before the listeners open.
+    #[doc(hidden)]
+    pub fn set_remote_tier(&self, tier: Arc<dyn RemoteTier>) {
+        self.storage.tier.remote.get_or_init(|| tier);
+    }
+
+    /// `None` if the shell has no tiered storage.
+    #[doc(hidden)]
+    pub fn remote_tier(&self) -> Option<&Arc<dyn RemoteTier>> {
+        self.storage.tier.remote()
+    }
+
+    /// Applies a new metadata image.
+    pub(crate) fn apply_tier_metadata(&self, old: &Image, view: &View) {
+        self.storage.tier.has_caught_up.store(view.has_caught_up, Ordering::Release);
+        let has_tiers = |image: &Image| {
+            image.tier_topics().next().is_some() || image.tier_deletions().next().is_some()
+        };
+        if let Some(remote) = self.remote_tier()
+            && (has_tiers(old) || has_tiers(&view.image))
+        {
+            remote.image_changed();
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! Lists on disk the topics whose committed records a crash of this broker may lose.
+//!
+//! After a crash the controller must not elect such replicas. The `durability` at the broker's return does not tell
+//! which they are, because it may have been raised just before the crash, or in the settings file after it. So:
+//!
+//! 1. A replica with `durability=replicated` works as with `fsync` until every log directory lists its topic.
+//! 2. After the durability is raised, the topic stays listed until the earlier records are synced.
+//! 3. After a crash, the broker reports the listed topics to the controller.
+//!
+//! The only replica of a partition needs no entry, because it is elected in any case.
+
+use crate::outbox::{Outbox, Pool};
+use crate::storage::log_dir::BrokerLogDir;
+use headwater_types::TopicId;
+use parking_lot::Mutex;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The lists of all log directories.
+pub(crate) struct UnsyncedTopics(Arc<Mutex<Lists>>);
+
+struct Lists {
+    /// Every working log directory lists these topics, even if a write fails.
+    listed: BTreeSet<TopicId>,
+    phase: Phase,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// No log directory lists more than `listed`.
+    Equal,
+    /// A log directory may list more than `listed`.
+    Unequal,
+    /// A task writes the lists.
+    Writing,
+}
+
+impl UnsyncedTopics {
+    pub fn new(log_dirs: &[Arc<BrokerLogDir>]) -> Self {
+        let mut lists = log_dirs.iter().map(|log_dir| log_dir.storage().unsynced_at_open());
+        let common = lists.next().flatten().filter(|first| lists.all(|list| list == Some(first)));
+        Self(Arc::new(Mutex::new(Lists {
+            listed: common.cloned().unwrap_or_default(),
+            phase: if common.is_some() { Phase::Equal } else { Phase::Unequal },
+        })))
+    }
+
+    /// Brings the lists up to date. `wanted` gets the listed topics and returns those that must be listed. `None` leaves
+    /// the lists alone.
+    pub fn update(
+        &self,
+        log_dirs: &[Arc<BrokerLogDir>],
+        out: &mut Outbox,
+        wanted: impl FnOnce(&BTreeSet<TopicId>, &mut Outbox) -> Option<BTreeSet<TopicId>>,
+    ) {
+        let lists = &mut *self.0.lock();
+        let Some(wanted) = wanted(&lists.listed, out) else { return };
+        if lists.phase == Phase::Writing || lists.phase == Phase::Equal && lists.listed == wanted {
+            return;
+        }
+        lists.listed.retain(|topic| wanted.contains(topic));
+        lists.phase = Phase::Writing;
+        let (lists, log_dirs) = (Arc::clone(&self.0), log_dirs.to_vec());
+        let task = Box::new(move |_: &mut Outbox| {
+            let mut working = log_dirs.iter().filter(|log_dir| !log_dir.has_failed());
+            match working.all(|log_dir| write(log_dir, &wanted)) {
+                true => *lists.lock() = Lists { listed: wanted, phase: Phase::Equal },
+                false => lists.lock().phase = Phase::Unequal,
+            }
+        });
+        out.run_task(Pool::Background, task);
+    }
+}
+
+/// Returns whether the log directory lists the topics now. If its disk is full, the next review retries.
+fn write(log_dir: &BrokerLogDir, topics: &BTreeSet<TopicId>) -> bool {
+    let Err(error) = log_dir.storage().list_unsynced(topics) else { return true };
+    if !error.is_retriable_full() {
+        log_dir.mark_failed(&error);
+    }
+    false
+}

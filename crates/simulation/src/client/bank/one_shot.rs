@@ -1,0 +1,120 @@
+//! A producer that writes only once. The partition must then expire its producer state.
+
+use super::{RETRY_MS, TOPIC, one_record, route_to_leader};
+use crate::client::workload::{Role, Workload, WorkloadContext};
+use headwater_client::core::RawResponse;
+use headwater_protocol::messages::describe_producers::{
+    DescribeProducersRequest, DescribeProducersResponse, TopicRequest,
+};
+use headwater_protocol::messages::produce::ProduceResponse;
+use headwater_protocol::records::{BatchOptions, ProducerStamp};
+use headwater_types::{ProducerEpoch, ProducerId};
+
+/// Higher than any producer id that a run allocates.
+const FIRST_ID: i64 = 1 << 40;
+
+/// The partition of the bank that it writes to.
+const PARTITION: i32 = 0;
+
+/// Pause between two requests, in ms.
+const PAUSE_MS: u64 = 10 * RETRY_MS;
+
+/// A producer that writes one record, and then waits for its producer id to expire.
+#[derive(Debug, Default)]
+pub struct OneShotProducer {
+    stage: Stage,
+    /// Each attempt uses a new producer id, because a partition accepts the same batch again once its producer id has
+    /// expired.
+    attempts: i64,
+    is_in_flight: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Stage {
+    #[default]
+    Writing,
+    AwaitingExpiry,
+    Done,
+}
+
+impl OneShotProducer {
+    /// Returns whether a request is in flight.
+    fn send(&mut self, context: &mut WorkloadContext<'_>) -> Option<bool> {
+        route_to_leader(PARTITION, context).then_some(())?;
+        context.version::<DescribeProducersRequest>()?;
+        if self.stage == Stage::AwaitingExpiry {
+            let partition_indexes = vec![PARTITION];
+            let topic =
+                TopicRequest { name: TOPIC.into(), partition_indexes, ..Default::default() };
+            let request = DescribeProducersRequest { topics: vec![topic], ..Default::default() };
+            return Some(context.send(&request, 0, 0));
+        }
+        self.attempts += 1;
+        let id = ProducerId(FIRST_ID + self.attempts);
+        let producer = Some(ProducerStamp { id, epoch: ProducerEpoch(0), base_sequence: 0 });
+        let request =
+            one_record(PARTITION, BatchOptions { producer, ..Default::default() }, 0, context)?;
+        Some(context.send(&request, 11, 0))
+    }
+
+    /// Returns the next stage after a response.
+    fn handle_response(
+        &self,
+        answer: RawResponse,
+        context: &mut WorkloadContext<'_>,
+    ) -> Option<Stage> {
+        if self.stage != Stage::AwaitingExpiry {
+            let response = context.read::<ProduceResponse>(answer)?;
+            let code = response.responses.first()?.partition_responses.first()?.error_code;
+            return (code == 0).then_some(Stage::AwaitingExpiry);
+        }
+        let response = context.read::<DescribeProducersResponse>(answer)?;
+        let partition = response.topics.first()?.partitions.first()?;
+        let is_known = partition.active_producers.iter().any(|one| one.producer_id > FIRST_ID);
+        (partition.error_code == 0 && !is_known).then_some(Stage::Done)
+    }
+}
+
+impl Workload for OneShotProducer {
+    fn name(&self) -> String {
+        "the passerby".to_owned()
+    }
+
+    fn role(&self) -> Role {
+        Role::Changes
+    }
+
+    fn ready(&mut self, _: &mut WorkloadContext<'_>) {}
+
+    fn answered(&mut self, _: u64, response: RawResponse, context: &mut WorkloadContext<'_>) {
+        self.is_in_flight = false;
+        if self.stage != Stage::Done {
+            self.stage = self.handle_response(response, context).unwrap_or(self.stage);
+        }
+    }
+
+    fn failed(&mut self, _: u64, _: &mut WorkloadContext<'_>) {
+        self.is_in_flight = false;
+    }
+
+    fn wake(&mut self, context: &mut WorkloadContext<'_>) {
+        if self.stage == Stage::Done {
+            return;
+        }
+        if !self.is_in_flight {
+            self.is_in_flight = self.send(context).unwrap_or(false);
+        }
+        context.wake_after_ms(PAUSE_MS);
+    }
+
+    /// Gives up an unfinished write, because the topic may not exist.
+    fn wind_down(&mut self) {
+        if self.stage == Stage::Writing {
+            self.stage = Stage::Done;
+        }
+    }
+
+    fn missing(&self) -> Option<String> {
+        (self.stage != Stage::Done).then(|| "the expiry of its producer id".to_owned())
+    }
+}

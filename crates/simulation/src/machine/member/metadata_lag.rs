@@ -1,0 +1,29 @@
+//! Tells the node whether a full or hanging disk has made it miss metadata, as the broker's shell does.
+
+use super::{Member, Stage};
+use headwater_node::quorum::{QuorumSource, QuorumStatus};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// The only quorum state that a simulated node sees: whether it has fallen behind.
+#[derive(Debug, Default)]
+pub(crate) struct MetadataLag(AtomicBool);
+
+impl MetadataLag {
+    /// Updates the flag from the state of the machine's controller.
+    pub fn update(&self, member: &Member) {
+        let is_behind = matches!(&member.stage, Stage::Voting(driver)
+            if (driver.stalled().is_some() || member.probe.health.hangs())
+                && driver.quorum().high_watermark > driver.image().position().end);
+        self.0.store(is_behind, Ordering::Relaxed);
+    }
+}
+
+impl QuorumSource for MetadataLag {
+    fn status(&self) -> QuorumStatus {
+        QuorumStatus::default()
+    }
+
+    fn is_left_behind(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+}

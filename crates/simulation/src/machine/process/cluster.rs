@@ -1,0 +1,221 @@
+//! A process's communication with other machines: its controller's quorum, and the brokers that it follows.
+
+use super::{Controller, Line, Process, Step};
+use crate::agenda::{MS, Micros};
+use crate::compat::lane_of;
+use crate::machine::ScheduledTask;
+use crate::machine::clock::Clock;
+use crate::machine::member::{Member, MemberContext, MemberStart};
+use crate::machine::observed::{AnsweredFetch, Observed};
+use crate::machine::peers::Completed;
+use crate::network::{MachineId, PipeId};
+use headwater_controller::ControllerOptions;
+use headwater_controller::core::raft_id_of;
+use headwater_metadata::config::{BrokerConfig, Layers, VoterAddress};
+use headwater_metadata::image::Endpoint;
+use headwater_metadata::version;
+use headwater_node::internal::{ConnectionKey, PeerConnection, PeerRequest, PeerResponse, Wake};
+use headwater_node::start;
+use headwater_types::Uuid;
+
+impl Process {
+    /// Opens the controller of a machine whose quorum has other voters. The broker joins their cluster later.
+    pub(super) fn join(
+        mut options: ControllerOptions,
+        endpoints: Vec<Endpoint>,
+        context: &mut MemberContext<'_>,
+    ) -> Result<Member, String> {
+        // A cluster that begins at the first level raises it when it records its members.
+        let level = context.random.pick(&[version::FIRST, version::MEMBERS]).copied();
+        let own = options.initialize.features.iter_mut().find(|(name, _)| name == version::FEATURE);
+        if let Some(((_, own), level)) = own.zip(level) {
+            *own = level;
+        }
+        let node = context.node;
+        let server = node.server();
+        let mut registration =
+            start::registration(node, endpoints, Uuid::from_random(context.random.bytes()));
+        registration.fenced = true;
+        let settings = BrokerConfig::resolve(Layers::at_start(server));
+        let peer = |(id, address): (_, &VoterAddress)| {
+            Some((raft_id_of(id), MachineId::of_host(&address.host)?))
+        };
+        let start = MemberStart {
+            options,
+            peers: server.other_voters().filter_map(peer).collect(),
+            registration,
+            heartbeat_interval: settings.broker_heartbeat_interval_ms.saturating_mul(MS),
+            session: settings.broker_session_timeout_ms.saturating_mul(MS),
+        };
+        Member::open(start, context)
+    }
+
+    /// Whether the broker has joined its cluster. The shell starts its timers only then.
+    pub fn serves(&self) -> bool {
+        match &self.controller {
+            Controller::Alone(_) => true,
+            Controller::Member(member) => member.serves(),
+        }
+    }
+
+    /// Whether the controller knows that it is a voter.
+    pub fn is_voter(&self) -> bool {
+        match &self.controller {
+            Controller::Alone(_) => true,
+            Controller::Member(member) => member.is_voter(),
+        }
+    }
+
+    /// The controller, if its quorum has other voters.
+    pub(in crate::machine) fn member(&mut self) -> Option<&mut Member> {
+        match &mut self.controller {
+            Controller::Alone(_) => None,
+            Controller::Member(member) => Some(member),
+        }
+    }
+
+    /// Delays this broker's AlterPartition commands until `until`.
+    #[doc(alias = "hold_wishes")]
+    pub fn delay_alter_partition(&mut self, until: Micros) {
+        if let Controller::Member(member) = &mut self.controller {
+            member.delay_alter_partition(until);
+        }
+    }
+
+    /// Calls `act` on the controller if it has peers, and delivers the resulting effects and responses.
+    pub(super) fn with_member(
+        &mut self,
+        clock: &Clock,
+        now: Micros,
+        step: &mut Step,
+        act: impl FnOnce(&mut Member, &mut MemberContext<'_>),
+    ) {
+        let Controller::Member(member) = &mut self.controller else { return };
+        let (node, told, random, out) =
+            (&*self.node, clock.now(now), &mut self.random, &mut self.out);
+        act(member, &mut MemberContext { node, now, local_now: told, random, out, step });
+        self.metadata_lag.update(member);
+        let answers = member.take_results();
+        // Deliver a new image's effects before the responses that depend on it.
+        self.deliver(clock, now, step);
+        for (ticket, outcome) in answers {
+            self.post_wake(ticket, Wake::Command(Box::new(outcome)), step);
+        }
+    }
+
+    /// Starts a controlled shutdown. Returns false for a single node, which needs none.
+    #[doc(alias = "hand_over")]
+    pub fn begin_controlled_shutdown(
+        &mut self,
+        clock: &Clock,
+        now: Micros,
+        step: &mut Step,
+    ) -> bool {
+        if matches!(self.controller, Controller::Alone(_)) {
+            return false;
+        }
+        self.with_member(clock, now, step, Member::begin_controlled_shutdown);
+        self.end_step(clock, now, step);
+        true
+    }
+
+    /// Records the pipe of a connection attempt that has started.
+    pub fn connecting(&mut self, line: Line, pipe: PipeId, now: Micros) {
+        match (line, &mut self.controller) {
+            (Line::Broker(lane), _) => self.peers.connecting(lane, pipe),
+            (Line::Controller(peer), Controller::Member(member)) => {
+                member.links().connecting(peer, pipe, now);
+            }
+            (Line::Controller(_), Controller::Alone(_)) => {}
+        }
+    }
+
+    /// Whether the broker's requests depend on this connection. They do not depend on the `Reports` connection, because
+    /// a fetch repeats a lost report.
+    pub(crate) fn waits_on(&self, pipe: PipeId) -> bool {
+        self.peers.key_of(pipe).is_some_and(|(_, purpose)| purpose != PeerConnection::Reports)
+    }
+
+    /// Handles an established connection to another machine.
+    pub fn connected(
+        &mut self,
+        pipe: PipeId,
+        to: MachineId,
+        clock: &Clock,
+        now: Micros,
+        step: &mut Step,
+    ) {
+        if let Some(key) = self.peers.key_of(pipe) {
+            self.peers.connected(key, to, clock.now(now).monotonic_ms);
+            self.poll_peer(key, clock, now, step);
+        } else {
+            self.with_member(clock, now, step, |member, context| {
+                member.links().connected(pipe);
+                member.process_pending(context);
+            });
+        }
+        self.end_step(clock, now, step);
+    }
+
+    /// Advances the request on a connection to another broker, and passes any response to the node.
+    pub(super) fn poll_peer(
+        &mut self,
+        key: ConnectionKey,
+        clock: &Clock,
+        now: Micros,
+        step: &mut Step,
+    ) {
+        let now_ms = clock.now(now).monotonic_ms;
+        let (broker, _) = key;
+        loop {
+            let address = self.node.address_of(broker);
+            let address = address.and_then(|(host, _)| MachineId::of_host(&host));
+            let Some(completed) = self.peers.poll(key, address, now_ms, step) else { break };
+            let mut stale = Vec::new();
+            if let (sent, Ok(PeerResponse::Fetch(response))) = &completed
+                && let PeerRequest::Fetch(request) = &sent.body
+            {
+                let sent_at = self.requested_at.get(&key).copied().unwrap_or(0);
+                for fetch in AnsweredFetch::all(broker, request, response, sent_at) {
+                    step.observed.push(Observed::Fetch(fetch));
+                    stale.extend(fetch.end_if_stale(&self.node).map(|end| (fetch, end)));
+                }
+            }
+            self.handle_response(completed, clock, now);
+            stale.retain(|(fetch, end)| fetch.end_if_stale(&self.node) > Some(*end));
+            step.observed.extend(stale.into_iter().map(|(fetch, _)| Observed::StaleAppend(fetch)));
+        }
+        if let Some(at) = self.peers.deadline_ms(key).map(|at_ms| clock.when(at_ms).max(now))
+            && self.peer_timers.get(&key).is_none_or(|asked| *asked > at)
+        {
+            self.peer_timers.insert(key, at);
+            step.tasks.push((at - now, ScheduledTask::Lane(lane_of(key))));
+        }
+    }
+
+    fn handle_response(&mut self, (request, response): Completed, clock: &Clock, now: Micros) {
+        self.node.handle_peer_response(request.id, response, clock.now(now), &mut self.out);
+    }
+
+    /// The other side of a connection is gone, or has refused it.
+    pub fn ended(&mut self, pipe: PipeId, clock: &Clock, now: Micros, step: &mut Step) {
+        if self.accepted.contains_key(&pipe) {
+            self.closed(pipe);
+            return self.deliver(clock, now, step);
+        }
+        if let Some(key) = self.peers.key_of(pipe) {
+            if let Some(completed) = self.peers.closed(key) {
+                self.handle_response(completed, clock, now);
+            }
+            self.poll_peer(key, clock, now, step);
+        } else {
+            self.with_member(clock, now, step, |member, context| {
+                if let Some(broken) = member.links().closed(pipe, now) {
+                    member.handle_disconnect(broken, now);
+                }
+                member.process_pending(context);
+            });
+        }
+        self.end_step(clock, now, step);
+    }
+}

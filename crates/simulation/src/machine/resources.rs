@@ -1,0 +1,87 @@
+//! Measures the resource usage of a running broker.
+
+use super::Machine;
+use crate::invariants::ResourceUsage;
+use headwater_node::IN_FLIGHT_MAX;
+
+/// The bytes by which a journal file may exceed its size, because it takes one whole commit after its `opening` bytes.
+const JOURNAL_EXCESS_BYTES: u64 = 1 << 20;
+/// The maximum factor by which a journal file grows while the other file needs many syncs.
+const JOURNAL_GROWTH_MAX: u64 = 8;
+/// A journal file does not grow if the other one needs at most this many syncs.
+const JOURNAL_SYNCS_FEW: u64 = 128;
+
+/// Open files that a replica may have. Its journal holds the files that it has not synced yet.
+const FILES_PER_REPLICA: u64 = 32;
+
+/// The open files that a broker may have in addition to those of its replicas.
+const FILES_OF_BROKER: u64 = 64;
+
+/// The limits on a broker's scheduled work: one per replica, and a fixed allowance. More means that timers pile up.
+const TASKS_PER_REPLICA: u64 = 20;
+const TASKS_OF_BROKER: u64 = 1_000;
+
+/// A machine's peak usage across all restarts, because a journal file keeps its length.
+#[derive(Debug, Default)]
+pub(super) struct Peaks {
+    open_files: u64,
+    replicas: u64,
+}
+
+impl Peaks {
+    pub fn record_open_files(&mut self, count: usize) {
+        self.open_files = self.open_files.max(count as u64);
+    }
+
+    /// The largest factor by which a file of the journal may have grown.
+    ///
+    /// The journal syncs open files, a replica's directory (two while it moves), and the log directory. The peaks are
+    /// samples and may be too low. That is safe, because a file of up to 1,000 KiB needs more than twice
+    /// [`JOURNAL_SYNCS_FEW`] to grow by [`JOURNAL_EXCESS_BYTES`].
+    fn journal_growth(&self) -> u64 {
+        let syncs = self.open_files + 2 * self.replicas + 1;
+        if syncs > JOURNAL_SYNCS_FEW { JOURNAL_GROWTH_MAX } else { 1 }
+    }
+}
+
+impl Machine {
+    /// The broker's resource usage and limits. Empty while no broker runs.
+    #[doc(alias = "accounts")]
+    pub fn resource_usage(&mut self) -> Vec<ResourceUsage> {
+        let Some(process) = &mut self.process else { return Vec::new() };
+        let in_flight = process.in_flight_by_connection().into_iter().max().unwrap_or(0);
+        let node = process.node();
+        let view = node.view();
+        let replicas = view.partitions.size() as u64;
+        self.peaks.replicas = self.peaks.replicas.max(replicas);
+        let files = self.disk.files();
+        let journals = files.iter().filter(|(path, _)| {
+            path.file_name()
+                .is_some_and(|name| name.to_string_lossy().starts_with(".headwater-journal"))
+        });
+        let account = |name, held, bound| ResourceUsage { name, held, bound };
+        vec![
+            account("requests of one connection", in_flight as u64, IN_FLIGHT_MAX as u64),
+            account(
+                "fetch sessions",
+                node.fetch_sessions().0 as u64,
+                view.settings.fetch_session_slots as u64,
+            ),
+            account(
+                "bytes in a file of the journal",
+                journals.map(|(_, length)| *length).max().unwrap_or(0),
+                self.config.journal_bytes * self.peaks.journal_growth() + JOURNAL_EXCESS_BYTES,
+            ),
+            account(
+                "open files",
+                self.disk.open_files_count() as u64,
+                FILES_OF_BROKER + replicas * FILES_PER_REPLICA,
+            ),
+            account(
+                "timers and tasks",
+                self.tasks.len() as u64,
+                TASKS_OF_BROKER + replicas * TASKS_PER_REPLICA,
+            ),
+        ]
+    }
+}

@@ -1,0 +1,100 @@
+//! A coordinator's inputs and outputs other than requests and responses.
+
+use crate::{Partitions, Producer, Protocol};
+use headwater_protocol::wire::Str;
+use headwater_types::ProducerId;
+
+/// The coordinator's interface to its broker.
+#[doc(alias = "World")]
+pub trait ClusterView {
+    /// The current settings.
+    fn settings(&self) -> Settings;
+
+    /// Allocates an unused producer id. Returns `None` if the broker has none reserved.
+    fn draw_producer_id(&self) -> Option<ProducerId>;
+}
+
+/// The settings of a coordinator. All times are in ms.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Settings {
+    /// The protocol of the finalised `transaction.version`. The coordinator uses it when it aborts a transaction itself.
+    pub protocol: Protocol,
+    /// `transaction.max.timeout.ms`.
+    pub timeout_max_ms: i32,
+    /// `transaction.abort.timed.out.transaction.cleanup.interval.ms`.
+    pub timeout_check_interval_ms: u64,
+    /// `transactional.id.expiration.ms`.
+    pub expiration_ms: i64,
+    /// `transaction.remove.expired.transaction.cleanup.interval.ms`.
+    pub expiration_check_interval_ms: u64,
+    /// `add.partitions.to.txn.retry.backoff.max.ms`: how long a request waits for the markers of the transaction before.
+    pub hold_max_ms: u64,
+}
+
+impl Default for Settings {
+    /// Kafka's defaults.
+    fn default() -> Self {
+        Self {
+            protocol: Protocol::Second,
+            timeout_max_ms: 900_000,
+            timeout_check_interval_ms: 10_000,
+            expiration_ms: 604_800_000,
+            expiration_check_interval_ms: 3_600_000,
+            hold_max_ms: 100,
+        }
+    }
+}
+
+/// How one transaction ends.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Decision {
+    /// The transactional id.
+    pub id: Str,
+    /// The producer, in the epoch of the markers.
+    pub producer: Producer,
+    /// Whether to commit rather than abort.
+    pub commit: bool,
+    /// Selects the rule by which a log checks the marker's epoch.
+    pub protocol: Protocol,
+    /// When it was decided, on the wall clock. In the first protocol only this tells a producer's transactions apart.
+    pub decided_ms: i64,
+}
+
+/// The markers of one transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Markers {
+    /// The content of each marker.
+    pub decision: Decision,
+    /// The partitions that each get a marker.
+    pub partitions: Partitions,
+}
+
+/// A notification to the coordinator.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(alias = "News")]
+pub enum Notification {
+    /// All partitions have committed the marker of this decision.
+    MarkersWritten(Decision),
+    /// Like `MarkersWritten`, except for partitions that know a newer producer epoch. This means that the transaction
+    /// log has lost records of the id.
+    MarkersStale(Decision),
+}
+
+/// Something that the coordinator asks for or reports, once the decision is committed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Event {
+    /// The broker has to write the markers of a decision.
+    WriteMarkers(Markers),
+    /// The coordinator aborts a transaction, because it is open for longer than its timeout.
+    TimedOut {
+        /// The transactional id.
+        id: Str,
+        /// The timeout, in ms.
+        timeout_ms: i32,
+    },
+    /// The coordinator aborts a transaction, because a new producer takes its id over.
+    Fenced {
+        /// The transactional id.
+        id: Str,
+    },
+}
