@@ -37,7 +37,7 @@ pub struct BindError {
 fn remedy(cause: &io::Error) -> &'static str {
     match cause.kind() {
         io::ErrorKind::AddrInUse => {
-            "; stop the program that has the port, or choose another with --listen, --PART-listen or the service's listeners"
+            "; stop the program that has the port, or choose another in the service's listeners, with --listen, or with the platform's flag for the service, such as --registry-listen"
         }
         io::ErrorKind::AddrNotAvailable => "; no interface of this machine has that address",
         io::ErrorKind::PermissionDenied => "; ports below 1024 need privileges",

@@ -2,6 +2,8 @@
 //!
 //! Each thread keeps one buffer for the pieces, so that small batches cost no allocation.
 
+#![cfg_attr(not(feature = "lz4"), allow(dead_code, reason = "only LZ4 uses all of this module"))]
+
 use super::decompressed::count_decompressed;
 use super::{Codec, CompressionError};
 use std::cell::Cell;
