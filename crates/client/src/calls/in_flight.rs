@@ -48,6 +48,6 @@ impl<T> Default for InFlightCalls<T> {
 
 impl<T> std::fmt::Debug for InFlightCalls<T> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("UnderWay").field(&self.futures.len()).finish()
+        f.debug_tuple("InFlightCalls").field(&self.futures.len()).finish()
     }
 }
