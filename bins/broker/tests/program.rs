@@ -286,12 +286,15 @@ fn under_nohup_a_closed_terminal_stops_nothing() {
     assert_eq!(running.stop(Signal::TERM), Some(0));
 }
 
+fn connect(running: &Running) -> std::net::TcpStream {
+    let listens = running.greeting.lines().find(|line| line.contains("listens on")).unwrap();
+    std::net::TcpStream::connect(listens.rsplit("//").next().unwrap().trim()).unwrap()
+}
+
 /// Sends bytes over a connection of their own, and gives the beginning of what comes back; nothing where
 /// the broker closes the connection.
 fn ask(running: &Running, bytes: &[u8]) -> Vec<u8> {
-    let listens = running.greeting.lines().find(|line| line.contains("listens on")).unwrap();
-    let mut stream =
-        std::net::TcpStream::connect(listens.rsplit("//").next().unwrap().trim()).unwrap();
+    let mut stream = connect(running);
     stream.write_all(bytes).unwrap();
     let mut answer = vec![0; 64];
     // A connection that is closed with bytes unread ends in an error.
@@ -447,20 +450,87 @@ fn folders_that_cannot_be_used_are_explained() {
 
 /// CreateTopics version 2, length prefix included.
 fn create_topic(name: &str) -> Vec<u8> {
+    create_partitioned_topic(name, 1)
+}
+
+fn create_partitioned_topic(name: &str, partitions: u32) -> Vec<u8> {
     let length = u16::try_from(name.len()).unwrap().to_be_bytes();
     let body = [
         &[0, 19, 0, 2, 0, 0, 0, 7, 0xff, 0xff][..],
-        // One topic of one partition on one broker, nothing assigned, nothing configured.
+        // One topic on one broker, nothing assigned, nothing configured.
         &[0, 0, 0, 1],
         &length,
         name.as_bytes(),
-        &[0, 0, 0, 1, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0],
+        &partitions.to_be_bytes(),
+        &[0, 1, 0, 0, 0, 0, 0, 0, 0, 0],
         // A minute, and really.
         &60_000i32.to_be_bytes(),
         &[0],
     ]
     .concat();
     [&u32::try_from(body.len()).unwrap().to_be_bytes()[..], &body].concat()
+}
+
+/// Writes one record to each of these partitions of the topic `t` in one request. Returns their error codes.
+fn produce(running: &Running, partitions: &[u32]) -> Vec<(u32, i16)> {
+    // Produce version 4, with `acks=all` and a timeout of five minutes.
+    let mut body = vec![0, 0, 0, 4, 0, 0, 0, 7, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff];
+    body.extend(300_000i32.to_be_bytes());
+    body.extend([0, 0, 0, 1, 0, 1, b't']);
+    body.extend(u32::try_from(partitions.len()).unwrap().to_be_bytes());
+    for partition in partitions {
+        body.extend(partition.to_be_bytes());
+        // The batch's size, base offset, length, leader epoch and magic byte.
+        body.extend([0, 0, 0, 69, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 57, 0, 0, 0, 0, 2]);
+        // Its checksum, attributes and last offset delta.
+        body.extend([220, 22, 177, 226, 0, 0, 0, 0, 0, 0]);
+        // No timestamps, no producer, and one record.
+        body.extend([0xff; 30]);
+        body.extend([0, 0, 0, 1, 14, 0, 0, 0, 1, 2, b'x', 0]);
+    }
+    let mut stream = connect(running);
+    stream.write_all(&u32::try_from(body.len()).unwrap().to_be_bytes()).unwrap();
+    stream.write_all(&body).unwrap();
+    stream.read_exact(&mut [0; 19]).unwrap();
+    let read_outcome = |_| {
+        let mut entry = [0; 22];
+        stream.read_exact(&mut entry).unwrap();
+        (
+            u32::from_be_bytes(entry[..4].try_into().unwrap()),
+            i16::from_be_bytes([entry[4], entry[5]]),
+        )
+    };
+    partitions.iter().map(read_outcome).collect()
+}
+
+#[test]
+fn more_partitions_than_open_files_accept_records() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut command = Command::new("/bin/sh");
+    command.env_clear().env("HEADWATER_LOG_LEVEL", "off").current_dir(folder.path());
+    // This lowers the hard limit too, so the broker cannot raise it.
+    command.args(["-c", r#"ulimit -n 256 && exec "$0" "$@""#]);
+    command.arg(env!("CARGO_BIN_EXE_headwater-broker")).args(FREE_PORTS);
+    // Each thread has file descriptors, so their number must not depend on the machine.
+    let running = start(command.args(["--set", "worker.threads=2"]));
+    assert!(!ask(&running, &create_partitioned_topic("t", 300)).is_empty());
+    // The first round creates the segments, and the second reopens them.
+    for round in 0..2 {
+        let mut left: Vec<u32> = (0..300).collect();
+        // The child's time limit also ends this loop.
+        while !left.is_empty() {
+            for (partition, error) in produce(&running, &std::mem::take(&mut left)) {
+                match error {
+                    0 => {}
+                    // The new partition is still unknown, or has no leader yet.
+                    3 | 5 | 6 if round == 0 => left.push(partition),
+                    _ => panic!("round {round}, partition {partition}: error {error}"),
+                }
+            }
+            child::pause_between_polls();
+        }
+    }
+    assert_eq!(running.stop(Signal::TERM), Some(0));
 }
 
 #[test]

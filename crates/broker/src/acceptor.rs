@@ -6,6 +6,7 @@ use crate::mailbox::Message;
 use crate::named_hosts::NamedHosts;
 use crate::shared::{RefusalReason, Shared};
 use headwater_node::NetworkSettings;
+use rustix::process::{Resource, getrlimit};
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use std::io;
 use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
@@ -165,7 +166,15 @@ pub(crate) async fn accept(shared: Arc<Shared>, listener: BoundListener, stop: A
                 }
             }
             Err(error) => {
-                tracing::warn!(listener = %name, %error, "a connection could not be accepted");
+                let kind = "failed attempts to accept a connection";
+                if shared.warning_limiter.should_log(kind, shared.clock.monotonic_ms()) {
+                    tracing::warn!(
+                        listener = %name,
+                        %error,
+                        open_files_limit = getrlimit(Resource::Nofile).current,
+                        "a connection could not be accepted"
+                    );
+                }
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }

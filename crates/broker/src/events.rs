@@ -208,11 +208,7 @@ fn log_events(events: Vec<NodeEvent>) {
                 "a log cannot be compacted and grows until the broker restarts, or somebody asks \
                  for it (headwater log compact)"
             ),
-            NodeEvent::FolderFull { folder, problem } => tracing::warn!(
-                folder = %folder.display(),
-                problem,
-                "a log directory is full: producers are told to try again"
-            ),
+            NodeEvent::FolderFull { folder, problem } => warn_full(&folder, &problem),
             NodeEvent::FolderHasRoom { folder } => tracing::info!(
                 folder = %folder.display(),
                 "appends succeed again in a log directory that was full"
@@ -272,6 +268,24 @@ fn log_events(events: Vec<NodeEvent>) {
             segments = sum.segments,
             bytes = sum.bytes,
             "old records were removed, by retention or because they were deleted"
+        );
+    }
+}
+
+/// Logs why a log directory refuses appends: it lacks either file descriptors or space.
+fn warn_full(log_dir: &std::path::Path, problem: &str) {
+    if problem.contains(&rustix::io::Errno::MFILE.to_string()) {
+        tracing::warn!(
+            folder = %log_dir.display(),
+            problem,
+            open_files_limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current,
+            "the limit of open files is reached: producers are told to try again; raise it (ulimit -n, LimitNOFILE=)"
+        );
+    } else {
+        tracing::warn!(
+            folder = %log_dir.display(),
+            problem,
+            "a log directory is full: producers are told to try again"
         );
     }
 }

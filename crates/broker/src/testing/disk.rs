@@ -157,6 +157,10 @@ impl Disk for FaultyDisk {
         self.inner.handles_are_scarce()
     }
 
+    fn spare_handles(&self) -> usize {
+        self.inner.spare_handles()
+    }
+
     fn space(&self, path: &Path) -> Result<Space, DiskError> {
         self.inner.space(path)
     }

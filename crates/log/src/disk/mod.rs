@@ -89,6 +89,12 @@ pub trait Disk: Send + Sync + fmt::Debug {
         false
     }
 
+    /// How many more files may stay open while they wait for a sync.
+    #[doc(hidden)]
+    fn spare_handles(&self) -> usize {
+        usize::MAX
+    }
+
     /// The oldest file sync in flight: its unique number and the file's path. This never waits for the device.
     fn oldest_sync(&self) -> Option<(u64, PathBuf)> {
         None

@@ -32,10 +32,10 @@ const ZEROS_BYTES: usize = 64 * 1024;
 /// A limit on open files that is high enough for any broker.
 const HANDLES_MAX: usize = 32 * 1024;
 
-/// The other half is for connections.
-fn half_of_allowed_files() -> usize {
+/// The process's limit of open files, which logs share with connections.
+fn allowed_files() -> usize {
     let allowed = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
-    usize::try_from(allowed.unwrap_or(u64::MAX) / 2).unwrap_or(usize::MAX)
+    usize::try_from(allowed.unwrap_or(u64::MAX)).unwrap_or(usize::MAX)
 }
 
 /// How a [`RealDisk`] is made.
@@ -58,8 +58,8 @@ impl Default for DiskOptions {
         Self {
             threads: 2,
             queued_max: 4096,
-            shared_handles_max: 512,
-            handles_max: HANDLES_MAX.min(half_of_allowed_files()),
+            shared_handles_max: (allowed_files() / 8).min(512),
+            handles_max: HANDLES_MAX.min(allowed_files() / 2),
             sink: Arc::new(|_| {}),
         }
     }
@@ -77,6 +77,8 @@ pub struct RealDisk {
     threads: Vec<JoinHandle<()>>,
     shared: Arc<Mutex<SharedHandles>>,
     handles_max: usize,
+    /// From this number of open files on, none is spare. The rest of the process's limit is for connections and directory syncs.
+    handles_hard_max: usize,
     common: Arc<SharedFileState>,
 }
 
@@ -118,6 +120,7 @@ impl RealDisk {
             threads: Vec::new(),
             shared: Arc::new(Mutex::new(shared)),
             handles_max: options.handles_max,
+            handles_hard_max: options.handles_max.max(allowed_files() / 8 * 5),
             common: Arc::default(),
         };
         for index in 0..options.threads.max(1) {
@@ -297,6 +300,10 @@ impl Disk for RealDisk {
 
     fn handles_are_scarce(&self) -> bool {
         self.common.handles.load(Ordering::Relaxed) > self.handles_max
+    }
+
+    fn spare_handles(&self) -> usize {
+        self.handles_hard_max.saturating_sub(self.common.handles.load(Ordering::Relaxed))
     }
 
     fn oldest_sync(&self) -> Option<(u64, PathBuf)> {

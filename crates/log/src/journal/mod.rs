@@ -501,7 +501,8 @@ impl Journal {
             && !buggify::fires("journal: a file is full");
         // An empty file accepts even a write that exceeds the file size.
         let empty = writer.position <= HEADER_BYTES as u64;
-        let too_many_files = files_count > COVERED_FILES_SOFT_MAX && self.disk.handles_are_scarce();
+        let too_many_files = self.disk.handles_are_scarce()
+            && files_count > COVERED_FILES_SOFT_MAX.min(self.disk.spare_handles());
         if writer.generation > 0 && (fits || empty) && !too_many_files {
             return Ok(false);
         }

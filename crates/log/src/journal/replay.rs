@@ -357,6 +357,10 @@ fn restore(
         touched.files.push(record_lost_frames(disk, &dir)?);
     }
     for (base, extents) in &segments.by_base {
+        // The journal may cover more segments than can be open at once.
+        if disk.spare_handles() == 0 {
+            std::mem::take(&mut touched.files).iter().try_for_each(|file| file.sync())?;
+        }
         let path = file_path(&dir, *base, FileKind::Log);
         let starts = extents.first().is_some_and(|extent| extent.position == 0);
         let mode = if starts { OpenMode::Create } else { OpenMode::ReadWrite };

@@ -90,6 +90,7 @@ impl Log {
                 .max()
                 .unwrap_or(-1),
         };
+        let was_closed = self.active.as_ref().is_none_or(|active| active.file.is_none());
         let written = self
             .prepare_segment(&incoming, first.head.base, now_ms)
             .and_then(|rolled| self.write(batches, bytes).map(|()| rolled));
@@ -99,6 +100,9 @@ impl Log {
         let rolled = written?;
         batches.iter().for_each(|batch| self.refused_sequences.handle_append(&batch.head));
         let records = self.apply_append(batches, bytes, staged, now_ms);
+        if (was_closed || rolled) && self.disk.spare_handles() == 0 {
+            self.sync_and_close_files().map_err(AppendError::Offline)?;
+        }
         Ok(Appended {
             first: Offset(first.head.base),
             last: Offset(last.head.last),

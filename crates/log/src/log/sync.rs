@@ -45,6 +45,8 @@ pub(crate) struct SyncState {
     pub follows_recovery: bool,
     /// The offset up to which [`Log::prepare_close`] has synced the indexes.
     pub indexed_end: Option<EndOffset>,
+    /// The log end at which [`Log::sync_and_close_files`] last synced the active segment.
+    closed_end: Option<EndOffset>,
     /// Counts truncations.
     pub truncations: Arc<AtomicU64>,
     /// The appends kept for the journal.
@@ -185,6 +187,20 @@ impl Log {
         Ok(())
     }
 
+    /// Frees the log's file handles without waiting for the next sync. Each file is synced first, because a new handle
+    /// might not see a failed write-back. The next sync still covers the directories and advances the durable end.
+    #[cold]
+    pub(super) fn sync_and_close_files(&mut self) -> Result<(), DiskError> {
+        // Otherwise the next sync would open this file. It tries again if this fails.
+        let _ = self.write_epochs();
+        let segment = self.active.as_mut().and_then(|active| active.file.take());
+        for file in std::mem::take(&mut self.sync.files).into_iter().chain(segment) {
+            file.sync().map_err(|error| self.fail(error))?;
+        }
+        self.sync.closed_end = Some(self.log_end);
+        Ok(())
+    }
+
     /// Whether the recovery point is the log's end, or may be when the running sync ends.
     pub(super) fn recovery_point_reaches_end(&self) -> bool {
         self.sync.recovery_point >= self.log_end || self.sync.in_flight == Some(self.log_end)
@@ -193,7 +209,8 @@ impl Log {
     /// Returns an error if the active segment has unsynced records but its file was closed.
     fn unsynced_without_file(&self) -> Option<DiskError> {
         let active = self.active.as_ref()?;
-        let is_lost = active.file.is_none() && active.size > 0;
+        let is_lost =
+            active.file.is_none() && active.size > 0 && self.sync.closed_end != Some(self.log_end);
         (is_lost && self.sync.durable_end < self.log_end).then(|| {
             let cause = io::Error::other("it was closed before its records were synced");
             DiskError::new("sync", &self.path(active.base, FileKind::Log), cause)
