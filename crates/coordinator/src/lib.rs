@@ -14,7 +14,7 @@
 //! use headwater_coordinator::Timers;
 //!
 //! let mut timers = Timers::default();
-//! timers.remind("look after member 7", 10_000);
+//! timers.schedule("look after member 7", 10_000);
 //! assert_eq!(timers.next_ms(), Some(10_000));
 //! assert_eq!(timers.pop_due(10_000), Some("look after member 7"));
 //! ```

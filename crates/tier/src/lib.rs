@@ -11,11 +11,11 @@
 //! the store for `file://` reads a clock. All calls of a store block. The items are only for Headwater's own crates.
 //!
 //! ```
-//! use headwater_tier::internal::Place;
+//! use headwater_tier::internal::RemoteLocation;
 //! use headwater_types::{PartitionIndex, Uuid};
 //!
-//! let place = Place { topic: "clicks".into(), tier_id: Uuid([0; 16]), partition: PartitionIndex(3) };
-//! assert_eq!(place.manifest_key(), "topics/clicks/AAAAAAAAAAAAAAAAAAAAAA/3/manifest.json");
+//! let location = RemoteLocation { topic: "clicks".into(), tier_id: Uuid([0; 16]), partition: PartitionIndex(3) };
+//! assert_eq!(location.manifest_key(), "topics/clicks/AAAAAAAAAAAAAAAAAAAAAA/3/manifest.json");
 //! ```
 
 mod batches;

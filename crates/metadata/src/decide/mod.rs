@@ -9,6 +9,8 @@ mod configs;
 pub(crate) mod dispatch;
 mod elections;
 mod extensions;
+#[cfg(test)]
+mod feature_tests;
 mod features;
 mod log_dirs;
 mod partitions;

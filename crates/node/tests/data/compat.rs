@@ -47,7 +47,7 @@ impl Shell for Recorder {
     }
 
     fn schedule(&mut self, due: Timer, at_ms: Option<u64>) {
-        self.0.push(Effect::Schedule { due: due, at_ms });
+        self.0.push(Effect::Schedule { due, at_ms });
     }
 
     fn ask(&mut self, ask: Box<Ask>) {

@@ -1,14 +1,14 @@
 //! Reading with version 3, as JSON lines and as server-sent events.
 
 use crate::support::*;
-use headwater_client::http::Streamed;
+use headwater_client::http::StreamingResponse;
 use headwater_producer::{Header, Producer, Record};
 use serde_json::{Value, json};
 
 const EVENTS: (&str, &str) = ("accept", "text/event-stream");
 
 /// Reads until the text has this part, and ends with a whole event.
-async fn until(stream: &mut Streamed, part: &str) -> String {
+async fn until(stream: &mut StreamingResponse, part: &str) -> String {
     let mut text = String::new();
     while !(text.contains(part) && text.ends_with("\n\n")) {
         let bytes = tokio::time::timeout(PATIENCE, stream.next()).await.unwrap().unwrap();

@@ -1,6 +1,6 @@
 //! A cluster with a proxy, and a client for it.
 
-use headwater_client::http::{Call, Streamed};
+use headwater_client::http::{Call, StreamingResponse};
 use headwater_registry::testing::TestRegistry;
 use headwater_rest::{RestConfig, RestProxy};
 use serde_json::{Value, json};
@@ -98,7 +98,7 @@ impl Site {
         path: &str,
         headers: &[(&'static str, &str)],
         body: &str,
-    ) -> Streamed {
+    ) -> StreamingResponse {
         let url = self.proxy.url() + &path.replacen('~', &self.v3, 1);
         let headers = headers.iter().map(|(name, value)| (*name, (*value).to_owned()));
         let headers = headers.chain(self.headers.clone()).collect();

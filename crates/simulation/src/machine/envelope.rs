@@ -28,11 +28,11 @@ pub enum Body {
     Raft(RaftMessage),
     /// A node that does not vote yet describes its metadata directory, and asks about the receiver's.
     ReportRequest(Report),
-    /// The response to `AskReport`.
+    /// The response to `ReportRequest`.
     ReportResponse(Report),
     /// A voter requests a snapshot chunk.
     SnapshotRequest(SnapshotRequest),
-    /// The response to `AskPiece`.
+    /// The response to `SnapshotRequest`.
     SnapshotResponse(SnapshotChunk),
     /// A command for the active controller.
     Submit(OpenCommand),

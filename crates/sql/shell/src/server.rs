@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use headwater_client::http::{Call, ServiceClient, Streamed};
+use headwater_client::http::{Call, ServiceClient, StreamingResponse};
 use serde_json::Value;
 
 use crate::ShellError;
@@ -81,7 +81,7 @@ impl Server {
 /// The lines of an answer that still arrives. Dropping it ends the query.
 pub(crate) struct Lines<'a> {
     server: &'a Server,
-    answer: Streamed,
+    answer: StreamingResponse,
     /// The bytes after the last line that was handed out.
     partial: Vec<u8>,
 }

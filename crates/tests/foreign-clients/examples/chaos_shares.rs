@@ -17,7 +17,7 @@ use headwater_client::protocol::messages::describe_share_group_offsets::{
 };
 use headwater_client::{AdminClient, Client, ClientConfig, Destination, ErrorCode, Offset};
 use headwater_consumer::calls::Lanes;
-use headwater_consumer::internal::share::{self, Acknowledged, Action, Call, Options, carry_out};
+use headwater_consumer::internal::share::{self, Acknowledged, Action, Call, Options, execute};
 use headwater_consumer::{
     Acknowledgement, Consumer, ConsumerError, Disposition, JobError, Settings, ShareConsumer,
     ShareRecord, StartAt, TopicPartition,
@@ -247,7 +247,7 @@ async fn member(bootstrap: &str, topic: &str, member: Process) -> Outcome {
                 if let Call::Fetch(broker, _) = &call {
                     report(ShareEvent::Fetch { member, broker: broker.0 });
                 }
-                calls.spawn(carry_out(lanes.clone(), call));
+                calls.spawn(execute(lanes.clone(), call));
             }
             Action::Learn(hint) => client.update_cluster(|cluster| cluster.after_hint(&hint)),
             Action::Acknowledged(acknowledged) => report_outcome(member, &acknowledged),
@@ -257,7 +257,7 @@ async fn member(bootstrap: &str, topic: &str, member: Process) -> Outcome {
                     if let share::Outcome::Fetched(broker, _) = &outcome {
                         source = broker.0;
                     }
-                    core.answered(client.now_ms(), outcome);
+                    core.handle_response(client.now_ms(), outcome);
                 }
                 () = sleep_until(client.at(until_ms)) => {}
             },

@@ -101,7 +101,7 @@ enum CallKind {
     Records,
     /// A fetch of only those partitions whose source log seems to end in an offset gap.
     GapCheck,
-    /// Like `GapProof`, for this partition alone.
+    /// Like `GapCheck`, for this partition alone.
     GapCheckOf(TopicPartition),
     EpochEnd,
     Range,

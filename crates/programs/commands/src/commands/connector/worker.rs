@@ -4,7 +4,7 @@ use crate::exit::Failure;
 use crate::login::{self, CONNECT};
 use crate::options::Global;
 use clap::Args;
-use headwater_client::http::{Call, ServiceClient, Streamed};
+use headwater_client::http::{Call, ServiceClient, StreamingResponse};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use std::io;
@@ -138,7 +138,7 @@ impl<'a> Worker<'a> {
 /// An answer that arrives line by line. Dropping it ends the worker's work.
 pub struct Lines<'a> {
     worker: &'a Worker<'a>,
-    answer: Streamed,
+    answer: StreamingResponse,
     buffer: Vec<u8>,
 }
 
