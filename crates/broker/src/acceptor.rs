@@ -218,7 +218,8 @@ impl PendingConnection {
         );
     }
 
-    /// A client waits for its `turn` and a free slot. Another broker takes a `reserved` slot at once.
+    /// A client waits until it is first in the queue (`turn`) and a slot is free. Another broker takes a `reserved`
+    /// slot at once.
     async fn wait_unless_broker(self, turn: impl Future, reserved: Arc<ConnectionQuotas>) {
         let slot = async {
             let _turn = turn.await;
@@ -247,7 +248,8 @@ fn settings_of(shared: &Shared, listener: &str) -> NetworkSettings {
     if let Some(max) =
         own_max.filter(|max| shared.connection_quotas.listener_count(listener) >= *max)
     {
-        // The broker's total is at least `max` too, so this makes the broker count as full for this listener.
+        // This listener has reached its own limit, so the broker's total is at least `max` too. Using `max` as the
+        // broker-wide limit therefore makes new connections on this listener wait.
         settings.connections_max = max;
     }
     settings

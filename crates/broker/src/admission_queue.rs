@@ -27,7 +27,7 @@ const TLS_HANDSHAKE: u8 = 0x16;
 /// How long to wait for the rest of a TLS ClientHello.
 const SECOND_PACKET_TIME: Duration = Duration::from_millis(200);
 
-/// A task for each waiting connection. All of them end when the lobby is dropped.
+/// A task for each waiting connection. All tasks end when the queue is dropped.
 #[derive(Default)]
 pub(crate) struct AdmissionQueue {
     tasks: JoinSet<()>,
@@ -58,13 +58,14 @@ impl AdmissionQueue {
     }
 }
 
-/// Whether the first request has the client id of a broker. A broker writes that small request in one piece.
-/// TLS hides the request, so a broker marks its handshake.
+/// Whether the first request has the client id of a broker. A broker sends that small request in a single write. TLS
+/// hides the request, so a broker puts `NODE_MARK` into its ClientHello.
 pub(crate) async fn is_from_broker(stream: &TcpStream) -> bool {
     let mut bytes = [0; PEEKED_BYTES];
     let mut length = stream.peek(&mut bytes).await.unwrap_or(0);
     if bytes.starts_with(&[TLS_HANDSHAKE]) {
-        // The message spans two packets. A peek cannot wait for the second, because the first stays readable.
+        // The ClientHello spans two packets. Sleep for the second one, because a peek returns at once while the first
+        // is unread.
         let is_marked =
             |bytes: &[u8]| bytes.windows(NODE_MARK.len()).any(|window| window == NODE_MARK);
         if !is_marked(&bytes) {

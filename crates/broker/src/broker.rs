@@ -94,7 +94,7 @@ impl Broker {
         }
         starting.stop.take();
         if let Some(control) = starting.control.take() {
-            // A start that had just succeeded is undone as well.
+            // This also stops a broker that has just finished starting.
             let _ = tokio::task::spawn_blocking(move || control.join()).await;
         }
         Ok(None)

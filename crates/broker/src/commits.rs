@@ -1,6 +1,6 @@
 //! Runs the group commits of a busy log directory on one disk thread, with the delays that the node asks for.
 //!
-//! The thread that has ended a commit also runs the next one, so no other thread has to wake up in between.
+//! The thread that finishes a commit also runs the next one, which saves waking another thread.
 
 use crate::shared::Shared;
 use headwater_log::{Completion, CompletionSink};
@@ -48,7 +48,7 @@ fn step<T>(broker: &Weak<Shared>, run: impl FnOnce(&Node, &mut Outbox) -> Option
     outcome
 }
 
-/// Ends a delay early.
+/// Wakes the disk thread early from its delay between two commits.
 #[derive(Default)]
 struct Signal {
     is_set: Mutex<bool>,

@@ -27,13 +27,13 @@ use tokio::net::TcpStream;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::{Instant, timeout_at};
 
-/// Rounds of reading before other connections of the worker get their turn.
+/// The maximum number of consecutive read rounds before the task yields to the worker's other connections.
 const ROUNDS_MAX: usize = 16;
 /// The next request is not handled while unsent responses exceed this many bytes. One response may overshoot, so a peer
 /// that does not read holds at most this much plus the largest response.
 const UNSENT_BYTES_MAX: u64 = 1 << 20;
-/// Largest request in bytes that is copied when it has to wait for its turn. Larger ones fill much of
-/// their buffer themselves.
+/// The largest request, in bytes, that is copied out of the read buffer when it must wait behind earlier requests. A
+/// larger one fills much of its buffer, so a copy would free little.
 const COPIED_BYTES_MAX: usize = 16 << 10;
 /// How long a peer may read nothing of a response, in ms, unless `connections.max.idle.ms` is lower. Java's consumer
 /// reads only while it polls, and may not poll for 5 minutes (`max.poll.interval.ms`). A shorter timeout would
@@ -189,7 +189,7 @@ struct Connection<'a> {
     id: ConnectionId,
     /// Notified when there is work other than socket I/O.
     wakeup: Rc<Notify>,
-    /// The number of times that all connections had been dropped before this one opened.
+    /// How many times the broker had dropped all its connections when this connection opened.
     disconnect_epoch: u64,
     stream: TcpStream,
     tls: Option<Box<Session>>,
@@ -205,7 +205,7 @@ struct Connection<'a> {
     frames_copied: bool,
     /// Handled requests whose responses are not sent yet.
     in_flight: VecDeque<RequestTimestamps>,
-    /// How many requests at the front of `in_flight` have their responses. The others still wait.
+    /// The number of requests at the front of `in_flight` whose responses are ready.
     responses_ready: usize,
     /// Set to stop reading. Received requests are still handled, and ready responses are still sent.
     close_reason: Option<CloseReason>,
@@ -328,8 +328,8 @@ impl Connection<'_> {
             && !self.shell.may_begin(self.id, self.receiver.partial_frame())
     }
 
-    /// Runs the frame's timeout while only the sender delays the frame. A sender whose frame holds reserved memory must
-    /// also keep reading its responses.
+    /// Runs the frame's timeout while the client, not the broker, delays the frame. If the frame holds reserved memory,
+    /// the timeout also runs while the client does not read its responses.
     fn update_frame_clock(&mut self, wanted: Interest) {
         let holds_room = matches!(self.reservation, Reservation::Granted { _permit: Some(_) });
         if holds_room || wanted == Interest::READABLE && self.receiver.is_within_frame() {
@@ -426,7 +426,7 @@ impl Connection<'_> {
             }
         }
         match self.shell.read(
-            // Only a connection of a SASL listener needs the lookup.
+            // Look up the pre-login frame size limit only on a SASL listener.
             self.login_due_ms.and_then(|_| self.shell.login_frame_bytes_max(self.id)),
             &mut self.receiver,
             &self.stream,
@@ -444,8 +444,8 @@ impl Connection<'_> {
         self.frames.is_empty().then_some(Next::Again)
     }
 
-    /// Whether the oldest received request may be handled: it is its turn, and the unsent responses are below their
-    /// limit.
+    /// Whether the oldest received request may be handled: no earlier request blocks it, and the unsent responses are
+    /// below their limit.
     fn may_handle(&self) -> bool {
         self.sending.bytes() < UNSENT_BYTES_MAX
             && self.frames.front().is_some_and(|frame| self.shell.may_begin(self.id, frame))

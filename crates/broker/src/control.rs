@@ -106,7 +106,7 @@ async fn start(
             return Err(error);
         }
     };
-    // From here on there is something to stop.
+    // From here on, a failed start must stop the threads that already run.
     let mut running = RunningBroker {
         shared: Arc::clone(&prepared.shared),
         stop_accepting: Arc::new(Notify::new()),
@@ -384,7 +384,8 @@ pub(crate) fn catch_up(shared: &Arc<Shared>) -> oneshot::Receiver<()> {
     }
     let mut out = Outbox::new();
     run_expired_timers(shared, &mut out);
-    // Other threads may be working on the same groups. They then finish the remaining work.
+    // Poll until no group timer is due. If another thread is working on the same groups, that thread finishes the
+    // remaining work.
     loop {
         let now = shared.clock.now();
         let due = shared.node.groups_due(now);
@@ -409,7 +410,7 @@ impl RunningBroker {
     /// logs.
     async fn stop(self) -> Result<(), StopError> {
         let shared = Arc::clone(&self.shared);
-        // The metadata of a new cluster may not list its members yet.
+        // Count the quorum's members, because the metadata of a new cluster may not list them yet.
         let has_others =
             shared.controller.get().is_some_and(|own| own.quorum().members().count() > 1);
         if has_others && shared.fatal.get().is_none() && !shared.faults.is_killed() {

@@ -16,10 +16,10 @@ use tokio::time::timeout;
 /// How long the broker waits for the controller's decision.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long it then waits until the other brokers have applied the decision.
+/// How long the broker waits for the other brokers to apply the controller's decision.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Both waits grow by this for each partition of the cluster, because every node applies the decision.
+/// Added to both timeouts for each partition of the cluster, because every node applies the decision.
 const TIME_PER_PARTITION: Duration = Duration::from_micros(200);
 
 /// How often the broker polls the other brokers.

@@ -95,7 +95,7 @@ pub fn check_log_dirs(server: &ServerConfig) -> Result<(), StartError> {
     dry_run_on_copy(server).map(drop)
 }
 
-/// The last part of the result is a warning about the log directories.
+/// Runs the dry run on an in-memory copy of the log directories. The returned string is a warning about them.
 fn dry_run_on_copy(
     server: &ServerConfig,
 ) -> Result<(Node, Option<LastKnown>, Option<String>), StartError> {

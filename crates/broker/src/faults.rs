@@ -93,7 +93,8 @@ impl InjectedFaults {
         self.disconnect_epoch.fetch_add(1, Ordering::Release);
     }
 
-    /// A connection closes itself when this count differs from the one at its start.
+    /// How many times all connections have been dropped. A connection closes itself once this count has changed since
+    /// it opened.
     pub fn disconnect_epoch(&self) -> u64 {
         self.disconnect_epoch.load(Ordering::Acquire)
     }

@@ -18,7 +18,7 @@ const POOL_BYTES: usize = 128 * 1024 * 1024;
 const HUGE_FRAMES_MAX: usize = 4;
 /// The minimum rate of a sender that holds a reservation.
 const MIN_RATE_BYTES_PER_S: u64 = 256 * 1024;
-/// Time that every sender has, however small its frame.
+/// The base time allowed for receiving any frame, however small.
 const GRACE_MS: u64 = 30_000;
 /// Bytes that one permit of the pool stands for.
 const UNIT_BYTES: usize = 1024;

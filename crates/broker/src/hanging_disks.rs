@@ -44,7 +44,8 @@ pub(crate) async fn watch(shared: Arc<Shared>, disk: Arc<dyn Disk>) {
         let (probe, sync) = (probe.lock().clone(), disk.oldest_sync());
         let sync = sync.filter(|(_, path)| !is_offline(&shared, path));
         let health = watch.check(number(&probe), number(&sync));
-        // A sync that began after the last check may belong to a healthy disk.
+        // Report a sync's path only if the sync was already in flight at the last check. A newer sync may be on a
+        // healthy disk.
         let is_old = std::mem::replace(&mut last_sync, number(&sync)) == number(&sync);
         let sync = sync.filter(|(_, path)| is_old && !path.ends_with(PROBE_FILE));
         // Notify the controller before logging, because the log output may be on the same disk.

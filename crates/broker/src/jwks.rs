@@ -123,7 +123,7 @@ fn path_of(url: &str) -> Option<String> {
     Some(path.strip_prefix("//").unwrap_or(path).replace("%20", " "))
 }
 
-/// A URL may hold a password before its host, or a key in its query.
+/// Strips the user info and the query from a URL, because they may hold a password or a key.
 fn without_secrets(url: &str) -> &str {
     let url = url.split_once('?').map_or(url, |(before, _)| before);
     url.rsplit_once('@').map_or(url, |(_, behind)| behind)

@@ -7,7 +7,7 @@ use headwater_protocol::ApiKey;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
-/// The histogram has eight buckets (steps) per power of two, so a reported time is off by at most 6 %.
+/// The histogram has eight buckets per power of two, so a reported time is off by at most 6 %.
 const SUB_BUCKETS_LOG2: u32 = 3;
 /// The number of buckets for 32-bit times in us, which reach 71 minutes. Longer times go into the last bucket.
 const BUCKETS: usize = ((u32::BITS - SUB_BUCKETS_LOG2 + 1) << SUB_BUCKETS_LOG2) as usize;

@@ -31,7 +31,7 @@ pub(crate) fn check(
 
 /// The log directory that has a metadata log although `metadata.log.dir` has none.
 fn misplaced_metadata<'a>(server: &'a ServerConfig, disk: &dyn Disk) -> Option<&'a Path> {
-    // `start::check_folders` reports a directory that cannot be read.
+    // Ignore an unreadable directory here, because `start::check_log_dirs` reports it.
     let has = |log_dir: &Path, log: MetadataLog| {
         inspect_log_dir(disk, log_dir).is_ok_and(|survey| survey.metadata == log)
     };

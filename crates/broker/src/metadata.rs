@@ -116,7 +116,8 @@ pub(crate) fn start_controller(
     let (controller, thread) = match member {
         None => {
             let on_committed = Box::new(move |committed: &Committed| {
-                // Metadata that arrives before the controller handle is set was committed by an earlier run.
+                // Do not log changes that arrive before the controller handle is set, because they were committed
+                // before this start.
                 let should_log = follower.controller.get().is_some();
                 apply_metadata(&follower, committed, should_log);
             });
@@ -126,7 +127,7 @@ pub(crate) fn start_controller(
             let apply = move |shared: &Arc<Shared>, committed: &Committed| {
                 // Wait for the handle, because the node may send the controller a command at once.
                 shared.controller.wait();
-                // Until this broker has registered, it only catches up on changes made without it.
+                // Do not log changes until this broker has registered, because it is only catching up on old metadata.
                 let should_log = is_registered(shared);
                 apply_metadata(shared, committed, should_log);
             };
@@ -157,7 +158,7 @@ fn apply_metadata(shared: &Arc<Shared>, committed: &Committed, should_log: bool)
     if should_log {
         changes::log_changes(&shared.node.view().image, &committed.image, &committed.delta);
     }
-    // Before the registration the metadata may be old.
+    // Warn only once the broker has begun to register, because its metadata may be stale before that.
     if shared.node.incarnation().is_some() {
         min_isr::warn(shared.node.server(), &shared.node.view().image, &committed.image);
     }
@@ -242,7 +243,7 @@ pub(crate) async fn register(prepared: &PreparedBroker) -> Result<(), StartError
     let outcome = submit(controller, Command::RegisterBroker(registration)).await;
     outcome.map_err(StartError::Refused)?;
     first_users::warn_of_missing(&shared.node);
-    // There are no other replicas that could have the records.
+    // A standalone broker need not report lost records to the controller, because no other replica could have them.
     start::mark_losses_reported(&shared.node)?;
     Ok(())
 }

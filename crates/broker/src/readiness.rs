@@ -36,7 +36,8 @@ fn broker_not_ready_reason(shared: &Shared) -> Option<String> {
     if !failed.is_empty() {
         return Some(format!("log directories out of service: {}", failed.join(", ")));
     }
-    // Without a leader a replica cannot catch up. No partition depends on a replica that is still being added.
+    // Ignore leaderless partitions, because their replicas cannot catch up. Ignore replicas that a reassignment is
+    // still adding, because no partition depends on them yet.
     let is_behind = |one: &PartitionImage| {
         one.leader.is_some() && !one.isr.contains(&me) && one.original_replicas().contains(&me)
     };

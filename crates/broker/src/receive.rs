@@ -150,9 +150,9 @@ fn read_once(
 
 /// Reads up to `capacity` bytes. `buffer` must have capacity for them.
 ///
-/// A short read has drained the socket, so this clears its readiness. Otherwise the next read would waste a system
-/// call, the fourth for a small request. Only the reading thread receives readiness events, so none can be lost in
-/// between.
+/// A short read has drained the socket, so this function clears the socket's readiness. Otherwise the next read would
+/// waste a system call, on top of the three that a small request needs. No readiness event can be lost between the read
+/// and the clearing, because only this thread receives them.
 pub(crate) fn read_socket(
     stream: &TcpStream,
     buffer: &mut BytesMut,

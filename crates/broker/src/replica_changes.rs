@@ -32,7 +32,7 @@ impl ReplicaChanges {
     /// Logs one line for each kind of change in new metadata.
     pub fn record(&self, node: &Node, delta: &Delta) {
         let me = node.me();
-        // Until it has registered, the broker reads the metadata of its earlier runs.
+        // Ignore changes until the broker has registered, because it is still replaying old metadata.
         if node.own_registration(&node.view().image).is_none() {
             return;
         }

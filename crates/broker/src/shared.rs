@@ -90,15 +90,15 @@ impl Shared {
         self.deliver_on(None, out);
     }
 
-    /// Like `deliver`, on a worker's thread. Returns the wakes for that worker's own requests instead of sending them
-    /// to its mailbox.
+    /// Like `deliver`, on a worker's thread. Returns the wake-ups for that worker's own parked requests instead of
+    /// sending them to its mailbox.
     pub fn deliver_on(
         self: &Arc<Self>,
         worker: Option<u16>,
         out: &mut Outbox,
     ) -> Vec<(Ticket, Wake)> {
         let mut own = Vec::new();
-        // Any number of groups may be due, one after the other.
+        // Loop instead of recursing, because each expired timer may make another group's timer due.
         while !out.is_empty() {
             let (wakes, due) = (BTreeMap::new(), Vec::new());
             let mut round = Delivery { shared: self, worker, own: &mut own, wakes, due };
@@ -156,15 +156,15 @@ impl Shared {
     }
 }
 
-/// One delivery of an outbox.
+/// The state of one pass that carries out the effects in an outbox.
 struct Delivery<'a> {
     shared: &'a Arc<Shared>,
-    /// The worker whose thread runs this delivery. Its wakes go into `own`.
+    /// The worker whose thread this is, if any. Wake-ups for its parked requests go into `own`.
     worker: Option<u16>,
     own: &'a mut Vec<(Ticket, Wake)>,
-    /// The wakes for other workers, grouped so that each is woken once.
+    /// The wake-ups for other workers' parked requests, grouped so that each worker is notified once.
     wakes: BTreeMap<u16, Vec<Message>>,
-    /// Work that the node is to do now.
+    /// Timers that are already due. They run right after this pass.
     due: Vec<Timer>,
 }
 

@@ -15,7 +15,7 @@ use std::io::{self, IoSlice};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
-/// Pieces given to one writev.
+/// The maximum number of buffers in one writev call.
 pub(crate) const WRITE_PIECES_MAX: usize = 64;
 /// Bytes read into memory at once where sendfile cannot be used.
 const COPY_CHUNK_BYTES: usize = 256 * 1024;
@@ -99,7 +99,8 @@ impl SendQueue {
         }
     }
 
-    /// How many parts from the front on are copied for one write. It is 0 if no short range is among them.
+    /// The number of leading parts to copy into one buffer for a single write. Returns 0 if they include no short file
+    /// range.
     fn parts_to_gather(&self) -> usize {
         let (mut count, mut room, mut has_range) = (0, GATHERED_BYTES_MAX, false);
         for part in &self.parts {

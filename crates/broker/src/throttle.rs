@@ -9,7 +9,7 @@ const FETCHES_PER_SECOND: u64 = 10;
 pub(crate) struct Throttle {
     /// Bytes a second.
     rate: Option<u64>,
-    /// The time at which all bytes charged so far are within the rate.
+    /// The time at which the rate will have covered all bytes charged. The caller is throttled until then.
     paid_us: u64,
 }
 
@@ -22,7 +22,8 @@ impl Throttle {
         (self.paid_us / 1_000).saturating_sub(now_ms)
     }
 
-    /// The limit for one fetch. The source exceeds it for a larger batch, and the next fetch waits longer.
+    /// The size limit for one mirror fetch. If a single batch is larger, the source still returns it, and the next
+    /// fetch waits longer.
     pub fn bytes_max(&self) -> i32 {
         let bytes = self.rate.map(|rate| rate.div_ceil(FETCHES_PER_SECOND));
         bytes.and_then(|bytes| i32::try_from(bytes).ok()).unwrap_or(i32::MAX)

@@ -77,7 +77,7 @@ pub(crate) fn run(shared: Arc<Shared>, index: u16) -> std::io::Result<()> {
         idle_max_ms: settings.idle_max_ms,
         shared,
     });
-    // None of these may end unnoticed: a panic in one of them ends the thread, and with it the
+    // Run these loops directly rather than as spawned tasks, so that a panic in one ends the thread and stops the
     // broker.
     runtime.block_on(async {
         tokio::select! {
@@ -266,12 +266,13 @@ impl WorkerShell {
         let own = self.deliver(u16::try_from(self.index).ok());
         if !own.is_empty() {
             own.into_iter().for_each(|(ticket, wake)| self.resume(ticket, wake));
-            // Send any further wakes through the mailbox, so that other connections get their turn.
+            // Send any further wake-ups through the mailbox, so that resumed requests cannot starve other connections.
             self.deliver(None);
         }
     }
 
-    /// Ends the node's round and delivers its effects. Returns the wakes for `worker`.
+    /// Ends the node's round of requests and carries out its effects. Returns the wake-ups for the parked requests of
+    /// `worker`.
     fn deliver(&self, worker: Option<u16>) -> Vec<(Ticket, Wake)> {
         let ended = catch_unwind(AssertUnwindSafe(|| {
             let mut out = self.out.borrow_mut();
@@ -359,7 +360,7 @@ impl WorkerShell {
         self.worker.borrow_mut().connection(id).is_some_and(|connection| connection.has_room())
     }
 
-    /// Whether it is this request's turn.
+    /// Whether this request may start now, or must wait for earlier requests on its connection.
     pub fn may_begin(&self, id: ConnectionId, frame: &[u8]) -> bool {
         let mut worker = self.worker.borrow_mut();
         worker.connection(id).is_some_and(|connection| connection.may_begin(frame))
@@ -386,7 +387,8 @@ impl WorkerShell {
         self.worker.borrow_mut().connection(id).map_or(0, |connection| connection.in_flight())
     }
 
-    /// Reads once from a socket into the buffer that all share. `login_frame_bytes_max` replaces the usual limit.
+    /// Reads once from a socket into the worker's shared buffer. `login_frame_bytes_max` replaces the usual frame size
+    /// limit.
     pub fn read(
         &self,
         login_frame_bytes_max: Option<usize>,

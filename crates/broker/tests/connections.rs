@@ -15,7 +15,7 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::time::{Duration, Instant};
 
-/// Long enough for a loaded machine; nothing here waits for it to pass.
+/// A timeout long enough for a loaded machine. Only a failing test reaches it.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 async fn broker() -> Broker {
@@ -161,7 +161,7 @@ async fn a_large_request_reserves_no_memory_before_its_turn() {
             stream
         })
         .collect();
-    // One worker serves all connections, so it has seen those bytes when it answers this.
+    // One worker serves all connections, so this response shows that it has seen the partial requests above.
     assert!(is_served(&admin));
     let mut other = connect(&broker);
     other.write_all(&large).expect("sent");

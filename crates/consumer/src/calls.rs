@@ -24,7 +24,7 @@ pub use self::execute as carry_out;
 const FETCH_BY_ID_FROM: i16 = 13;
 /// The first version of Fetch that reports a diverging epoch.
 const FETCH_EPOCH_FROM: i16 = 12;
-/// The first version of the heartbeat in which members make their ids themselves (KIP-1082).
+/// The first version of ConsumerGroupHeartbeat in which members generate their own ids (KIP-1082).
 const HEARTBEAT_FROM: i16 = 1;
 
 /// Separate connections for each kind of request. Brokers respond in order, so a long poll would block the requests
@@ -89,7 +89,7 @@ async fn fetch<B: Brokers>(
 /// Sends the request of a [`StreamsMember`](crate::core::membership::StreamsMember) to its coordinator.
 ///
 /// # Errors
-/// No answer came.
+/// The request got no response.
 pub async fn streams_heartbeat<B: Brokers>(
     brokers: &B,
     request: &StreamsGroupHeartbeatRequest,
@@ -105,7 +105,7 @@ pub async fn streams_heartbeat<B: Brokers>(
 /// Sends a member's request to the coordinator of its group.
 ///
 /// # Errors
-/// No answer came.
+/// The request got no response.
 pub async fn coordinate<B: Brokers>(
     brokers: &B,
     group: &str,

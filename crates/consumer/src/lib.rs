@@ -13,8 +13,8 @@
 //!   consumer should have, and learn when it has them.
 //! - A slow request delays all later ones on its connection. So a consumer has three connections: for long polls,
 //!   for its group (a JoinGroup may wait for minutes), and for the rest.
-//! - A classic group refuses commits between a member's JoinGroup and its SyncGroup. The consumer retries them,
-//!   also while it closes.
+//! - A classic group rejects commits between a member's JoinGroup and its SyncGroup. The consumer retries them, even
+//!   while it is closing.
 
 pub mod calls;
 mod compat;

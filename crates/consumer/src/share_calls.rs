@@ -15,8 +15,8 @@ use std::time::Duration;
 /// The first version of ShareFetch with a strict limit of records (KIP-1206).
 const ACQUIRE_MODE_FROM: i16 = 2;
 
-/// Carries a call out. A share session ends with its connection, so both of its requests use
-/// `lanes.fetching`.
+/// Executes a call. A share session ends with its connection, so ShareFetch and ShareAcknowledge both use
+/// `connections.fetching`.
 pub async fn execute<B: Brokers>(connections: Connections<B>, call: Call) -> Outcome {
     match call {
         Call::Refresh(topics) => Outcome::Refreshed(refresh(&connections.plain, &topics).await),

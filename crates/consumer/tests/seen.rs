@@ -23,7 +23,7 @@ fn config(bootstrap: &str, group: &str) -> ConsumerConfig {
     ConsumerConfig::new(bootstrap).unwrap().group(group).offset_reset(OffsetReset::Earliest)
 }
 
-/// Keeps even numbers, and notes what was committed.
+/// An interceptor that keeps only records at even offsets, and stores the committed offsets.
 #[derive(Clone, Default)]
 struct Even(Arc<Mutex<Vec<(String, i64)>>>);
 

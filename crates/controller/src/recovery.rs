@@ -134,7 +134,7 @@ impl Recovery {
             .filter(|&id| id != self.node && self.image.member(id).is_none())
     }
 
-    /// The node's report, if its quorum has other members.
+    /// The report with which the node introduces itself, if its quorum has other members.
     #[cfg_attr(not(feature = "net"), allow(dead_code))]
     pub(crate) fn report_to_others(&self) -> Option<&Report> {
         self.report_to_others.as_ref()

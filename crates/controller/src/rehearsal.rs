@@ -63,7 +63,7 @@ pub enum DryRunError {
     Open(#[from] OpenError),
 }
 
-/// Surroundings that ignore all of the driver's effects.
+/// An environment that ignores all of the driver's effects.
 struct NoopEnvironment;
 
 impl DriverEnvironment for NoopEnvironment {

@@ -101,7 +101,7 @@ struct Session {
 
 #[derive(Debug, Default)]
 struct Process {
-    /// Ticks since anything was heard of it.
+    /// Ticks since the last message from this process.
     silent_ticks: u32,
     /// Ticks since its port has refused a connection, if it has.
     refused_ticks: Option<u32>,

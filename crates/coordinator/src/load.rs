@@ -24,7 +24,7 @@ pub struct Loader<M: Machine> {
 pub struct Skipped {
     /// How many records or batches.
     pub count: usize,
-    /// The first of them, and what is wrong with it.
+    /// The offset of the first skipped record or batch, and its error.
     pub first: Option<(Offset, String)>,
 }
 

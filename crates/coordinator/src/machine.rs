@@ -43,7 +43,7 @@ pub trait Machine: Sized {
     ///
     /// # Errors
     ///
-    /// A string is too long for its length field. All records of the turn are rolled back.
+    /// A string is too long for its length field. All records emitted for the current input are rolled back.
     fn encode(record: &Self::Record) -> Result<LogRecord, EncodeError>;
 
     /// Applies a record, and returns the record that undoes it.
@@ -54,7 +54,7 @@ pub trait Machine: Sized {
     /// Called after the whole log has been applied, before the first request.
     fn loaded(&mut self, now: Now, cluster: &Self::World);
 
-    /// Handles a request. The response goes to `turn`, now or in a later turn.
+    /// Handles a request. The machine responds through `Turn::reply`, now or while it handles a later input.
     fn handle(
         &mut self,
         turn: &mut Turn<'_, Self>,
@@ -71,9 +71,9 @@ pub trait Machine: Sized {
     /// When [`Machine::tick`] has something to do next, on the monotonic clock.
     fn next_deadline_ms(&self) -> Option<u64>;
 
-    /// Called after a turn's records failed to append and were rolled back, newest first. Makes the in-memory state
-    /// consistent with the rollback, and returns responses for the requests that waited on that state. The shard fails
-    /// the responses of the failed turn itself.
+    /// Called after the records emitted for one input failed to append and were rolled back, newest first. Makes the
+    /// in-memory state consistent with the rollback, and returns responses for the requests that waited on that state.
+    /// The shard itself fails the responses that were produced with those records.
     fn reverted(
         &mut self,
         now: Now,

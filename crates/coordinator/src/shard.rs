@@ -21,7 +21,7 @@ pub struct Output<R, E> {
     pub records: Vec<LogRecord>,
     /// The responses to send now.
     pub replies: Replies<R>,
-    /// Events for the broker's log. They are not rolled back if the append fails.
+    /// Events for the broker to log. They are not rolled back if the append fails.
     pub events: Vec<E>,
 }
 

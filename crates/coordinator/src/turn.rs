@@ -12,7 +12,7 @@ use std::sync::LazyLock;
 pub struct Turn<'a, M: Machine> {
     /// The time.
     pub now: Now,
-    /// Its view of the cluster.
+    /// The machine's view of the cluster.
     pub world: &'a M::World,
     pub(crate) records: Vec<LogRecord>,
     /// The records that undo `records`, in the same order.
@@ -84,7 +84,7 @@ impl<'a, M: Machine> Turn<'a, M> {
         self.effects.push(effect);
     }
 
-    /// Reports an event for the broker's log.
+    /// Reports an event for the broker to log.
     #[doc(alias = "tell")]
     pub fn report(&mut self, event: M::Event) {
         self.events.push(event);
@@ -111,7 +111,7 @@ impl<'a, M: Machine> Turn<'a, M> {
         Inner::Record: Send + Sync + UnwindSafe + RefUnwindSafe,
         M::Record: Sync + RefUnwindSafe,
     {
-        // Most turns do not read the pending records, so convert them on demand.
+        // Most inputs do not need the records of open transactions, so convert them on demand.
         let pending: LazyLock<Vec<Inner::Record>, _> =
             LazyLock::new(|| self.pending.records().map(convert.pending).collect());
         let mut turn = Turn::with(

@@ -153,7 +153,8 @@ impl Api {
             | Self::DeleteGroups(_)
             | Self::ConsumerGroupDescribe(_)
             | Self::StreamsGroupDescribe(_) => None,
-            // Their handlers check the id, because Kafka adds an error message.
+            // The share group handlers check the group id themselves, because Kafka adds an error message for these
+            // APIs.
             Self::ShareGroupHeartbeat(_)
             | Self::ShareGroupDescribe(_)
             | Self::ShareGroupPartitions(_)

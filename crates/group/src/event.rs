@@ -19,9 +19,10 @@ pub enum Notification {
 /// An event or an effect that the coordinator passes to the broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CoordinatorEvent {
-    /// For the broker's log, so that an operator can see why a group is not consuming.
+    /// An event for the broker to log, so that an operator can see why a group is not consuming.
     Group(Event),
-    /// An effect. The broker answers it with [`Notification::StatesChanged`].
+    /// Asks the broker to change state at the share coordinator. The broker responds with
+    /// [`Notification::StatesChanged`].
     ChangeStates(StateChange),
 }
 

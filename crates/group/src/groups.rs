@@ -138,7 +138,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Whether [`Self::find`] returns a share group. It checks their table first, which is usually empty.
+    /// Whether [`Self::find`] returns a share group. It checks the share group table first, which is usually empty.
     pub(crate) fn is_share_group(&self, group_id: &str) -> bool {
         self.shares.get(group_id).is_some() && !self.groups.contains_key(group_id)
     }
@@ -152,7 +152,7 @@ impl GroupCoordinator {
         self.groups.entry(group_id.clone()).or_default()
     }
 
-    /// Removes a group of which nothing is left, in the log or elsewhere.
+    /// Removes a group from memory if it has no members, offsets or stored record.
     pub(crate) fn remove_if_unused(&mut self, group_id: &str) {
         if let Some(Group { members: Members::Classic(group), offsets }) = self.groups.get(group_id)
             && group.is_unused()
@@ -201,7 +201,8 @@ impl GroupCoordinator {
         Record::GroupMetadata(key, before)
     }
 
-    /// Replaces a group's members. Their waiting requests get `REBALANCE_IN_PROGRESS` at the end of the turn.
+    /// Replaces a group's members. Their waiting requests get `REBALANCE_IN_PROGRESS` once the current input has been
+    /// handled.
     pub(crate) fn replace_members(&mut self, group_id: &Str, members: Members) {
         let before = std::mem::replace(&mut self.group_mut(group_id).members, members);
         if let Members::Classic(mut group) = before {
@@ -430,7 +431,7 @@ impl Machine for GroupCoordinator {
         cluster: &dyn ClusterView,
         reverted: &[Record],
     ) -> Replies<Response> {
-        // The expiry scan writes no records of share groups.
+        // The failed write may have come from the offset expiry scan, unless all its records belong to share groups.
         if reverted.iter().any(|record| record.share_group().is_none()) {
             self.skip_failed_expiry();
         }

@@ -123,7 +123,7 @@ records! {
     StreamsGroupMetadata(ConsumerGroupKey, StreamsGroupMetadataValue) = 17,
     /// A member of a streams group.
     StreamsGroupMemberMetadata(ConsumerGroupMemberKey, StreamsGroupMemberMetadataValue) = 19,
-    /// The epoch of its target assignment.
+    /// The epoch of a streams group's target assignment.
     StreamsGroupTargetAssignmentMetadata(
         ConsumerGroupKey,
         StreamsGroupTargetAssignmentMetadataValue
@@ -144,7 +144,7 @@ records! {
     ShareGroupMemberMetadata(ConsumerGroupMemberKey, ShareGroupMemberMetadataValue) = 10,
     /// The epoch of a share group.
     ShareGroupMetadata(ConsumerGroupKey, ShareGroupMetadataValue) = 11,
-    /// The epoch of its target assignment.
+    /// The epoch of a share group's target assignment.
     ShareGroupTargetAssignmentMetadata(
         ConsumerGroupKey,
         ConsumerGroupTargetAssignmentMetadataValue

@@ -85,7 +85,7 @@ pub(crate) fn parse_offsets(text: &str) -> Result<Offsets, String> {
     parse_partitions(text, |offset| offset.parse().ok().filter(|offset| *offset >= 0))
 }
 
-/// The topic of each (topic, partition).
+/// The topic id of each (topic, partition).
 pub(crate) type Topics = BTreeMap<(String, i32), TopicId>;
 
 /// Reads a file of topics' ids.

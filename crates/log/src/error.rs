@@ -43,7 +43,7 @@ pub struct RecordProblem {
     pub message: String,
 }
 
-/// Batches were not appended. Nothing of the set is in the log then.
+/// Why an append failed. None of its batches were added to the log.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
     /// A batch is larger than `max.message.bytes`.
@@ -54,7 +54,7 @@ pub enum AppendError {
         /// The limit.
         limit_bytes: usize,
     },
-    /// The set is larger than a segment may be.
+    /// The batches together exceed the segment size.
     #[error("the set of {bytes} bytes exceeds the segment size of {limit_bytes}")]
     SetTooLarge {
         /// Its size.

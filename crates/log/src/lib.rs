@@ -17,8 +17,8 @@
 //!
 //! ## Syncs and recovery
 //!
-//! A log directory begins a sync when the last has ended and a partition has unsynced
-//! records. All partitions written meanwhile share the next one. A failed sync is final for its directory.
+//! A log directory starts a sync when the previous one has finished and a partition has unsynced records. All
+//! partitions that are written during a sync share the next sync. A failed sync takes the directory offline.
 //!
 //! A log knows four offsets: its start, its recovery point (all before it is in the log's own synced files), its
 //! durable end (in those files or in the journal), and its end. `log/recovery.rs` uses them to tell a torn tail

@@ -2,7 +2,7 @@
 //!
 //! A command that exceeds a limit gets an error that names it, so memory use stays bounded.
 
-/// How far the recovery of a quorum lets all epochs jump.
+/// How far a quorum recovery raises all epochs.
 pub const RECOVERY_EPOCH_JUMP: i32 = 1_000_000;
 
 /// The maximum number of records per command. It is Kafka's limit for one user operation, and keeps a metadata log
@@ -43,7 +43,7 @@ pub const TOPIC_NAME_CHARS_MAX: usize = 249;
 /// the oldest and lists them.
 pub const DELETED_TOPICS_KEPT: usize = 10_000;
 
-/// Producer ids handed to a broker at a time (Kafka's figure).
+/// The number of producer ids allocated to a broker at a time, as in Kafka.
 pub const PRODUCER_ID_BLOCK: i64 = 1_000;
 
 /// The maximum number of brokers. Each registration is one record and is listed in every Metadata response.

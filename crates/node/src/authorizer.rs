@@ -1,4 +1,4 @@
-//! The rules of a program that embeds the broker. They apply in addition to the cluster's ACLs.
+//! Authorization rules supplied by a program that embeds the broker. They apply in addition to the cluster's ACLs.
 
 use crate::context::RequestContext;
 

@@ -53,7 +53,7 @@ pub struct Call<'a> {
     pub api_version: i16,
     /// The login of a connection on a SASL listener. A resumed request does not get it.
     pub(crate) login: Option<&'a mut Login>,
-    /// Only in a cluster with quotas.
+    /// The connection's quota state. It exists only in a cluster with quotas.
     pub(crate) throttle: Option<&'a mut Throttle>,
     pub(crate) correlation_id: i32,
     pub(crate) out: &'a mut Outbox,
@@ -97,7 +97,7 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// The ticket under which this request parks; `None` when too many wait already.
+    /// The ticket that identifies this request while it is parked. `None` if too many requests are parked already.
     pub fn ticket(&mut self) -> Option<Ticket> {
         if self.ticket.is_none() {
             self.ticket = self.tickets.reserve();

@@ -48,11 +48,11 @@ enum Slot {
 pub struct Connection {
     /// The client at the other end.
     pub context: RequestContext,
-    /// Only on a SASL listener.
+    /// The authentication state. It exists only on a SASL listener.
     pub(crate) login: Option<Box<Login>>,
-    /// Only in a cluster with quotas.
+    /// The quota state. It exists only in a cluster with quotas.
     pub(crate) throttle: Option<Box<Throttle>>,
-    /// No request is read until this ticket expires.
+    /// Set while the connection is throttled. No request is read until this ticket's deadline passes.
     pub(crate) muted: Option<Ticket>,
     pub(crate) sync_waits: SyncWaits,
     slots: VecDeque<Slot>,
@@ -90,7 +90,7 @@ impl Connection {
         Some(login.server().settings().frame_bytes_max())
     }
 
-    /// Why the login has failed, if it has. The shell asks when the connection ends.
+    /// Why the login has failed, if it has. The shell calls this when the connection ends.
     #[doc(hidden)]
     pub fn login_failure(&mut self) -> Option<String> {
         self.login.as_mut()?.end()
@@ -162,7 +162,7 @@ impl Connection {
 
     /// Whether the shell may submit this request now. `frame` excludes the length prefix.
     pub fn may_begin(&self, frame: &[u8]) -> bool {
-        // Each waiting request was admitted by the waiting request before it, so only the last one matters.
+        // Only the last waiting request matters, because each could begin only if the one before it allowed pipelining.
         let last = self.slots.iter().rev().find_map(|slot| match slot {
             Slot::Waiting { pipelined_api, .. } => Some(*pipelined_api),
             Slot::Ready(_) | Slot::Silent => None,
@@ -271,7 +271,7 @@ mod tests {
         assert!(!connection.may_begin(&frame(ApiKey::Fetch)));
         assert!(!connection.may_begin(&[]), "an unknown one");
 
-        // The second waits for its log to be opened.
+        // The second request waits for its log to be opened.
         connection.push_waiting(ticket(2), None);
         assert!(!connection.may_begin(&frame(ApiKey::Produce)));
         connection.set_pipelined_api(SlotNumber(1), Some(ApiKey::Produce));

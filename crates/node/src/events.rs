@@ -236,13 +236,13 @@ pub enum DiscardReason {
 pub struct TruncatedRecords {
     /// Which partition.
     pub replica: Replica,
-    /// The first of them.
+    /// The offset of the first truncated record.
     pub first: Offset,
-    /// Their end.
+    /// The end offset of the truncated records.
     pub end: EndOffset,
     /// The replica's high watermark: it knew that the records below it were committed.
     pub high_watermark: EndOffset,
-    /// Their copy, or the reason why there is none.
+    /// The backup of the truncated records, or the reason why there is none.
     pub kept: Result<KeptRecords, String>,
 }
 

@@ -37,7 +37,8 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// The levels of [`TRANSACTION_VERSION`].
 pub(crate) const TRANSACTION_LEVELS: FeatureRange = FeatureRange { min_level: 0, max_level: 2 };
 
-/// Whether the metadata decides the level of a feature. The other levels say what this program can do.
+/// Whether a feature's level is stored in the metadata. The levels of other features only reflect what this broker
+/// implements.
 pub(crate) fn is_in_metadata(name: &str) -> bool {
     [version::FEATURE, SHARE_FEATURE, TRANSACTION_VERSION].contains(&name)
 }

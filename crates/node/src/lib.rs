@@ -18,8 +18,9 @@
 //! # Internals
 //!
 //! The crate has no async code. The outbox (`outbox.rs`) delivers each effect to a shell (`shell.rs`), and
-//! `peers/mod.rs` has all requests to other brokers. Our shells take these types from `internal`, where they may grow.
-//! The types of the same names at the crate's root are closed, and `compat/mod.rs` converts them.
+//! `peers/mod.rs` has all requests to other brokers. Our shells take these types from `internal`, where they may gain
+//! variants. The released types of the same names at the crate's root cannot, and `compat/mod.rs` converts between the
+//! two.
 //!
 //! ## Requests
 //!
@@ -51,8 +52,8 @@
 //! - At startup the broker learns its partitions from directory names, and opens no log. A request waits at most 15
 //!   s for a log to open, and then tells the client to retry. A waiting produce holds back its connection's later
 //!   requests, so that none overtakes it.
-//! - `.headwater-run` in each log directory names the last run of the broker that used it. If the metadata knows a
-//!   later run, the directory is an old copy, and its replicas do not lead until they have caught up.
+//! - `.headwater-run` in each log directory names the last broker incarnation that used it. If the metadata knows a
+//!   later incarnation, the directory is an old copy, and its replicas do not lead until they have caught up.
 //! - `durability=replicated` takes effect once `.headwater-unsynced` lists the topic, after about a second
 //!   (`storage/unsynced.rs`).
 //! - A fetch of damaged records gets `CORRUPT_MESSAGE`, because consumers retry `KAFKA_STORAGE_ERROR` silently. An
@@ -70,19 +71,21 @@
 //!
 //! ## Replication
 //!
-//! Start at `replication/fetchers/mod.rs` and `replication/replica_session.rs`. If a follower's report of a sync gets no response, its next
-//! fetch repeats it. Both carry the incarnation id of the follower's registration in a tagged field. No client learns
-//! that id, so no client can move a high watermark.
+//! Start at `replication/fetchers/mod.rs` and `replication/replica_session.rs`. A follower reports its position after a
+//! sync. If that report gets no response, its next fetch repeats the position. Reports and fetches carry the
+//! incarnation id of the follower's registration in a tagged field. No client learns that id, so no client can move a
+//! high watermark.
 //!
 //! - After a failover, the truncations of up to 200 logs share five syncs (`partition/following.rs`).
-//! - DeleteRecords waits until each replica that is alive or may be elected has a durable new start. Another
-//!   replica joins the in-sync set only with that start (`partition/deleting.rs`).
-//! - A leader keeps expired tombstones for followers that it has heard in the last 10 minutes. A follower that may
-//!   have missed one copies the whole log again (`partition/cleaning.rs`, and `markers.rs` in
+//! - DeleteRecords waits until the new log start offset is durable on each replica that is alive or may be elected. Any
+//!   other replica joins the ISR only once it has that offset (`partition/deleting.rs`).
+//! - A leader keeps expired tombstones for followers that have fetched in the last 10 minutes. A follower that may have
+//!   missed a tombstone copies the whole log again (`partition/cleaning.rs`, and `markers.rs` in
 //!   `headwater-replication`).
 //! - A damaged replica also copies the log again, if another one is in sync (`partition/discarding.rs`).
-//! - A broker removes a replica that the metadata assigns elsewhere or knows as deleted. It keeps and lists those
-//!   of unknown topics. After the recovery of a quorum it removes only those whose move it has seen (`storage/replica_maintenance.rs`).
+//! - A broker removes a replica that the metadata assigns elsewhere or knows as deleted. It keeps and lists the
+//!   replicas of unknown topics. After a quorum recovery it removes only replicas whose reassignment it has seen
+//!   (`storage/replica_maintenance.rs`).
 //! - A leader rejects a position beyond its log only if each replica that may be elected has fetched within
 //!   `replica.fetch.wait.max.ms` plus half a second. Otherwise it may have been replaced, and a consumer that comes
 //!   from the new leader would reset its position (`partition/leading.rs`).
@@ -95,10 +98,10 @@
 //!
 //! ## Tiered storage
 //!
-//! Start at `partition/tiering.rs`. The shell uploads and downloads behind the trait in `storage/remote_tier.rs`. A tiered
-//! log has no retention of its own: the leader moves its start when a manifest covers the records, and followers
-//! trim to that. Without a manifest a leader takes writes and serves local offsets. Requests for anything older
-//! wait or get a retriable error.
+//! Start at `partition/tiering.rs`. The shell uploads and downloads behind the trait in `storage/remote_tier.rs`. A
+//! tiered log has no retention of its own: the leader advances its local log start once the manifest covers the
+//! records, and followers delete up to the same offset. Without a manifest a leader accepts writes and serves local
+//! offsets. Requests for anything older wait or get a retriable error.
 //!
 //! ## Coordinators
 //!

@@ -84,7 +84,7 @@ pub struct Node {
     applying: Mutex<()>,
     events: Arc<NodeEvents>,
 
-    // New state belongs in one of these. Each has a directory, whose `mod.rs` describes it.
+    // New state belongs in one of these subsystems. Each has a directory, whose `mod.rs` describes it.
     pub(crate) clients: ClientSubsystem,
     pub(crate) security: SecuritySubsystem,
     pub(crate) storage: StorageSubsystem,
@@ -177,11 +177,11 @@ impl Node {
 
     /// Records the incarnation id with which this broker is about to register.
     pub(crate) fn set_incarnation(&self, id: Uuid) {
-        // A second registration of the same run has the same id.
+        // If this broker process registers again, it uses the same id.
         let _ = self.incarnation.set(id);
     }
 
-    /// The id under which this run of the broker registers, once that has begun.
+    /// The incarnation id under which this broker process registers. `None` until registration begins.
     pub fn incarnation(&self) -> Option<Uuid> {
         self.incarnation.get().copied()
     }
@@ -208,7 +208,8 @@ impl Node {
         self.clients.fetch_sessions.counts()
     }
 
-    /// Some of the producers that have mostly waited for the syncs of single requests in the last minute.
+    /// Some of the producers that, in the last minute, spent most of their time waiting for disk syncs with one request
+    /// in flight.
     #[doc(hidden)]
     pub fn waiting_producers(&self, now: Now) -> Vec<WaitingProducer> {
         self.clients.waiting_producers.all(now)
@@ -286,7 +287,7 @@ impl Node {
         NetworkSettings::of(&self.view.load().settings)
     }
 
-    /// Ends a round of requests, and starts syncing its writes.
+    /// Starts syncing the writes of the requests that were just handled.
     pub fn end_round(&self, out: &mut Outbox) {
         for log_dir in self.log_dirs() {
             log_dir.begin_sync(out);

@@ -21,9 +21,9 @@ pub enum Wake {
     Deadline,
     /// The controller has answered its command.
     Command(Box<OpenOutcome>),
-    /// A job that it had handed to the I/O threads is done.
+    /// The job that the request handed to the I/O threads is done.
     Job(JobOutcome),
-    /// The groups of a partition of the offsets topic have answered.
+    /// The group coordinator of an offsets topic partition has responded.
     Group(Box<(i32, headwater_group::internal::Response)>),
     /// The coordinator of a transactional id has answered.
     Transaction(Box<headwater_transaction::Response>),

@@ -29,7 +29,7 @@ pub trait Parked: Send {
     /// The type of its response.
     type Response;
 
-    /// Handles an event that the request may be waiting for. A wake may come twice, or too early.
+    /// Handles an event that the request may be waiting for. The request may be woken twice, or too early.
     fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<Self::Response>;
 
     /// Removes all registrations under `ticket`. Called when the request was answered or abandoned.

@@ -43,7 +43,8 @@ const SYNC_TAG: u32 = 10_002;
 const FULL_TAG: u32 = 10_003;
 /// Tag of a partition whose follower refuses the truncation that the leader requires: no bytes.
 const REFUSES_TRUNCATION_TAG: u32 = 10_004;
-/// Tag of the removed markers in a partition of a response: their end and their count, each an int64, big endian.
+/// Tag of the tombstones and transaction markers that compaction may have removed, in a response's partition: their end
+/// offset and their count, each an int64, big endian.
 const REMOVED_MARKERS_TAG: u32 = 10_000;
 
 /// One incarnation of a broker, as the controller has registered it.

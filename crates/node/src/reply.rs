@@ -43,7 +43,7 @@ impl Reply {
         Self { parts }
     }
 
-    /// The pieces in order.
+    /// The parts of the response, in order.
     pub fn into_parts(self) -> Vec<ReplyPart> {
         self.parts
     }

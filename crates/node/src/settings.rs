@@ -120,7 +120,7 @@ pub(crate) fn durability(config: &TopicConfig) -> Durability {
     }
 }
 
-/// A local limit with this value is the same as the total one.
+/// A local retention limit with this value is the same as the total retention limit.
 const AS_TOTAL: i64 = -2;
 
 /// The limits of a tiered topic: for both tiers together, and for the local one.

@@ -1,4 +1,4 @@
-//! The one driver of [`Effect`]s.
+//! The only code that passes [`Effect`]s to a shell.
 //!
 //! The broker, the simulation and the tests each implement [`Shell`]. A shell offers timers, threads and connections. It
 //! need not know which part of the node uses them, so a new timer or command changes no shell.
@@ -68,7 +68,7 @@ pub enum Timer {
 pub enum Requester {
     /// A parked request.
     Request(Ticket),
-    /// The leaders that have asked for these in-sync sets.
+    /// The partition leaders that proposed these ISR changes.
     InSync(AlterPartition),
 }
 

@@ -108,7 +108,8 @@ fn why_unusable(
             shell_quote(&dir.folder)
         ));
     }
-    // Other controllers have a copy of the metadata. Such a node only joins, and never begins a cluster.
+    // A former cluster member may start without metadata if other controllers have a copy. Such a node only joins a
+    // cluster, and never creates one.
     if is_orphaned && !(was_in_cluster && server.names_other_controllers()) {
         let cluster_id = dir.cluster_id.as_deref().unwrap_or("unknown");
         return Some(format!(
@@ -335,7 +336,8 @@ pub fn lost_directories(node: &Node) -> Option<LoseDirectories> {
         node.log_dirs().iter().filter(|one| select(one.storage())).map(|one| one.id()).collect()
     };
     let directories = ids_of(&LogDir::is_replacement);
-    // Damage counts for all log directories, because the metadata may not know of a replica's last move.
+    // If any list of unsynced topics is damaged, treat all log directories as crashed, because the metadata may not
+    // know of a replica's last move.
     let is_damaged = node.log_dirs().iter().any(|one| one.storage().unsynced_at_open().is_none());
     // `headwater log recover` leaves a clean shutdown marker without an epoch. It cannot restore the records that the
     // crash has lost.

@@ -69,7 +69,7 @@ pub struct FollowerFetch {
 pub enum LeaderResponse {
     /// Records that continue the follower's log, if there are any.
     Records {
-        /// Everything before it is committed.
+        /// The leader's high watermark.
         high_watermark: EndOffset,
         /// The first offset of the leader's log.
         log_start: Offset,
@@ -92,7 +92,7 @@ pub enum Step {
     Append {
         /// Batches of later epochs are left out.
         epoch_max: LeaderEpoch,
-        /// Records before it may be deleted, because the leader has deleted them.
+        /// The leader's log start offset. The follower may delete the records before it.
         log_start: Offset,
     },
     /// Truncate the log at an offset, and remove the epochs that begin there.
@@ -114,7 +114,8 @@ pub struct Follower {
     high_watermark: EndOffset,
     /// The leader's high watermark in the last response. The follower may not have all records before it yet.
     leaders_high_watermark: EndOffset,
-    /// The leader's count of marker removals when this log was last known to have missed no marker.
+    /// The leader's `RemovedMarkers::count` when this log was last known to have missed no tombstone or transaction
+    /// marker.
     safe_removals: Option<u64>,
     has_response: bool,
 }
@@ -136,7 +137,7 @@ impl Follower {
         self.epoch
     }
 
-    /// Everything before it is committed. The leader may know a later one.
+    /// The follower's high watermark. The leader's may be higher.
     pub fn high_watermark(&self) -> EndOffset {
         self.high_watermark
     }
@@ -189,9 +190,9 @@ impl Follower {
         }
     }
 
-    /// Whether the leader may have removed a marker that invalidates records in this log: see [`RemovedMarkers`]. Then
-    /// the follower must not append batches that compaction has changed. Call this before each [`Step::Append`], with
-    /// the offsets that the log holds.
+    /// Whether the leader's compaction may have removed a tombstone or transaction marker that invalidates records in
+    /// this log: see [`RemovedMarkers`]. If so, the follower must not append batches that compaction has changed. Call
+    /// this before each [`Step::Append`], with the offsets that the log holds.
     pub fn may_miss_markers(&mut self, held: Range<EndOffset>, removed: RemovedMarkers) -> bool {
         if held.is_empty() || held.end >= removed.end {
             self.safe_removals = Some(removed.count);

@@ -1,9 +1,9 @@
 //! The leader's view of one partition's ISR, and the replicas that the high watermark waits for.
 //!
 //! Only the controller changes the ISR. The leader requests a change, and for a while does not know whether it has
-//! taken effect. So the high watermark waits for the members of both sets until there is a definite response (KIP-497).
-//! It also waits for a replica that is about to join. Otherwise the high watermark of a busy partition would always be
-//! ahead of that replica, which could never join.
+//! taken effect. So the high watermark waits for the members of both the old and the proposed ISR until there is a
+//! definite response (KIP-497). It also waits for a replica that is about to join. Otherwise the high watermark of a
+//! busy partition would always be ahead of that replica, which could never join.
 
 use headwater_types::{BrokerId, LeaderEpoch};
 use std::collections::{BTreeMap, BTreeSet};
@@ -101,7 +101,8 @@ impl IsrState {
         self.committed = members.iter().copied().collect();
         self.committed.insert(self.leader_id);
         self.proposed.clear();
-        // Otherwise the high watermark would still wait for a member after it leaves the ISR again.
+        // A replica in the ISR is no longer joining. If it stayed in `joining`, the high watermark would still wait for
+        // it after it leaves the ISR again.
         self.joining.retain(|replica| !self.committed.contains(replica));
         self.update_maximal();
     }

@@ -233,7 +233,7 @@ impl Leader {
         self.epoch
     }
 
-    /// Everything before it is committed.
+    /// The high watermark. All records before it are committed.
     pub fn high_watermark(&self) -> EndOffset {
         self.high_watermark
     }

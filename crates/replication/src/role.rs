@@ -14,7 +14,7 @@ pub enum Role {
     Follower(Follower),
     /// The partition has no leader, or the replica was assigned away.
     Unassigned {
-        /// Everything before it is committed.
+        /// The last known high watermark.
         high_watermark: EndOffset,
     },
 }
@@ -48,7 +48,7 @@ impl Role {
         }
     }
 
-    /// Everything before it is committed.
+    /// The high watermark. All records before it are committed.
     pub fn high_watermark(&self) -> EndOffset {
         match self {
             Self::Leader(leader) => leader.high_watermark(),

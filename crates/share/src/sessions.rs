@@ -47,7 +47,7 @@ pub struct SessionStep {
     pub member: Arc<str>,
     /// The partitions to fetch, rotated by one at each fetch. An acknowledgement or a final request has none.
     pub partitions: Vec<TopicPartition>,
-    /// Those of them that this request has added.
+    /// The partitions that this request has added to the session.
     pub added: Vec<TopicPartition>,
     /// The session is removed, and the caller releases the member's locks.
     pub is_final: bool,

@@ -33,7 +33,7 @@ pub enum DeliveryState {
     Acknowledged = 2,
     /// Its dead letter is not written yet (KIP-1191).
     Archiving = 3,
-    /// It is given up, or the offset has no record for the group.
+    /// The broker has stopped delivering the record, or the offset has no record for the group.
     Archived = 4,
 }
 
@@ -69,7 +69,7 @@ pub struct StateBatch {
 }
 
 impl StateBatch {
-    /// Adds it at the end of `batches`. It extends the last one if it can.
+    /// Appends this batch to `batches`, or merges it into the last batch if possible.
     pub(crate) fn append_to(self, batches: &mut Vec<Self>) {
         match batches.last_mut() {
             Some(before)
@@ -91,7 +91,7 @@ pub struct ShareState {
     pub state_epoch: i32,
     /// The epoch of the last leader that read the state; -1 if none has since the initialisation.
     pub leader_epoch: LeaderEpoch,
-    /// All records before it are done. It is -1 until a leader has chosen it.
+    /// The start offset. All records before it are acknowledged or archived. It is -1 until a leader has chosen it.
     pub start: Offset,
     /// The offsets from `start` on that are acknowledged or archived (KIP-1226).
     pub delivery_complete_count: i32,
@@ -108,7 +108,7 @@ impl ShareState {
         self.start.0 == 0 && end == 0 && self.leader_epoch != LeaderEpoch::NONE
     }
 
-    /// The records before `end` that are not done; `None` while there is no start.
+    /// The number of records before `end` that are not acknowledged or archived; `None` while there is no start offset.
     pub fn lag(&self, end: i64) -> Option<i64> {
         let open = end.saturating_sub(self.start.0);
         (self.start.0 >= 0).then(|| open.saturating_sub(self.delivery_complete_count.into()).max(0))
@@ -122,9 +122,9 @@ pub struct StateWrite {
     pub state_epoch: i32,
     /// The writer's leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// All records before it are done. -1 leaves it as it is.
+    /// The new start offset, or -1 to leave it unchanged. All records before it are acknowledged or archived.
     pub start: Offset,
-    /// The states from there on.
+    /// The delivery states from `start` on.
     pub batches: Vec<StateBatch>,
 }
 
@@ -139,7 +139,7 @@ pub enum StateOp {
         state_epoch: i32,
         /// The new start.
         start: Offset,
-        /// The state stores the greatest fence that it has seen.
+        /// The request's fencing token. The coordinator stores the greatest one that it has seen.
         fence: Option<Fence>,
         /// Whether the group knows of no existing state. Then an older state that no leader has read is replaced, even
         /// with a start of -1.

@@ -10,7 +10,7 @@ use std::io::{self, Write, stdout};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-/// A run would spend about a seventh of its time in the system's allocator.
+/// Uses mimalloc, because a simulation run would spend about a seventh of its time in the system allocator.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -9,8 +9,8 @@ pub use self::ConfirmedOwnership as Agreed;
 
 /// The partitions that the members of each group believe they own.
 ///
-/// Responses may be delayed, so a member's assignment may be stale for a while. Two claims conflict only if one member
-/// definitely owned the partition for the whole time that the other's request was in flight.
+/// Responses may be delayed, so a member's assignment may be stale for a while. Two members conflict over a partition
+/// only if one definitely owned it for the whole time that the other's request was in flight.
 #[derive(Debug, Default)]
 pub struct Claims {
     /// For each group and partition, the members that believe they own it, and since when.

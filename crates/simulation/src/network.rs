@@ -1,8 +1,8 @@
-//! A simulated network of byte streams. Each direction of a connection delivers in order, in pieces and with delays,
-//! and delivers nothing while it is cut.
+//! A simulated network of byte streams. Each direction of a connection delivers bytes in order, in fragments and with
+//! delays, and delivers nothing while a fault blocks it.
 //!
-//! The network knows nothing about requests. Sent bytes arrive in pieces of any size, each with its own delay. Order is
-//! kept within a connection, but not between connections.
+//! The network knows nothing about requests. Sent bytes arrive in fragments of any size, each with its own delay. Order
+//! is kept within a connection, but not between connections.
 
 use crate::agenda::{MS, Micros, SECOND};
 use crate::random::Random;
@@ -76,7 +76,7 @@ impl Side {
     #[expect(non_upper_case_globals, reason = "it stands for a variant")]
     pub const Machine: Self = Self::Server;
 
-    /// The other one.
+    /// The opposite side.
     pub fn other(self) -> Self {
         match self {
             Self::Client => Self::Server,
@@ -96,7 +96,7 @@ pub enum Piece {
     End,
 }
 
-/// The scheduled arrival of a piece at one side of a connection.
+/// The scheduled arrival of a `Piece` (bytes, an open or a close) at one side of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Arrival {
     /// The arrival time.
@@ -133,11 +133,11 @@ impl Ends {
 pub struct Speed {
     /// Usual delay.
     pub delay: Micros,
-    /// The probability, per mille, that a piece is split again.
+    /// The probability, per mille, that a fragment of the sent bytes is split again.
     pub split_per_mille: u64,
 }
 
-/// How long after a send a party learns at the latest that its connection has vanished.
+/// The longest time from a send until the sender learns that its peer has silently vanished.
 pub(crate) const SILENCE_MAX: Micros = 3 * SECOND;
 
 /// The interval at which a connection attempt to an unresponsive machine is retried.
@@ -183,9 +183,9 @@ struct Pipe {
 #[derive(Debug, Default)]
 struct DeliveryQueue {
     pieces: VecDeque<Piece>,
-    /// The arrival time of the last piece.
+    /// The arrival time of the last queued item.
     last_at: Micros,
-    /// Whether this direction has ended, so that no more pieces follow.
+    /// Whether this direction has ended, so that nothing more is queued.
     ended: bool,
 }
 
@@ -248,7 +248,8 @@ impl Network {
         }
     }
 
-    /// One side closes the connection, or is gone. What it has sent still arrives.
+    /// Closes a connection from one side, e.g. when its process ends. Bytes that this side has already sent still
+    /// arrive.
     pub fn close(&mut self, now: Micros, pipe: PipeId, from: Side, arrivals: &mut Vec<Arrival>) {
         if let Some(lost) = self.pipes.get(&pipe)
             && let Some(gone) = lost.vanished
@@ -323,8 +324,8 @@ impl Network {
         }
     }
 
-    /// Takes the piece of an [`Arrival`]. Returns `Err` with a retry time if the direction is cut, and `None` if the
-    /// piece was lost meanwhile.
+    /// Takes the item that an [`Arrival`] delivers. Returns `Err` with a retry time if that direction is blocked, and
+    /// `None` if the item was lost in transit.
     pub fn arrive(&mut self, arrival: Arrival) -> Result<Option<Piece>, Micros> {
         let Some(pipe) = self.pipes.get_mut(&arrival.pipe) else { return Ok(None) };
         let ends = pipe.ends;

@@ -34,7 +34,7 @@ pub enum TopicKind {
     Compacted,
     /// It is deleted, and created again under the same name.
     Passing,
-    /// Its only copy is damaged, or given up in an unclean election.
+    /// The topic may lose records: its only copy may be damaged, or discarded in an unclean election.
     Victim,
 }
 
@@ -127,7 +127,7 @@ pub struct Oracle {
     machines: usize,
     /// The newest metadata that any of several machines has applied.
     image: Option<Arc<Image>>,
-    /// The risk that the topics of a cluster are set up for.
+    /// The class of faults that the cluster's topics are configured to survive.
     hazard: Option<Hazard>,
     /// The highest high watermark that any replica of a partition has known.
     high_watermarks: BTreeMap<TopicPartition, EndOffset>,
@@ -139,7 +139,7 @@ pub struct Oracle {
     is_unclean_requested: bool,
     /// Partitions that have had an unclean election.
     unclean: BTreeSet<TopicPartition>,
-    /// Partitions in whose only good copy bits may have changed.
+    /// Partitions whose only good copy may have flipped bits.
     flipped: BTreeSet<Key>,
     /// The topics of the partitions in `flipped`.
     flipped_topics: BTreeSet<TopicId>,
@@ -181,9 +181,10 @@ pub struct Oracle {
     now: Micros,
     /// Until this time a fault or its effects may delay responses.
     disrupted_until: Micros,
-    /// Until this time a fault slows down even a cluster that has settled.
+    /// Until this time a fault may delay requests even in a cluster that has otherwise recovered.
     delay_until: Micros,
-    /// While a minority is away: the other machines, and since when they have been settled.
+    /// While a minority of the machines is unavailable: each remaining machine, and the time since which the majority
+    /// has been recovered.
     settled: BTreeMap<MachineId, Micros>,
 }
 
@@ -389,12 +390,12 @@ impl Oracle {
         self.processed.get(&(group.to_owned(), key)).map_or(0, Progress::before)
     }
 
-    /// The transfers of the bank.
+    /// The ledger of the bank workload's transfers.
     pub(crate) fn ledger(&mut self) -> &mut Ledger {
         &mut self.ledger
     }
 
-    /// The work of the share group.
+    /// The shared state of the share group workload.
     pub(crate) fn jobs(&mut self) -> &mut Jobs {
         &mut self.jobs
     }

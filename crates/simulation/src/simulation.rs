@@ -38,7 +38,7 @@ const SWEEP_EVERY: Micros = 15 * SECOND;
 /// How often the end offsets of all replicas in a cluster are checked. They are also checked after each metadata change
 /// and each fetch, and before a broker is ended.
 const END_OFFSET_CHECK_INTERVAL: Micros = 250 * MS;
-/// How many sweeps pass from one comparison of the replicas to the next.
+/// The replicas are compared once in this many sweeps (periodic checks of all logs).
 const SWEEPS_PER_COMPARISON: u32 = 4;
 /// How long a fault may still delay responses after it has ended, while a machine starts, connections reopen and
 /// backlogs drain.
@@ -72,7 +72,7 @@ enum Event {
     Replace {
         /// The machine.
         machine: MachineId,
-        /// Decides the fate of unsynced data.
+        /// The seed that decides which unsynced data survives.
         seed: u64,
     },
     /// Checks whether the current phase is over.
@@ -134,13 +134,13 @@ pub struct Simulation {
     injected: Vec<Fault>,
     verification: Verification,
     arrivals: Vec<Arrival>,
-    /// The number of sweeps so far.
+    /// The number of completed sweeps (periodic checks of all logs).
     sweeps: u32,
     /// The machine that has lost committed records, until the cluster has recovered from that.
     impaired: Option<MachineId>,
-    /// The machines that stay away while the others are healed.
+    /// The minority of machines that stay down, or have hung disks, while the rest are healed.
     away: Vec<MachineId>,
-    /// The time since which the machines in `away` have been away.
+    /// The time since which the machines in `away` have been unavailable.
     away_since: Micros,
     /// The fault that waits for a follower to join an in-sync set.
     slow_join: Option<SlowJoin>,
@@ -541,7 +541,7 @@ impl Simulation {
         } else if !self.oracle.program_records().is_empty()
             && let Some(node) = self.machines.get(id.0).and_then(Machine::node)
         {
-            // A program may remove a cleanup policy before the replicas are read.
+            // Record the cleanup policies now, because a program may remove one before the replicas are read.
             self.oracle.record_policies(&node.view().image);
         }
         for message in &effects.raft_messages {
@@ -679,7 +679,7 @@ impl Simulation {
             || place.is_some_and(|place| self.oracle.is_flipped(place.key))
         {
             if self.oracle.is_cluster() {
-                // The repair begins now, however old the damage is.
+                // Allow delays from now on, because the repair begins when the damage is detected, however old it is.
                 self.oracle.record_disruption(self.queue.now() + self.grace_period);
             }
         } else if !machine.has_failing_sync()
@@ -703,7 +703,8 @@ impl Simulation {
     }
 
     fn end(&mut self, id: MachineId, end: End, down: Micros, now: Micros) {
-        // Only this broker may know the newest high watermarks.
+        // Check the end offsets before the broker ends, because it may be the only one that knows the newest high
+        // watermarks.
         self.check_end_offsets(now);
         if let Some(machine) = self.machines.get_mut(id.0) {
             let effects = machine.end(end, down, now);

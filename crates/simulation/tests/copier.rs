@@ -37,7 +37,7 @@ async fn operator(bootstrap: String) -> ProgramResult {
     for (level, upgrade_type) in [(0, UpgradeType::SafeDowngrade), (2, UpgradeType::Upgrade)] {
         sleep(Duration::from_millis(environment::seed() % 20_000)).await;
         let levels = [("transaction.version".to_owned(), level)].into();
-        // A fault may keep the change from happening.
+        // Ignore the result, because a fault may make the update fail.
         drop(
             admin
                 .update_features(UpdateFeatures { levels, upgrade_type, validate_only: false })

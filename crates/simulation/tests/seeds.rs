@@ -11,7 +11,7 @@ fn seeds(full: RangeInclusive<u64>) -> RangeInclusive<u64> {
     if std::env::var_os("FULL_SEEDS").is_some() { full } else { *full.start()..=*full.start() }
 }
 
-/// A run of a seed that has its faults within the first half minute, and then comes to rest.
+/// A seed's single-machine plan, shortened so that its faults fall within the first 30 s.
 fn short(seed: u64) -> Plan {
     Plan::draw_with_machines(seed, 1).expect("a plan").shortened(8)
 }

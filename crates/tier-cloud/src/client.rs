@@ -16,7 +16,8 @@ use object_store::{ClientOptions, ObjectStore, RetryConfig};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The broker retries with a backoff of its own, and reports the problem meanwhile.
+/// The client retries only a few times, because the broker retries with its own backoff and reports the problem
+/// meanwhile.
 const RETRIES_MAX: usize = 2;
 
 /// No retry begins after this time. Each request times out after 30 s, unless the option `timeout` says otherwise.
@@ -30,7 +31,7 @@ pub fn open(settings: &StoreSettings) -> Result<Arc<dyn Store>, Error> {
     Ok(Arc::new(CloudStore::new(client, target.prefix)))
 }
 
-/// The library's reason quotes a value and names no option. This names the option and hides the value.
+/// Rewrites the library's error text, which quotes an option's value, so that it names the option and hides the value.
 fn refusal(reason: String, options: &Options) -> Error {
     let quoted = options.iter().filter(|(_, value)| reason.contains(&format!("\"{value}\"")));
     let names: Vec<&str> = quoted.map(|(name, _)| name.as_str()).collect();

@@ -194,7 +194,8 @@ fn configured_options(
         let known = pair.split_once('=').and_then(|(name, value)| {
             Some((cloud.canonical_name(&name.trim().to_lowercase())?, value.trim().to_owned()))
         });
-        // Do not quote the name, because after a comma in a secret it is part of that secret.
+        // Do not quote the name in the error. If a secret contains a comma, the apparent name is the rest of that
+        // secret.
         let Some((name, value)) = known else {
             let reason = format!("entry {} is not name=value with a name for this store", at + 1);
             return Err(refuse("options", &reason));

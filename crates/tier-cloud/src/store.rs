@@ -133,7 +133,7 @@ impl Store for CloudStore {
         let path = self.path(dir)?;
         let listed = self.run(Action::List, dir, self.client.list_with_delimiter(Some(&path)))?;
         let dirs = listed.common_prefixes.iter().filter_map(Path::filename);
-        // Some tools mark a folder with an object of the folder's own name.
+        // Skip the marker object that some tools create under a directory's own name.
         let objects = listed.objects.iter().map(|one| &one.location).filter(|one| **one != path);
         let objects = objects.filter_map(Path::filename).map(str::to_owned);
         let mut names: Vec<String> = dirs.map(|name| format!("{name}/")).chain(objects).collect();
@@ -186,7 +186,7 @@ impl CloudStore {
             Error::new(ErrorKind::Unavailable, format!("cannot {} {key}: {reason}", action.verb()))
         };
         let runtime = self.runtime().map_err(|error| unavailable(error.to_string()))?;
-        // The timer needs the runtime.
+        // Create the timeout inside the async block, because its timer needs the runtime's context.
         let timed = async move { tokio::time::timeout(CALL_TIME_MAX, work).await };
         match runtime.block_on(timed) {
             Ok(result) => result.map_err(|failure| explain(&failure, action, key)),
@@ -202,7 +202,7 @@ impl CloudStore {
                 .thread_name("tier-cloud")
                 .enable_all()
                 .build()?;
-            // Another caller may have been faster.
+            // Another thread may have set the runtime first.
             let _ = self.runtime.set(BackgroundRuntime(Some(runtime)));
         }
         let runtime = self.runtime.get().and_then(|background| background.0.as_ref());

@@ -13,7 +13,7 @@ pub(crate) const NO_TIMESTAMP: i64 = -1;
 /// A batch that has passed its checks.
 #[derive(Clone, Debug)]
 pub(crate) struct Batch {
-    /// Its bytes in the chunk.
+    /// The batch's byte range in the chunk.
     pub span: Range<usize>,
     /// Its first offset, or in the old formats its last.
     pub base: Offset,
@@ -63,7 +63,7 @@ fn inspect(received: ReceivedBatch, position: usize) -> Result<Batch, BatchError
     let has_records = header.records_count > 0;
     let max_timestamp = match header.max_timestamp {
         _ if !has_records => NO_TIMESTAMP,
-        // Some producers leave it out of the header.
+        // Some producers do not set the largest timestamp in the header, so take it from the records.
         NO_TIMESTAMP => {
             let times = ReceivedBatch::from_bytes(valid.into_bytes()).and_then(record_times);
             times.ok().and_then(largest).unwrap_or(header.base_timestamp)

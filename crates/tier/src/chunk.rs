@@ -22,7 +22,7 @@ pub const CHUNKS_PER_REQUEST: usize = 4;
 /// Whole batches of a segment in the store.
 pub struct Chunk {
     bytes: Bytes,
-    /// Only those before `end`.
+    /// The batches before `end`.
     batches: Vec<Batch>,
     end: EndOffset,
 }
@@ -54,7 +54,7 @@ impl Chunk {
             }
         };
         let read = match first {
-            // An empty range cannot be asked for.
+            // The store cannot read an empty range, so read the whole empty object.
             Some(first) if first.length == 0 => store.get(&key, 0).map(|(bytes, _)| check(bytes)),
             Some(first) => store.get_ranges(&key, first.position, &lengths, &mut check),
             None => Ok(()),

@@ -4,12 +4,13 @@ use crate::local::{LocalSegment, LocalState, Retention};
 use crate::manifest::{EpochStart, Manifest, Segment, SegmentName, epoch_at};
 use headwater_types::{EndOffset, Offset};
 
-/// Whether the log has lost or never had the partition's records, so that the manifest is all there is.
+/// Whether the local log is empty although the partition has uploaded segments. The log has then lost or never had
+/// those records.
 pub(crate) fn is_blank(local: &LocalState) -> bool {
     local.end == EndOffset(0) && local.has_uploads
 }
 
-/// Drops the snapshots, because no leader will end the transactions that are open in them.
+/// Drops the producer snapshots, because no leader will end the transactions that are open in them.
 pub(crate) fn drop_snapshots(manifest: &mut Manifest) {
     for segment in &mut manifest.segments {
         segment.snapshot = None;
@@ -18,10 +19,11 @@ pub(crate) fn drop_snapshots(manifest: &mut Manifest) {
 
 /// The offset at which the manifest diverges from this log after an unclean election, if it does.
 pub(crate) fn divergence(manifest: &Manifest, local: &LocalState) -> Option<Offset> {
-    // The manifest's last leader cannot have known a later epoch.
+    // The leader that last wrote the manifest cannot have had records of a later epoch, so the two diverge where such
+    // an epoch starts.
     let later = local.epochs.iter().find(|one| one.epoch > manifest.leader_epoch);
-    // The local log no longer has these offsets, but epochs never decrease, so they cannot have had a higher epoch than
-    // its first one.
+    // Offsets before the local start cannot be compared directly. But epochs never decrease, so the manifest diverges
+    // if it has a higher epoch there than the local log's first.
     let unknown = local.epochs.first().and_then(|first| {
         let above = manifest.epochs.iter().find(|one| one.epoch > first.epoch);
         above.filter(|one| one.start < local.start)
@@ -38,12 +40,12 @@ pub(crate) fn divergence(manifest: &Manifest, local: &LocalState) -> Option<Offs
     manifest.end().covers(limit).then_some(limit)
 }
 
-/// Truncates the manifest at `limit`, and moves the removed segments to `truncate`.
+/// Truncates the manifest at `limit`, and moves the removed segments to `cut`.
 ///
-/// The segments that stay keep their aborted transactions. Those hold the coordinator's decisions, also where the new
-/// log has lost the markers.
+/// The remaining segments keep their lists of aborted transactions. The coordinator's decision to abort stands even if
+/// the new log has lost the marker.
 pub(crate) fn truncate(manifest: &mut Manifest, limit: Offset) {
-    // Otherwise the new records at these offsets would count as deleted.
+    // Lower the start offset too, or the new records from `limit` on would count as deleted.
     manifest.start = manifest.start.min(limit);
     let whole = manifest.segments.partition_point(|one| !one.end.covers(limit));
     for segment in manifest.segments.split_off(whole) {
@@ -57,7 +59,7 @@ pub(crate) fn truncate(manifest: &mut Manifest, limit: Offset) {
     trim_epochs(manifest);
 }
 
-/// Moves the start forward. Returns the segments whose entries it has dropped.
+/// Advances the manifest's start offset. Returns the names of the segments that this removes from the manifest.
 pub(crate) fn move_start(manifest: &mut Manifest, start: Offset) -> Vec<SegmentName> {
     manifest.start = start;
     let entries = manifest.segments.iter().chain(&manifest.cut);
@@ -117,8 +119,8 @@ pub(crate) fn retained_start(
     let active_bytes = counted(active_base, local.active_bytes);
     let limit = local.last_stable.max(remote_end);
     let end = expired_end(remote.chain(beyond), active_bytes, limit, local.retention, now_ms)?;
-    // Move the start past a following gap too, because its records are older than those after it, and no consumer could
-    // get past it.
+    // If a gap follows the expired segments, move the start past it too. Its lost records are older than the next
+    // segment, and no consumer could get past it.
     let next = manifest.segments.iter().find(|one| one.end > end);
     Some(end.next().max(next.map_or(local.start, |one| one.base)))
 }
@@ -166,7 +168,8 @@ fn expired_end(
 
 /// Whether the objects of this name may be deleted, given a manifest that this leader has written.
 ///
-/// Objects beyond the segments or in a gap stay, so a manifest that was rolled back destroys nothing.
+/// Objects after the manifest's last segment or in a gap are kept, so that rolling the manifest back to an older
+/// version destroys no data.
 pub(crate) fn is_garbage(manifest: &Manifest, name: SegmentName) -> bool {
     let (base, term) = name;
     term <= manifest.term

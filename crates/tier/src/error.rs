@@ -7,7 +7,7 @@ use std::fmt::Display;
 pub enum ErrorKind {
     /// The object does not exist.
     NotFound,
-    /// The condition of a write did not hold. An earlier try of the same write may be the reason.
+    /// A conditional write failed its condition, possibly because an earlier attempt of the same write succeeded.
     Conflict,
     /// The store did not respond, or returned a transient error. A write may have happened, or may still happen.
     Unavailable,

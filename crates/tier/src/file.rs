@@ -1,7 +1,7 @@
 //! The store for `file://`: a directory that all brokers share.
 //!
-//! The names of its own files begin with `~`, which no key has. It never creates the root, because a missing root is
-//! a disk that is not mounted.
+//! The names of temporary files and of the lock directory begin with `~`, which no key has. The store never creates the
+//! root, because a missing root means that the disk is not mounted.
 
 use crate::error::{Error, ErrorKind, if_found};
 use crate::format::MANIFEST_BYTES_MAX;
@@ -207,7 +207,7 @@ impl FileStore {
         Ok(())
     }
 
-    /// The lock ends when the file is dropped.
+    /// Takes the key's lock, which is released when the returned file is dropped.
     #[expect(clippy::disallowed_methods, reason = "no call waits for a lock with a deadline")]
     fn lock(&self, key: &str) -> io::Result<File> {
         let dir = self.root.join("~locks");

@@ -17,7 +17,7 @@ pub struct LocalSegment {
     pub end: EndOffset,
     /// Its size.
     pub bytes: u64,
-    /// Its largest timestamp, or without one the time of its last change.
+    /// Its largest timestamp, or its modification time if it has no timestamps.
     pub newest_ms: i64,
     /// The time of its last change.
     pub modified_ms: i64,
@@ -26,16 +26,16 @@ pub struct LocalSegment {
 /// Limits of age and size. `None` keeps everything.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retention {
-    /// The age.
+    /// The maximum age.
     pub ms: Option<u64>,
-    /// The size.
+    /// The maximum size.
     pub bytes: Option<u64>,
 }
 
 /// The state of a leader's log and topic at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LocalState {
-    /// The local start.
+    /// The local log start offset.
     pub start: Offset,
     /// The end of the log.
     pub end: EndOffset,
@@ -47,7 +47,7 @@ pub struct LocalState {
     pub active_bytes: u64,
     /// The epochs from `start` on, sorted.
     pub epochs: Vec<EpochStart>,
-    /// The records before it are to be deleted from both tiers.
+    /// The requested log start offset. Earlier records are to be deleted from both tiers.
     pub requested_start: Offset,
     /// The limits for both tiers together.
     pub retention: Retention,

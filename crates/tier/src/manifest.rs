@@ -20,7 +20,7 @@ pub(crate) type SegmentName = (Offset, u64);
 pub struct RemoteLocation {
     /// The topic's name.
     pub topic: Arc<str>,
-    /// It is new each time that tiering is turned on for a topic, so no key prefix is used twice.
+    /// An id that changes each time tiering is turned on for the topic, so that no key prefix is used twice.
     pub tier_id: Uuid,
     /// The partition.
     pub partition: PartitionIndex,
@@ -95,7 +95,7 @@ pub struct Segment {
     pub base: Offset,
     /// The end of its offsets. After an unclean election the object may hold further batches, which do not count.
     pub end: EndOffset,
-    /// The term in which it was uploaded.
+    /// The manifest's `term` when the segment was uploaded.
     pub term: u64,
     /// The size of its batches.
     pub bytes: u64,
@@ -131,9 +131,9 @@ pub struct Manifest {
     pub location: RemoteLocation,
     /// The cluster that may change it.
     pub cluster_id: String,
-    /// The epoch of the last leader that has claimed it.
+    /// The epoch of the last leader that took ownership of the manifest.
     pub leader_epoch: LeaderEpoch,
-    /// Increases each time that a leader claims the manifest.
+    /// Increases each time that a leader claims (takes ownership of) the manifest.
     pub term: u64,
     /// Increases with each write, so that no two writes have the same content.
     pub revision: u64,
@@ -152,7 +152,7 @@ pub struct Manifest {
 }
 
 impl Manifest {
-    /// All records before it are in the store or deleted.
+    /// The end offset of the remote log. All earlier records are in the store or deleted.
     pub fn end(&self) -> EndOffset {
         self.segments.last().map_or(self.start.as_end(), |last| last.end)
     }

@@ -36,7 +36,7 @@ pub fn check_store(store: &dyn Store, cluster_id: &str, node_id: i32) -> Result<
         return Err(wrong_owner_error(other));
     }
     let key = format!("check-{node_id}-{}", CHECKS.fetch_add(1, Ordering::Relaxed));
-    // An earlier process may have left it.
+    // An earlier process may have left an object with this key.
     store.delete(&key)?;
     let (tried, deleted) = (check_conditional_writes(store, &key), store.delete(&key));
     tried.and(deleted)?;
@@ -79,7 +79,8 @@ fn check_conditional_writes(store: &dyn Store, key: &str) -> Result<(), Error> {
     if put("fourth", Some(&first))?.is_some() {
         return Err(unfit("has accepted an object's outdated version"));
     }
-    // Check that the version from a read works too, because claiming a manifest relies on that.
+    // Check that a version returned by a read works in a conditional write too, because a leader takes ownership of a
+    // manifest that way.
     let (bytes, version) = store.get(key, BYTES_MAX)?;
     if bytes != "third" || put("fifth", Some(&version))?.is_none() {
         return Err(unfit("does not read back an object's last version"));

@@ -18,8 +18,8 @@ pub struct Version {
 /// Returns the next bytes of an upload, and `None` at the end.
 pub type Parts<'a> = dyn FnMut() -> Result<Option<Bytes>, Error> + 'a;
 
-/// A throttling callback that gets the size of each piece of an upload or a verification. It may block, and its error
-/// aborts the work.
+/// A throttling callback that gets the size of each chunk, index or snapshot that is uploaded or verified. It may
+/// block, and its error aborts the work.
 pub(crate) type ThrottleFn<'a> = dyn FnMut(usize) -> Result<(), Error> + 'a;
 
 /// An object store below one prefix. Keys are relative, with `/` between their parts.
@@ -55,7 +55,7 @@ pub trait Store: Send + Sync {
     /// Writes an object of any size. An error of `parts` ends the upload, and is returned.
     fn upload(&self, key: &str, parts: &mut Parts<'_>) -> Result<(), Error>;
 
-    /// The sorted names directly below `dir`, which is empty or ends in `/`. The names of folders end in `/`.
+    /// The sorted names directly below `dir`, which is empty or ends in `/`. The names of directories end in `/`.
     fn list(&self, dir: &str) -> Result<Vec<String>, Error>;
 
     /// Deletes an object. A missing object is not an error.

@@ -88,7 +88,7 @@ pub fn delete_topic(
 ) -> Result<bool, Error> {
     check_owner(store, cluster_id)?;
     let locations = partition_locations(store, name, tier_id)?;
-    // This fences the leaders, and no manifest ever names a deleted object.
+    // Delete the manifests first. That fences the leaders, and ensures that no manifest ever names a deleted object.
     locations.iter().try_for_each(|location| store.delete(&location.manifest_key()))?;
     let mut deleted = 0;
     for dir in locations.iter().map(RemoteLocation::prefix) {

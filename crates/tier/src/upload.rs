@@ -60,13 +60,13 @@ pub(crate) fn upload(
     Ok(Segment { base, end, term, bytes, max_timestamp, newest_ms, index, snapshot })
 }
 
-/// Cuts a file into checked chunks.
+/// Splits a segment file into chunks, and checks their batches.
 struct Chunker {
     file: Box<dyn Read + Send>,
     local: LocalSegment,
     /// The first offset to upload.
     base: Offset,
-    /// The offset and the position after the chunks so far.
+    /// The offset and the byte position at which the next chunk begins.
     next: Offset,
     position: u64,
     entries: Vec<Entry>,

@@ -1,7 +1,8 @@
 //! A leader's uploads and deletions for one partition in the store.
 //!
 //! The uploader claims the manifest before anything else, and again after each error. A claim is a conditional write
-//! with a new term. So a write whose outcome was unknown has either happened before it, or can no longer happen.
+//! with a new term. So an earlier write with an unknown outcome has either taken effect before the claim, or never
+//! will.
 
 use crate::chunk::verify_segment;
 use crate::decide;
@@ -24,7 +25,7 @@ const DELETIONS_MAX: usize = 16;
 pub struct Step {
     /// The confirmed manifest. It is the same `Arc` while nothing changes.
     pub manifest: Arc<Manifest>,
-    /// The local log may delete all before it. It is at most the manifest's end.
+    /// The local log may delete everything before this offset, which is at most the manifest's end.
     pub local_start: Offset,
     /// Whether the next step should follow at once.
     pub has_more: bool,
@@ -37,7 +38,7 @@ pub struct Step {
 /// A message for the broker's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogMessage {
-    /// Records were deleted as the user wants.
+    /// Records were deleted on purpose.
     Deletion(String),
     /// Records were lost.
     Loss(String),
@@ -54,7 +55,8 @@ pub struct Uploader {
     revision: u64,
     /// The start, the end and the local start of the last successful step.
     reported: Option<(Offset, EndOffset, Offset)>,
-    /// Set by each upload, so that neither a backlog nor a failing upload holds up deletions.
+    /// Whether to delete orphaned objects before the next upload. Each upload sets it, so that neither a backlog nor a
+    /// failing upload holds up deletions.
     cleans_next: bool,
     /// Log messages that wait for the next successful step, because the write that they describe may happen in a failed
     /// one.
@@ -66,7 +68,7 @@ pub struct Uploader {
 struct Claim {
     manifest: Arc<Manifest>,
     version: Version,
-    /// Whether the log was blank and has not reached the manifest's end yet.
+    /// Whether the local log was empty despite earlier uploads, and has not reached the manifest's end yet.
     is_waiting: bool,
     is_listed: bool,
     /// Segments that may have objects although the manifest does not name them.
@@ -80,7 +82,7 @@ enum Work {
 }
 
 impl Uploader {
-    /// An uploader that has claimed nothing yet.
+    /// An uploader that does not own the manifest yet.
     pub fn new(location: RemoteLocation, cluster_id: String, leader_epoch: LeaderEpoch) -> Self {
         Self {
             location,
@@ -94,12 +96,12 @@ impl Uploader {
         }
     }
 
-    /// Does one thing: a claim, a move of the start, one upload, or a bounded clean-up. An idle step does not call the
-    /// store. `throttle` is called with the size of each piece of an upload or its check, may block, and ends the step with
-    /// its error.
+    /// Does one of these: claims the manifest, advances its start offset, uploads one segment, or deletes a bounded
+    /// number of objects. An idle step does not call the store. `throttle` gets the size of each chunk, index or
+    /// snapshot that is uploaded or verified. It may block, and its error ends the step.
     ///
-    /// A claim after an error counts as the step's work only if it changes the reported offsets. So a persistent
-    /// problem fails every step.
+    /// Claiming the manifest again after an error ends the step only if that changes the reported offsets. Otherwise
+    /// the step continues with its work, so a persistent problem fails every step.
     pub fn step(
         &mut self,
         store: &dyn Store,
@@ -226,7 +228,8 @@ impl Uploader {
             return Ok(Work::Done);
         }
         if manifest.segments.is_empty() && local.start > manifest.start {
-            // Objects in between show that the manifest was rolled back. Moving the start would delete them.
+            // Objects between the manifest's start and the local start show that the manifest was rolled back. Moving
+            // the start would delete them.
             claim.list_orphans(store)?;
             let mut between = claim.orphans.range((manifest.start, 0u64)..(local.start, 0u64));
             if !local.has_uploads || between.next().is_none() {
@@ -248,8 +251,8 @@ impl Uploader {
             return Ok(if claim.delete_orphans(store)? { Work::Done } else { Work::Idle });
         };
         self.cleans_next = true;
-        // An upload may take minutes, so move the start during it. If each DeleteRecords aborted the upload, frequent
-        // ones would stop all uploads.
+        // An upload may take minutes, so apply a new start offset while it runs. If each DeleteRecords aborted the
+        // upload instead, frequent requests would stop all uploads.
         let mut before_piece = |bytes: usize| -> Result<(), Error> {
             pace(bytes)?;
             if self.apply_requested_start(claim, store, &log.state()?)? {

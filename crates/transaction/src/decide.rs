@@ -213,10 +213,11 @@ fn end_txn_v2(
 ) -> Result<Verdict, ErrorCode> {
     let is_repeat = sender.epoch.0 <= LAST_EPOCH && sender.bumped() == current.producer
         || is_retry_after_epoch_overflow(current, sender);
-    // A successor may have ended a transaction with the first protocol. That keeps the epoch, so the state looks as if
-    // the sender had ended it.
+    // A newer producer may have ended a transaction with `Protocol::First`. That does not bump the epoch, so the state
+    // looks as if the sender had ended it.
     let is_foreign = current.protocol == Protocol::First;
-    // A producer that was fenced in its last epoch has no next one.
+    // Treat this as a retry only if there is a next epoch to return. A producer that was fenced in its last epoch has
+    // none.
     if is_repeat
         && !is_foreign
         && current.state.commits().is_some()

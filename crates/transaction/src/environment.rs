@@ -27,7 +27,7 @@ pub struct Settings {
     pub expiration_ms: i64,
     /// `transaction.remove.expired.transaction.cleanup.interval.ms`.
     pub expiration_check_interval_ms: u64,
-    /// `add.partitions.to.txn.retry.backoff.max.ms`: how long a request waits for the markers of the transaction before.
+    /// `add.partitions.to.txn.retry.backoff.max.ms`: how long a request waits for the previous transaction's markers.
     pub hold_max_ms: u64,
 }
 
@@ -56,7 +56,8 @@ pub struct Decision {
     pub commit: bool,
     /// Selects the rule by which a log checks the marker's epoch.
     pub protocol: Protocol,
-    /// When it was decided, on the wall clock. In the first protocol only this tells a producer's transactions apart.
+    /// When the transaction was decided, in wall-clock ms. Before `transaction.version` 2, only this distinguishes a
+    /// producer's transactions.
     pub decided_ms: i64,
 }
 
@@ -75,8 +76,8 @@ pub struct Markers {
 pub enum Notification {
     /// All partitions have committed the marker of this decision.
     MarkersWritten(Decision),
-    /// Like `MarkersWritten`, except for partitions that know a newer producer epoch. This means that the transaction
-    /// log has lost records of the id.
+    /// Like `MarkersWritten`, but some partitions rejected the marker because they know a newer producer epoch. This
+    /// means that the transaction log has lost records of the transactional id.
     MarkersStale(Decision),
 }
 

@@ -4,7 +4,7 @@ use headwater_protocol::wire::Str;
 use headwater_types::{ProducerEpoch, ProducerId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The highest epoch that a producer gets. The one above is for the markers that end its last transaction.
+/// The highest epoch that a producer gets. `i16::MAX` is reserved for the markers that end its last transaction.
 pub(crate) const LAST_EPOCH: i16 = i16::MAX - 1;
 
 /// Partitions, by the names of their topics.
@@ -124,7 +124,7 @@ impl State {
 pub struct Transaction {
     /// In a Prepare state this is the epoch of the markers.
     pub producer: Producer,
-    /// The producer id whose epochs were used up before this one.
+    /// The previous producer id, whose epochs were exhausted.
     pub previous_id: Option<ProducerId>,
     /// The producer id that follows once the markers are written, because the epochs are used up.
     pub next_id: Option<ProducerId>,

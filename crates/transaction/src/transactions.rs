@@ -169,7 +169,8 @@ impl Transactions {
         let at_ms = match transaction.state {
             State::Ongoing => {
                 let deadline_ms = self.deadlines_ms.entry(id.clone()).or_insert_with(|| {
-                    // The wall clock may have jumped, or be another broker's.
+                    // Clamp the elapsed time, because the wall clock may have jumped, or the start time may come from
+                    // another broker's clock.
                     let timeout_ms = i64::from(transaction.timeout_ms).max(0);
                     let passed_ms =
                         now.wall_ms.saturating_sub(transaction.started_ms).clamp(0, timeout_ms);

@@ -183,7 +183,7 @@ impl Harness {
         self.markers.clear();
         let mut loader = Loader::new(Transactions::new());
         for (offset, records) in self.log.iter().enumerate() {
-            // One offset a step keeps the count simple.
+            // All records of one step share an offset, so that offsets simply count steps.
             for LogRecord { key, value } in records {
                 let mut batch = BatchBuilder::new(BatchOptions {
                     base_offset: Offset(offset as i64),

@@ -5,7 +5,8 @@ use headwater_security::{Principal, Secret};
 use hyper::StatusCode;
 use std::net::IpAddr;
 
-/// The port's name in `listener.name.metrics.ssl.*`. The names of Kafka's listeners are in capitals.
+/// The port's name in `listener.name.metrics.ssl.*`. It cannot clash with a Kafka listener, because their names are
+/// upper case.
 pub(crate) const LISTENER: &str = "metrics";
 
 const TLS: &str = "metrics.ssl.enable";

@@ -1,4 +1,4 @@
-//! Metrics of the state of share groups. Only its share coordinator lists the lag of a share partition.
+//! Metrics of the state of share groups. A share partition's lag is reported only by its share coordinator.
 
 use super::Page;
 use crate::shared::Shared;

@@ -70,7 +70,7 @@ fn partitions(page: &mut Page, stats: &ShareMetrics) {
     }
 }
 
-/// Logs the notices since the last call.
+/// Logs the share groups' warnings recorded since the last call.
 pub(crate) fn log_notices(node: &Node) {
     let (notices, omitted) = node.take_share_notices();
     for ShareNotice { group, topic, partition, message: text, detail, .. } in notices {

@@ -19,7 +19,8 @@ fn entries(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|entry| !entry.is_empty())
 }
 
-/// The error does not quote the reference, because it may be a part of a password.
+/// Rejects `${…}` config references that `allowed` does not list. The error does not quote the reference, because it
+/// may be part of a password.
 pub(super) fn check_references(given: &Settings, allowed: &str) -> Result<(), String> {
     for (name, text) in given {
         let heads = text.split_inclusive('}').filter_map(|part| part.strip_suffix('}'));

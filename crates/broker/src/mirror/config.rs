@@ -50,9 +50,9 @@ const CLIENT_ID: &str = "headwater-mirror";
 /// A mirror's own settings.
 #[derive(Clone)]
 pub(super) struct Config {
-    /// Bytes a second, for each broker.
+    /// The replication rate limit of each broker, in bytes per second.
     pub throttle: Option<u64>,
-    /// -1 stands for our default.
+    /// -1 means this cluster's default replication factor.
     pub replication_factor: i16,
     pub interval: Duration,
     pub copies_acls: bool,
@@ -118,7 +118,7 @@ fn read<T>(
 
 #[derive(Clone)]
 struct Filter {
-    /// If it is empty, it includes all names.
+    /// An empty list includes all names.
     include: Vec<Regex>,
     exclude: Vec<Regex>,
 }

@@ -31,7 +31,8 @@ pub(crate) fn render(page: &mut Page, shared: &Shared) {
         let labels = [("mirror", name)];
         page.add("headwater_mirror_bytes_total", &labels, stats.bytes);
         page.add("headwater_mirror_source_silence_seconds", &labels, silence_ms / 1_000);
-        // A paused topic does not count towards the silence metric, and its lag is frozen or unknown.
+        // Count paused topics separately, because they do not affect the silence metric and their lag is frozen or
+        // unknown.
         let paused =
             view.image.topics_of_mirror(name).filter(|entry| entry.state == MirrorState::Paused);
         page.add("headwater_mirror_paused_topics", &labels, paused.count());

@@ -49,7 +49,7 @@ pub(crate) struct Mirrors {
 enum Thread {
     #[default]
     NotStarted,
-    /// It ends when the sender is dropped.
+    /// The thread ends when the sender is dropped.
     Running(oneshot::Sender<()>, JoinHandle<io::Result<()>>),
     Stopped,
 }
@@ -64,7 +64,7 @@ impl Mirrors {
     }
 }
 
-/// Arranges for the thread to start when the first mirror or probe appears.
+/// Arranges for the thread to start with the first mirror, or the first probe (a check of a source cluster).
 pub(crate) fn start(shared: &Arc<Shared>) {
     let weak = Arc::downgrade(shared);
     shared.node.mirror_state().on_change(Box::new(move || {
@@ -233,7 +233,7 @@ async fn change(
     })
 }
 
-/// The epoch that ours must rise to, if it is too near to the source's.
+/// The value to raise our leader epoch to, if it is not far enough above the source's.
 fn needed_epoch(ours: LeaderEpoch, source: LeaderEpoch) -> Option<LeaderEpoch> {
     let is_near = ours.0 < source.0.saturating_add(EPOCH_HEADROOM_MIN);
     is_near.then_some(LeaderEpoch(source.0.saturating_add(EPOCH_HEADROOM)))

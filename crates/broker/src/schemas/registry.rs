@@ -128,8 +128,8 @@ fn unqualified(subject: &str) -> &str {
     subject.strip_prefix(":.").and_then(|rest| rest.split_once(':')).map_or(subject, |it| it.1)
 }
 
-/// Whether a record strategy gives this subject to the schema. The broker has no schema parser, so it checks that the
-/// schema's text has each part of the record's name.
+/// Whether `RecordNameStrategy` or `TopicRecordNameStrategy` would derive this subject from the schema. The broker has
+/// no schema parser, so it checks that the schema's text contains each part of the record's name.
 fn names_record(subject: &str, schema: &str, subjects: &Subjects) -> bool {
     let name = match subjects.strategy {
         SubjectNameStrategy::TopicRecordName => {
@@ -147,7 +147,8 @@ fn names_record(subject: &str, schema: &str, subjects: &Subjects) -> bool {
         });
         before_and_behind.any(|(before, behind)| !is_in_word(before) && !is_in_word(behind))
     };
-    // `orders-value` belongs to the other strategy, although many schemas have a field `value`.
+    // A subject such as `orders-value` comes from `TopicNameStrategy`. It must not match just because the schema has a
+    // field named `value`.
     name.is_some_and(|name| !["", "key", "value"].contains(&name) && name.split('.').all(has_word))
 }
 

@@ -1,4 +1,4 @@
-//! Reads the stores of each listener with TLS, and replaces them when their settings or files change.
+//! Loads the key store and trust store of each TLS listener, and reloads them when their settings or files change.
 
 use crate::admin::access;
 use crate::start::endpoints;
@@ -11,20 +11,20 @@ use std::cell::RefCell;
 use std::io::{self, Read};
 use std::time::{Duration, Instant};
 
-/// A store with all public authorities has about 250 KiB.
+/// The size limit of a store file. A trust store with all public CAs has about 250 KiB.
 const STORE_BYTES_MAX: u64 = 16 << 20;
 /// Rejected stores are retried after this time, because a certificate may have become valid.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
-/// The broker warns of a certificate with fewer days left.
+/// The broker warns if a certificate expires within this many days.
 const WARNING_DAYS: f64 = 14.0;
 
-/// The TLS of all listeners.
+/// The TLS stores of all listeners.
 pub(crate) struct Certificates {
     pub listeners: Vec<Stores>,
     pub(super) refreshing: Mutex<()>,
 }
 
-/// The TLS of one listener.
+/// The key store and trust store of one listener.
 pub(crate) struct Stores {
     pub name: String,
     pub current: CurrentTls,
@@ -140,7 +140,8 @@ impl Stores {
         }
         let (next, reading) = load(&self.name, layers);
         *last = reading;
-        // New settings have passed `check`. After a restart they may be several rotations ahead of the broker's file.
+        // Do not compare new settings with the current stores, because they have already passed `check`. After a
+        // restart they may be several certificate rotations ahead of the broker's config file.
         let checked = next.and_then(|next| match has_new_settings && next.has_key() {
             true => Ok(next),
             false => self.check_next(&next, false).map(|()| next),
@@ -163,8 +164,9 @@ impl Stores {
         }
     }
 
-    /// Checks settings before they enter the metadata. `is_named` checks unchanged settings too, because an operator
-    /// sets them again to reload the files.
+    /// Validates a proposed config change before it enters the metadata. If the change names this listener's TLS
+    /// settings (`is_named`), unchanged values are checked too, because operators set the same value again to reload
+    /// the files.
     pub(super) fn check(&self, proposed: Layers<'_>, is_named: bool) -> Result<(), TlsError> {
         if is_named || self.differ(&self.last_load.lock(), proposed) {
             self.check_next(&load(&self.name, proposed).0?, true)?;

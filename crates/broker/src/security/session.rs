@@ -27,7 +27,7 @@ const BATCH_BYTES: usize = 128 << 10;
 const OVERHEAD_BYTES: usize = 4 << 10;
 /// How long a rejected client has to read its TLS alert.
 const LINGER_TIME: Duration = Duration::from_secs(1);
-/// The most that the broker reads and drops meanwhile.
+/// The most bytes that the broker reads and discards during `LINGER_TIME`.
 const LINGER_BYTES_MAX: u64 = 64 << 10;
 
 thread_local! {
@@ -45,11 +45,11 @@ pub(crate) async fn handshake(
 ) -> Option<TlsStream<TcpStream>> {
     let refuse = |kind, reason| shared.report_refused(peer, &RefusalReason { kind, reason });
     let attempt = async {
-        // A probe of the port sends nothing, and is no failure.
+        // A connection that closes without sending anything, such as a port probe, is not a failed handshake.
         stream.peek(&mut [0]).await.ok().filter(|count| *count > 0)?;
         Some(TlsAcceptor::from(tls.server_config()).accept(stream).into_fallible().await)
     };
-    // The socket stays open until its failure is counted.
+    // Pin the future here, so that after a timeout the socket stays open until the failure is counted.
     let attempt = std::pin::pin!(attempt);
     let Ok(outcome) = timeout(time_max, attempt).await else {
         refuse("slow clients", "the TLS handshake took too long".to_owned());

@@ -81,7 +81,7 @@ impl DiskFaults {
             DiskTask::SyncFolder(path) | DiskTask::SyncFileSystem(path) => ("sync", path),
             DiskTask::Rename { from, .. } => ("rename", from),
             DiskTask::Unlink(path) | DiskTask::RemoveFolder(path) => ("remove", path),
-            // These tasks work through their files, which apply the faults themselves.
+            // These tasks operate on open files, whose wrappers apply the faults.
             DiskTask::Sync { .. }
             | DiskTask::Reserve { .. }
             | DiskTask::SetLength { .. }

@@ -16,7 +16,7 @@ pub fn verify_log_dir(log_dir: &Path) {
     let options = DiskOptions { threads: 1, queued_max: 1, ..DiskOptions::default() };
     let disk = must("check its files", RealDisk::start(options));
     let mut findings = must("check its files", check_whole_log_dir(&disk, log_dir));
-    // A test may run an unclean election. The broker keeps the truncated records on purpose.
+    // Ignore `-cut` files: after an unclean election, the broker keeps the truncated records there on purpose.
     findings.retain(|finding| !finding.file.to_string_lossy().ends_with("-cut"));
     let text: Vec<String> = findings.iter().map(ToString::to_string).collect();
     assert!(

@@ -127,7 +127,7 @@ fn list(shared: &Shared, tier: &Tier, request: &TierRequest) -> ActionResult {
         let found = if is_asked { stored_manifests(store, &name, tier_id) } else { Ok(vec![]) };
         let (partition_count, partitions) = match finding(found)? {
             Ok(all) => (partition_count(&all), all.iter().map(remote_status).collect()),
-            // The other topics can still be restored.
+            // Report the error for this topic only, because other topics can still be restored.
             Err(error) => {
                 let problem = Some(Str::from(error.message));
                 (0, vec![TierPartitionStatus { index: -1, problem, ..Default::default() }])
@@ -167,7 +167,7 @@ fn verify(shared: &Shared, tier: &Tier, name: &str, request: &TierRequest) -> Ac
     let partition = PartitionIndex(index);
     let location =
         RemoteLocation { topic: Arc::clone(&topic.name), tier_id: entry.tier_id, partition };
-    // The stored manifest is read later, so it cannot be older than this one.
+    // Take the in-memory manifest first. The stored one is read afterwards, so it must be at least as new.
     let known = view.partition(topic.id, index).and_then(|one| one.tier_status()?.manifest);
     let (mut response, mut problems) = (success(tier), Vec::new());
     match finding(load(store, &location))? {
@@ -224,7 +224,8 @@ fn check_segment(
     }
 }
 
-/// A missing or damaged object is a result of the check. Any other error ends the check.
+/// Returns a missing or damaged object as an inner error, which the caller reports as a finding. Any other error fails
+/// the request.
 fn finding<T>(outcome: Result<T, Error>) -> Result<Result<T, Error>, CommandError> {
     match outcome {
         Err(error) if !matches!(error.kind, ErrorKind::NotFound | ErrorKind::Damaged) => {
@@ -237,7 +238,7 @@ fn finding<T>(outcome: Result<T, Error>) -> Result<Result<T, Error>, CommandErro
 fn restore(shared: &Arc<Shared>, tier: &Tier, name: &str, request: &TierRequest) -> ActionResult {
     check_topic_name(name)?;
     let store = &**tier.store().map_err(failure)?;
-    // A request that has timed out may still run.
+    // Allow one restore at a time. An earlier one may still run although its request has timed out.
     let Some(_alone) = tier.restoring.try_lock() else {
         return Err(CommandError::new(ErrorCode::ThrottlingQuotaExceeded, "A restore still runs."));
     };
@@ -268,7 +269,8 @@ fn restore(shared: &Arc<Shared>, tier: &Tier, name: &str, request: &TierRequest)
         tracing::warn!(url = tier.url(), "this cluster has taken the store over");
     }
     tier.check_store_now().map_err(failure)?;
-    // This broker's metadata may be behind. If the topic exists already, a rewrite would fence its leaders.
+    // Rewrite the manifests only if another cluster owns any of them. The topic may already be restored without this
+    // broker knowing yet, and a rewrite would then fence its leaders.
     if manifests.iter().any(|one| one.cluster_id != tier.cluster_id()) {
         manifests = take_over_topic(store, tier.cluster_id(), name, tier_id).map_err(failure)?;
     }
@@ -309,7 +311,8 @@ fn restored_configs(
     stored: &BTreeMap<String, String>,
     rules: &TableRules,
 ) -> Vec<(String, String)> {
-    // The old cluster's defaults are unknown, and ours could delete the restored records at once.
+    // Default to unlimited retention, because the old cluster's defaults are unknown and ours could delete the restored
+    // records at once.
     let first =
         [("remote.storage.enable", "true"), ("retention.bytes", "-1"), ("retention.ms", "-1")];
     let mut configs: Configs =
@@ -334,7 +337,8 @@ fn restored_configs(
     configs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
 }
 
-/// A partition that was added last may not have a manifest yet.
+/// The topic's partition count. Counting the manifests is not enough, because a newly added partition may not have one
+/// yet.
 fn partition_count(manifests: &[Manifest]) -> i32 {
     let counts =
         manifests.iter().map(|it| it.partitions.max(it.location.partition.0.saturating_add(1)));

@@ -30,7 +30,8 @@ pub(super) struct Download<K, J> {
     pub key: K,
     pub job: J,
     pub bytes: usize,
-    /// An index never waits for cache space, because a reader needs it to use the chunk that is kept for that reader.
+    /// Whether the object is a segment index. An index never waits for cache space, because a reader needs it to
+    /// consume a cached chunk and so free that chunk's space.
     pub is_index: bool,
 }
 
@@ -156,7 +157,7 @@ impl<K: Clone + Ord, J, V: Clone> Cache<K, J, V> {
     /// Starts one read-ahead request for adjacent objects, unless it would take a thread or cache space that other
     /// readers need. Returns the objects that the request reads. [`Cache::finish`] must follow for each, in order.
     ///
-    /// Far read-ahead leaves half of the threads and of the cache to other readers.
+    /// With `is_far` (objects far ahead of the reader), half of the threads and of the cache are left to other readers.
     pub fn start_ahead(
         &mut self,
         mut objects: Vec<Download<K, J>>,

@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 
 /// Objects of one topic that are deleted before the next topic has its turn.
 const OBJECTS_PER_PASS: usize = 1_000;
-/// The number of task intervals between the first pass that leaves no objects and the final pass. An old leader may
-/// still upload meanwhile.
+/// How many task intervals to wait after a topic's objects are all deleted before a final pass. An old leader may still
+/// upload during that time.
 const INTERVALS_OF_GRACE: u64 = 20;
 
 #[derive(Default)]

@@ -9,7 +9,8 @@ use headwater_types::{EndOffset, Offset, TopicPartition};
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 
-/// It looks the partition up for each call, so that it holds no part of the node in between.
+/// A partition's local log, as its uploader sees it. Each call looks the partition up again, so no reference to the
+/// node is held between calls.
 pub(super) struct NodeLog<'a> {
     pub tier: &'a Tier,
     pub key: TopicPartition,

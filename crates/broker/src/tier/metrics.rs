@@ -67,7 +67,7 @@ pub(crate) fn render(page: &mut Page, shared: &Shared) {
     page.add("headwater_tier_cache_bytes", &[], tier.reader.cache_bytes());
     page.add("headwater_tier_uploaded_bytes_total", &[], counters.uploaded_bytes.load(Relaxed));
     page.add("headwater_tier_downloaded_bytes_total", &[], counters.downloaded_bytes.load(Relaxed));
-    // An alert notices the first error only if the series has begun at zero.
+    // Report zero counts too, because an alert sees the first error only if the series already existed at zero.
     let errors = counters.errors.lock();
     for operation in OPERATIONS {
         for kind in KINDS {

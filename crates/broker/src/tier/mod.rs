@@ -60,7 +60,7 @@ const REQUESTS_WAITING_MAX: usize = 256;
 /// One broker's tiered storage.
 pub(crate) struct Tier {
     me: Weak<Self>,
-    /// Each use holds the read lock, so that shutdown can wait for all uses.
+    /// The broker's shared state. Threads hold the read lock while they use it, so that shutdown can wait for them.
     shared: RwLock<Weak<Shared>>,
     clock: Clock,
     /// The broker's settings as of the last tick.
@@ -191,7 +191,8 @@ impl Tier {
         });
     }
 
-    /// Waits out the throttle time of all earlier bytes, and then charges these. An error from `check` ends the wait.
+    /// Waits until the throttle time for earlier bytes has passed, and then charges `bytes`. An error from `check` ends
+    /// the wait.
     fn wait_for_quota(
         &self,
         throttle: &Mutex<Throttle>,

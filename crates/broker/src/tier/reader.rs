@@ -24,7 +24,7 @@ const FAR_AHEAD_CHUNKS: usize = 8;
 const ENTRY_BYTES: usize = 512;
 
 pub(super) struct Reader {
-    /// The node locks it under a partition's lock.
+    /// Lock order: the node takes this lock while it holds a partition's lock.
     cache: Mutex<Cache<Key, Job, Object>>,
     downloads: Pool,
     throttle: Mutex<Throttle>,
@@ -151,7 +151,7 @@ impl ReadContext<'_> {
                 index.chunk_at_time(timestamp_ms, at).filter(|_| end.covers(at))
             {
                 let chunk = self.chunk(segment, &index, number)?;
-                // A consumer often reads from the offset that it has found.
+                // Keep the chunk cached, because a consumer often fetches from the offset that it has just looked up.
                 self.touch(segment, Some(number), Use::ReadInPart);
                 match chunk.find_time(timestamp_ms, at, end) {
                     Ok(found) => return Ok(Some(found)),
@@ -231,7 +231,8 @@ impl ReadContext<'_> {
         }
     }
 
-    /// Starts the downloads of the chunks after this one. An index that is not in memory counts as one of them.
+    /// Starts downloading the chunks after chunk `number` of segment `first`. An uncached index counts as one chunk
+    /// towards `ahead_max`.
     fn read_ahead(&self, first: &Segment, number: usize, ahead_max: usize) {
         let (now_ms, segments) = (self.tier.now_ms(), &self.manifest.segments);
         let before = segments.partition_point(|one| one.base < first.base);

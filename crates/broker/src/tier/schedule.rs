@@ -1,7 +1,8 @@
-//! Decides when each partition's uploader takes a step, and in which queue (lane). It has no threads and no clock.
+//! Decides when each partition's uploader runs a step, and of which kind (quick or upload). It has no threads and no
+//! clock.
 //!
-//! A partition takes one step at a time. It may be queued in both lanes at once, so claiming its manifest or advancing
-//! its start offset does not wait behind other partitions' uploads.
+//! A partition runs one step at a time. Each kind of step has its own queue, and a partition may be in both. So taking
+//! ownership of its manifest or advancing its start offset does not wait behind other partitions' uploads.
 
 use super::backoff_ms;
 use super::reader::Key;
@@ -19,7 +20,7 @@ pub(super) enum StepKind {
     Upload,
 }
 
-/// Newly queued steps. The shell calls [`Schedule::begin`] once for each, when a thread of its lane is free.
+/// Newly queued steps. The shell calls [`Schedule::begin`] once for each, when a thread for that kind of step is free.
 pub(super) type QueuedSteps = Vec<(TopicPartition, StepKind)>;
 
 /// One running step of a partition's uploader.
@@ -119,7 +120,8 @@ impl Entry {
                 } else if kind == StepKind::Quick {
                     self.upload.is_wanted = true;
                 }
-                // Keep the failure count, because the manifest claim may succeed before every failing upload.
+                // Keep the failure count after such a step. Taking ownership of the manifest may succeed before every
+                // failed upload, and must not reset the backoff.
                 if kind == StepKind::Quick || (has_more && !has_uploaded) {
                     return None;
                 }
@@ -284,7 +286,7 @@ mod tests {
         TopicPartition { topic: Uuid([1; 16]), partition: PartitionIndex(0) };
     const IDLE: Outcome = Outcome::Done { has_more: false, has_uploaded: false };
 
-    /// The lanes that a call has queued.
+    /// The kinds of the steps that `call` queues.
     fn queued_kinds(call: impl FnOnce(&mut QueuedSteps)) -> Vec<StepKind> {
         let mut out = QueuedSteps::new();
         call(&mut out);
@@ -319,7 +321,7 @@ mod tests {
         end(schedule, running, outcome)
     }
 
-    /// The partition has claimed its manifest, and waits in the lane for uploads.
+    /// A schedule whose partition has taken ownership of its manifest, and has an upload step queued.
     fn claimed() -> Schedule {
         let mut schedule = Schedule::default();
         assert_eq!(lead(&mut schedule, 0), [Quick]);

@@ -19,12 +19,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// The number of threads for claiming manifests and advancing start offsets.
+/// The number of threads for steps that upload nothing: taking ownership of manifests and advancing start offsets.
 const QUICK_THREADS: usize = 2;
 
 #[derive(Default)]
 pub(super) struct Uploads {
-    /// The node locks it under a partition's lock.
+    /// Lock order: the node takes this lock while it holds a partition's lock.
     schedule: Mutex<Schedule>,
     quick: Pool,
     copiers: Pool,
@@ -64,7 +64,7 @@ impl Tier {
         self.schedule(|schedule, out| schedule.tick(self.now_ms(), out));
         if self.uploads.reports.is_idle() && !self.uploads.unreported.lock().is_empty() {
             self.run(&self.uploads.reports, 1, |tier| {
-                // If this fails, each partition's next step queues the report again.
+                // If a command fails, each partition's next step adds it to `unreported` again.
                 let all = Vec::from_iter(std::mem::take(&mut *tier.uploads.unreported.lock()));
                 for some in all.chunks(ITEMS_PER_COMMAND_MAX) {
                     tier.record(TierChange::Uploaded(some.to_vec()));
@@ -130,7 +130,7 @@ impl Tier {
         let uploader = running.uploader.get_or_insert_with(|| {
             Uploader::new(lead.location.clone(), self.cluster_id().to_owned(), lead.leader_epoch)
         });
-        // Abort when the leader epoch ends, because the new epoch's first step waits for this one.
+        // Abort the running step when its leader epoch ends, because the new epoch's first step must wait for it.
         let check = || match self.uploads.schedule.lock().leads(key, lead) {
             true => Ok(()),
             false => Err(Error::new(ErrorKind::Fenced, "The leader epoch has ended.")),

@@ -400,7 +400,7 @@ async fn the_only_voter_is_replaced_through_a_broker_only_node() {
         .await
         .unwrap();
     wait_for_voters(&admin, &[3]).await;
-    // The settings of broker 2 name no other controller than this one.
+    // Node 1 is the only controller that broker 2's settings name.
     cluster.broker(1).kill();
     cluster.broker(2).restart();
     cluster.wait_until_active();
@@ -434,7 +434,7 @@ async fn a_node_that_has_lost_its_metadata_never_bootstraps_a_cluster() {
     let config = |servers| ports.dynamic(1, "broker,controller", servers, &dir);
     Broker::start(config(1)).await.unwrap().shutdown().await.unwrap();
     std::fs::remove_dir_all(dir.path().join("__cluster_metadata-0")).unwrap();
-    // This start waits for the others, and leaves the file `voter-set`.
+    // This start is stopped while it waits for the other voters, and leaves the file `voter-set` behind.
     assert!(Broker::start_until(config(3), std::future::ready(())).await.unwrap().is_none());
     let error = Broker::start(config(1)).await.unwrap_err().to_string();
     assert!(error.contains("there is no metadata log"), "{error}");

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// Long enough for a loaded machine; nothing here waits for it to pass.
+/// A timeout long enough for a loaded machine. Only a failing test reaches it.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 struct Client {
@@ -364,7 +364,8 @@ async fn a_broker_whose_metadata_cannot_be_written_stops_by_itself() {
     let mut broker = Broker::start(server).await.expect("a broker starts");
     let mut client = Client::connect(&broker);
     assert_eq!(client.create_topic("first"), 0);
-    // The controller decides commands in order, so the first one's snapshot is written when this one returns.
+    // The controller handles commands in order, so once this dry run returns, the snapshot after creating `first` is
+    // written.
     assert_eq!(client.try_create_topic("second", true), Some(0));
     let metadata = dir.path().join("__cluster_metadata-0");
     std::fs::rename(&metadata, dir.path().join("gone")).expect("renamed");

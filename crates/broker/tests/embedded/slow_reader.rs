@@ -14,7 +14,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-/// Long enough for a loaded machine; nothing here waits for it to pass.
+/// A timeout long enough for a loaded machine. Only a failing test reaches it.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// More than the kernel's socket buffers on either side hold.
 const ANSWER_BYTES_MIN: usize = 16 << 20;

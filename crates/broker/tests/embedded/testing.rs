@@ -10,7 +10,7 @@ use headwater_producer::{Delivery, Producer, ProducerConfig, Record};
 use headwater_protocol::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use std::time::Duration;
 
-/// Long enough for a loaded machine; nothing here waits for it to pass.
+/// A timeout long enough for a loaded machine. Only a failing test reaches it.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 fn client(broker: &TestBroker) -> Client {

@@ -176,7 +176,7 @@ async fn our_leader_epoch_follows_a_jump_at_the_source() {
     lower.until_copied("orders").await;
     let before = lower.target.leader_epoch("orders").await.unwrap();
 
-    // A stop raises the epoch by more than a mirror's headroom.
+    // Stopping the upper mirror raises its leader epoch by more than the margin that the lower mirror keeps above it.
     upper.stop().await;
     upper.write_to_target("orders", 2..4).await;
     lower.until_copied("orders").await;

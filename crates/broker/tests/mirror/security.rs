@@ -45,7 +45,7 @@ async fn a_source_with_mutual_tls_is_copied_and_no_private_key_is_shown() {
     pair.mirror_topic("orders", 3).await;
     let report = pair.describe().await.unwrap();
     assert_eq!(report.settings["ssl.key.pem"], "[hidden]");
-    // `Debug` escapes line breaks, so the whole key would never be found.
+    // Search for one line of the key, because `Debug` escapes line breaks and the whole key would never match.
     let settings = pair.source.with(&[]);
     let line = settings["ssl.key.pem"].lines().nth(1).unwrap();
     let all = mirror::list(&pair.target.admin).await.unwrap();
@@ -58,7 +58,7 @@ async fn a_mirror_uses_only_the_references_and_files_that_the_broker_allows() {
     std::fs::write(dir.path().join("mirror"), PASSWORD).unwrap();
     let path = dir.path().display();
     let listed = format!("dir:{path}:mirror");
-    // A `TestBroker` reads no files.
+    // Configure the broker by hand, because a `TestBroker`'s config providers cannot read files.
     let config = ServerConfig::embedded()
         .files(|path| std::fs::read(path))
         .set("log.dirs", &format!("{path}/logs"))

@@ -21,11 +21,11 @@ const SETTINGS: [(&str, &str); 5] = [
     ("listener.name.plaintext.plain.sasl.jaas.config", USERS),
 ];
 
-/// Version 0 of each, with correlation id 7.
+/// SaslHandshake v0 and ListGroups v0 requests, with correlation id 7.
 const HANDSHAKE: &[u8] = b"\0\x11\0\0\0\0\0\x07\0\0\0\x05PLAIN";
 const LIST_GROUPS: &[u8] = b"\0\x10\0\0\0\0\0\x07\0\0";
 
-/// Sends all frames in one piece.
+/// Sends all frames in a single write.
 fn send(mut stream: &TcpStream, frames: &[&[u8]]) {
     let framed =
         frames.iter().flat_map(|frame| [&(frame.len() as u32).to_be_bytes(), *frame].concat());

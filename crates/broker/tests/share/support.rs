@@ -138,7 +138,7 @@ impl Fixture {
         until(call, |response| !PASSING.contains(&error_in::<R>(response, version))).await
     }
 
-    /// Like `ask`, for a request that must succeed.
+    /// Like `send`, for a request that must succeed.
     pub async fn send_ok<R: Request<Response: Debug>>(
         &self,
         topic: &str,
@@ -307,7 +307,8 @@ impl Fixture {
         error_in::<AlterShareGroupOffsetsRequest>(&self.send(OFFSETS_TOPIC, 0, &request).await, 0)
     }
 
-    /// Waits until the group has this start offset and lag. Returns the leader's view, if there is one.
+    /// Waits until the group has this start offset and lag. Returns the progress that the partition's leader reports,
+    /// if any.
     pub async fn until_at(&self, start: i64, lag: i64) -> ShareProgress {
         use describe_share_group_offsets::*;
         let topic = DescribeShareGroupOffsetsRequestTopic {

@@ -17,7 +17,7 @@ async fn in_an_outage_local_records_are_served_and_kept() {
     side.write(TOPIC, 60..90).await;
     side.until_status("The bucket is down.").await;
     until("the check", async || same(metric(&broker, "store_up").await?, 0)).await;
-    // Now the leader has no manifest.
+    // After a restart during the outage, the leader cannot load its manifest.
     broker.restart();
 
     let outage = async {

@@ -81,7 +81,8 @@ async fn delete_records_and_retention_move_the_start_and_delete_objects() {
     side.expect(&numbered(7..60)).await;
     until("the first segment's deletion", async || same(first.exists(), false)).await;
 
-    // A batch has 72 bytes. Without the segment from 30 to 34, less than the limit would be left.
+    // Retention stops at offset 30: a batch has 72 bytes, so deleting the segment from 30 to 34 would leave less than
+    // the limit.
     side.set("retention.bytes", "2000").await;
     until("the retention", async || same(side.offset(OffsetSpec::Earliest).await?, Some(30))).await;
     side.expect(&numbered(30..60)).await;

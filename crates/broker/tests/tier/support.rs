@@ -14,7 +14,8 @@ use std::ops::Range;
 
 pub const TOPIC: &str = "clicks";
 
-/// A segment holds five batches of [`Side::write`], and fewer than thirty stay on disk.
+/// With these configs a segment holds five batches of [`Side::write`], and fewer than thirty batches stay on local
+/// disk.
 pub const TIERED: [(&str, &str); 4] = [
     ("remote.storage.enable", "true"),
     ("retention.ms", "-1"),
@@ -71,8 +72,8 @@ impl Side {
         Ok(listed.into_values().next().unwrap()?.offset)
     }
 
-    /// Uploads have a low priority and are slow on a busy machine, so this keeps waiting while the local start offset
-    /// advances.
+    /// Waits until the local start offset reaches `least`. The timeout restarts whenever that offset advances, because
+    /// uploads are slow on a busy machine.
     pub async fn until_local_start(&self, least: i64) {
         let mut reached = -1;
         while reached < least {

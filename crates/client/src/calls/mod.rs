@@ -54,8 +54,8 @@ pub trait Brokers: Clone + Send + Sync + 'static {
     /// Updates the cached metadata. If `change` returns `None`, nothing changes.
     fn update_cluster(&self, change: impl FnOnce(&Cluster) -> Option<Cluster>);
 
-    /// Gives access to the count of responses that left the metadata unchanged. By default nothing is counted, so the
-    /// client stays with one broker.
+    /// Gives access to the count of responses that left the metadata unchanged. The default implementation counts
+    /// nothing, so the client never switches brokers for that reason.
     fn with_repeats<T>(&self, act: impl FnOnce(&mut Repeats) -> T) -> T {
         act(&mut Repeats::default())
     }

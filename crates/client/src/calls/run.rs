@@ -83,7 +83,8 @@ pub async fn run<B: Brokers, O: Operation>(
         }
         if let Some(broker) = run.take_suspect() {
             mark_suspect(brokers, &broker);
-            // The next call then asks another broker where to send controller requests.
+            // If the suspect broker is the cached controller, forget that, so that the next call looks the controller
+            // up at another broker.
             brokers.update_cluster(|cluster| cluster.without_controller(broker.id?));
         }
     }

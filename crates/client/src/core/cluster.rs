@@ -170,8 +170,8 @@ impl Cluster {
         }
     }
 
-    /// The route to a broker that is still in the metadata. The roles of a departed broker are vacant until the cluster
-    /// names successors.
+    /// The route to a broker, or `None` if it has left the metadata. Requests for a departed leader, controller or
+    /// coordinator then have no route until a successor is known.
     fn route_if_known(&self, broker: BrokerId) -> Option<Route> {
         self.brokers.contains_key(&broker).then_some(Route::Broker(broker))
     }

@@ -319,7 +319,8 @@ impl CallError {
     /// A suggested fix for the user, if one is known.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
-            // Its address came from the cluster, not from the caller.
+            // A broker with a known id has its address from the cluster's metadata, not from the caller's bootstrap
+            // list.
             Self::Connect { broker: Broker { id: Some(_), .. }, .. } => Some(
                 "start the broker; if it runs, its advertised.listeners must name an address that can be reached from here",
             ),
@@ -509,7 +510,8 @@ impl Refusal {
             ErrorCode::InvalidReplicationFactor => {
                 "ask for at most as many replicas as there are live brokers (`headwater cluster describe`)"
             }
-            // A broker also rejects names that are reserved or collide with others.
+            // Do not suggest the naming rules for a well-formed name. The broker also rejects names that are reserved
+            // or collide with others.
             ErrorCode::InvalidTopicException if self.subject.has_valid_topic_name() => return None,
             ErrorCode::InvalidTopicException => {
                 "a topic's name has 1 to 249 letters, digits, dots, underscores and hyphens"

@@ -51,7 +51,8 @@ impl GroupMember {
         self.metadata.get(partition).map(String::as_str)
     }
 
-    /// The leader epoch of the record before an offset, or [`LeaderEpoch::NONE`] if the offset is not the noted position.
+    /// The leader epoch of the record before an offset, or [`LeaderEpoch::NONE`] unless `set_position` recorded exactly
+    /// this offset.
     pub fn leader_epoch_before(&self, partition: &PartitionKey, offset: i64) -> LeaderEpoch {
         let position = self.positions.get(partition).filter(|(next, _)| *next == offset);
         position.map_or(LeaderEpoch::NONE, |(_, epoch)| *epoch)

@@ -14,8 +14,8 @@ pub const OUTBOX_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// The size of a socket read while the next frame's length is unknown.
 pub const READ_BYTES: usize = 8 * 1024;
 
-/// Bytes of one frame that are reserved ahead of their arrival; a longer frame grows as its bytes
-/// come, so that a claimed length alone costs little.
+/// The most bytes reserved for a frame before they arrive. A longer frame's buffer grows with its bytes, so a huge
+/// declared length alone costs little memory.
 pub const RESERVED_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// The longest throttle time that the client honours. It is several times what Kafka's quotas ever impose.

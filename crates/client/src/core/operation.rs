@@ -216,7 +216,8 @@ pub struct Run<O: Operation> {
 impl<O: Operation> Run<O> {
     /// Starts an operation.
     pub fn new(operation: Arc<O>, policy: RunPolicy, now_ms: u64) -> Self {
-        // This type is compiled for each operation, and each `collect` into a map would add a copy of the sort.
+        // A plain loop keeps the binary small: `collect` into a `BTreeMap` sorts, and that sort would be compiled once
+        // for each operation type.
         let mut waiting = BTreeMap::new();
         for key in operation.keys() {
             waiting.insert(key, PendingKey::default());
@@ -475,8 +476,8 @@ impl<O: Operation> Run<O> {
 }
 
 impl Refresh {
-    /// Requests a refresh, unless one is in flight. That one may have started too early, but a second would flood the
-    /// broker, and the next failure requests another.
+    /// Requests a metadata refresh, unless one is in flight. The in-flight refresh may return stale metadata, but then
+    /// the next failure requests another. Parallel refreshes would flood the broker.
     fn wanted(self) -> Self {
         match self {
             Self::Fresh | Self::Wanted => Self::Wanted,

@@ -12,8 +12,8 @@ use headwater_types::{BrokerId, ErrorCode};
 /// The number of consecutive responses without a change before the client asks another broker.
 const REPEATS_MIN: u32 = 2;
 
-/// The minimum time from the first unchanged response until the client asks another broker, in ms. That broker may be
-/// the failed one, so this must stay rare.
+/// The minimum time from the first unchanged response until the client asks another broker, in ms. Switching must stay
+/// rare, because the other broker may be the one that has failed.
 const REPEATS_MS_MIN: u64 = 2_000;
 
 /// How long a client avoids a suspect broker, in ms. This is longer than the default retry backoff.
@@ -54,7 +54,7 @@ impl Repeats {
         (self.suspect, self.suspect_until_ms) = (broker, now_ms.saturating_add(SUSPECT_MS));
     }
 
-    /// Whether this may be the suspect broker. Any bootstrap server may be.
+    /// Whether `broker` may be the suspect one. A bootstrap server (`None`) always may be, because its id is unknown.
     pub(crate) fn is_suspect(&self, broker: Option<BrokerId>, now_ms: u64) -> bool {
         now_ms < self.suspect_until_ms && (broker.is_none() || broker == self.suspect)
     }

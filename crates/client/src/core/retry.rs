@@ -24,7 +24,7 @@ impl Default for BackoffPolicy {
     }
 }
 
-/// One series of failures and the waits between them.
+/// The backoff state for consecutive failures.
 #[derive(Clone, Debug)]
 pub struct Backoff {
     policy: BackoffPolicy,
@@ -33,7 +33,7 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// A series without failures so far. The same seed gives the same waits.
+    /// A backoff with no failures yet. The same seed gives the same waits.
     pub fn new(policy: BackoffPolicy, seed: u64) -> Self {
         Self { policy, failures: 0, random: SplitMix64::new(seed) }
     }

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-/// Bytes of the text in its first version: `00-` trace id `-` parent id `-` flags.
+/// The length of a version 00 header value: `00-` trace id `-` parent id `-` flags.
 const TEXT_BYTES: usize = 55;
 
 /// A position in a trace. A producer writes it into a record's header, and a consumer continues the trace from it.

@@ -61,8 +61,8 @@ struct ReconnectBackoff {
 struct SlotState {
     /// The connection and its remote address.
     current: Option<(Address, Connection)>,
-    /// The number of failed attempts; `last_error` has the latest error. A caller that waited for a failed attempt need not
-    /// try again.
+    /// The number of failed connection attempts; `last_error` has the latest error. If the count grows while a caller
+    /// waits for another caller's attempt, it returns that error instead of trying again.
     failures: u64,
     last_error: Option<CallError>,
 }

@@ -49,7 +49,7 @@ struct Waiter {
 
 struct State {
     core: core::Connection<Waiter>,
-    /// When the timer of the task goes off.
+    /// When the connection task's timer fires.
     timer_ms: u64,
     /// From this time on requests wait for a login. It is `u64::MAX` without SASL.
     login_due_ms: u64,
@@ -69,15 +69,15 @@ struct Shared {
     state: Mutex<State>,
     /// Lock order: `write_side` before `state`.
     write_side: Mutex<WriteSide>,
-    /// Something is left for the task to write.
+    /// Notified when there is output for the connection's task to write.
     write_wanted: Notify,
-    /// The outbox was emptied.
+    /// Notified when the core's queued output has been taken for writing.
     drained: Notify,
-    /// The timer must go off earlier.
+    /// Notified when the timer must fire earlier.
     timer: Notify,
-    /// A caller waits for a login.
+    /// Notified when a caller needs a SASL login.
     login_wanted: Notify,
-    /// A login has ended, or the connection has.
+    /// Notified when a login has finished or the connection has closed.
     login_ended: Notify,
     permits: Arc<Semaphore>,
     started: Instant,
@@ -439,7 +439,7 @@ async fn run_connection(
         error
     };
     let error = tokio::select! {
-        // Reading cannot starve the others, because a broker only answers requests that were written.
+        // Reading cannot starve the branches below it, because a broker only responds to requests that were written.
         biased;
         error = login::serve(&shared, security) => error,
         error = reading => error,
@@ -474,7 +474,8 @@ async fn read(
     loop {
         let read = poll_fn(|cx| {
             let mut state = shared.state.lock();
-            // Polled while the lock is held, and dropped with it; reading is cancel-safe.
+            // The read future is created, polled and dropped under the lock. That loses no data, because `read_buf` is
+            // cancel-safe.
             let count = {
                 let reading = pin!(reader.read_buf(state.core.space()));
                 ready!(reading.poll(cx))

@@ -1,7 +1,8 @@
 //! The one place where the clients' shells get their network, wall clock and seeds.
 //!
-//! They come from the system, unless a simulator has entered an [`Environment`] on the current thread. So a program
-//! needs no switch to be simulated. Timers need no seam, because tokio can pause its own clock.
+//! The network, clock and seeds come from the system, unless a simulator has entered an [`Environment`] on the current
+//! thread. So a program runs in simulation without changes. Timers need no replacement, because tokio can pause its own
+//! clock.
 //!
 //! The shells must have no other source of randomness. In particular, each of their `select!`s is `biased`.
 
@@ -48,7 +49,7 @@ pub fn enter(environment: Arc<dyn Environment>) -> EnvironmentGuard {
 
 /// The environment that this thread has entered.
 pub fn simulated() -> Option<Arc<dyn Environment>> {
-    // The destructor of another thread-local value may use a client after this one is gone.
+    // Use `try_with`, because another thread-local's destructor may use a client after `CURRENT` is destroyed.
     CURRENT.try_with(|current| current.borrow().clone()).ok().flatten()
 }
 

@@ -1,7 +1,7 @@
 //! HTTP/1.1 calls with a limit on their time and on the size of their answer.
 //!
-//! A [`Call`] alone has a connection of its own. A [`ServiceClient`] adds a service's URLs, login and idle connections.
-//! No call follows a redirect or uses a proxy, so credentials reach only the host that the URL names.
+//! A [`Call`] used directly opens its own connection. A [`ServiceClient`] adds a service's URLs, credentials and a
+//! connection pool. No call follows a redirect or uses a proxy, so credentials reach only the host that the URL names.
 
 mod pool;
 mod service;

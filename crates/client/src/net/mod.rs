@@ -9,7 +9,7 @@ pub(crate) mod backoff;
 mod blocking;
 mod client;
 mod connection;
-// Only the other crates of Headwater use these three.
+// Only Headwater's other crates use `environment`, `http` and `names`.
 #[doc(hidden)]
 pub mod environment;
 #[cfg(feature = "tls")]

@@ -36,7 +36,8 @@ pub trait Deserialize<'a>: Sized {
         Self::deserialize(bytes)
     }
 
-    /// Announces that `deserialize` will get unchanged bytes of this topic, from the store of a global table.
+    /// Announces that `deserialize` will receive this topic's original bytes from the state store of a Streams global
+    /// table.
     #[doc(hidden)]
     fn expect_bytes_of(_topic: &str, _part: Part) {}
 }

@@ -42,12 +42,13 @@ impl FormatError {
         Self { reason: reason.to_string(), is_unavailable: false }
     }
 
-    /// The format needs a service that does not answer, such as a schema registry. The record may be good.
+    /// An error for when the format needs a service that does not respond, such as a schema registry. The record itself
+    /// may be valid.
     pub fn unavailable(reason: impl fmt::Display) -> Self {
         Self { reason: reason.to_string(), is_unavailable: true }
     }
 
-    /// Whether the record may be good, so that a reader must not skip it.
+    /// Whether a needed service was unavailable. The record may then be valid, so a reader must not skip it.
     pub fn is_unavailable(&self) -> bool {
         self.is_unavailable
     }

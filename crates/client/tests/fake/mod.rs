@@ -1,4 +1,4 @@
-//! A broker made of a closure, reached through pipes in memory or through TCP.
+//! A fake broker that handles requests with a closure, over in-memory pipes or TCP.
 
 // Each test file uses a part of it.
 #![allow(dead_code)]

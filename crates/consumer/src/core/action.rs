@@ -30,14 +30,14 @@ pub enum Call {
         /// The request.
         call: ListOffsets,
     },
-    /// Offsets that the group has committed.
+    /// Fetches the group's committed offsets.
     FetchOffsets {
         /// An id that the shell returns with the outcome.
         ticket: u64,
         /// The request.
         call: FetchOffsets,
     },
-    /// Offsets to be committed.
+    /// Commits offsets.
     Commit(CommitOffsets),
     /// A request to the group's coordinator.
     Group {
@@ -77,7 +77,7 @@ pub enum Action {
         /// The deadline, on the clock of `now_ms`.
         until_ms: u64,
     },
-    /// The consumer was closed and has left.
+    /// The consumer is closed, and has left its group if it had one.
     Finished,
 }
 

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CommitId(u64);
 
-/// A position in the sequence of commits.
+/// A position in the sequence of commits, used to wait for all commits before it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct CommitBarrier(u64);
 
@@ -181,7 +181,7 @@ impl Commits {
         }
     }
 
-    /// The position after all commits so far.
+    /// Returns a barrier that covers every commit made before this call.
     pub(super) fn barrier(&self) -> CommitBarrier {
         CommitBarrier(self.next_id)
     }

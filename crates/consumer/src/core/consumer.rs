@@ -34,7 +34,8 @@ enum SubscriptionType {
     None,
     /// The application assigns them manually.
     Assigned,
-    /// The group assigns them. `member` is `None` while the application is not polling.
+    /// The group assigns the partitions. `member` is `None` after the consumer has left the group, until the
+    /// application polls again.
     Group {
         topics: Topics,
         member: Option<Box<dyn Member>>,
@@ -57,12 +58,13 @@ enum Closing {
 struct LeavingMember {
     /// `None` if the group does not know the member, which then cannot commit.
     identity: Option<Identity>,
-    /// The member leaves once all commits before this position have completed.
+    /// The member leaves once all commits before this barrier have completed.
     after: CommitBarrier,
-    /// The request to leave the group. `None` for a member that is expected back.
+    /// The request to leave the group. `None` if no request is needed, e.g. for a static member that is expected to
+    /// return.
     leave_request: Option<Call>,
-    /// Set until the member's first heartbeat is answered. Otherwise the coordinator could see the leave request first,
-    /// and keep a dead member until its session times out.
+    /// The member's serial number, while its first heartbeat is in flight. The leave request waits for that heartbeat.
+    /// Otherwise the coordinator could see the leave first, and keep a dead member until its session times out.
     joining: Option<u64>,
 }
 
@@ -81,14 +83,14 @@ pub struct Consumer {
     subscription: SubscriptionType,
     /// The current member's serial number, used to ignore responses for earlier members.
     member_serial: u64,
-    /// The member before this one, until it has left.
+    /// The consumer's previous group member, until it has left the group.
     leaving: Option<LeavingMember>,
     /// The serial number of the leave request that has no response yet.
     leave_in_flight: Option<u64>,
     /// Why the coordinator is not serving this member, according to its last response.
     coordinator_error: Option<ConsumerError>,
     ownership: Ownership,
-    /// Commits before this position must complete before revoked partitions are released.
+    /// Commits before this barrier must complete before revoked partitions are released.
     revocation_barrier: CommitBarrier,
     /// How often the group has changed the consumer's partitions.
     rebalances: u64,
@@ -286,7 +288,7 @@ impl Consumer {
         std::mem::take(&mut self.fetcher.recreated)
     }
 
-    /// Whether there may be something for the application.
+    /// Whether records, errors or rebalance events may be waiting for the application.
     pub fn has_something(&self) -> bool {
         self.ownership.has_events() || self.fetcher.has_records_or_errors()
     }
@@ -296,8 +298,8 @@ impl Consumer {
     fn poll_closing(&mut self, now_ms: u64, cluster: &Cluster) -> Action {
         if let Closing::Committing { until_ms } = &mut self.closing {
             let limit_ms = *until_ms.get_or_insert(now_ms.saturating_add(CLOSE_MS));
-            // Confirm rebalance events on behalf of the closed application. A rebalancing group accepts no commits
-            // until this member has done its part.
+            // Confirm rebalance events on behalf of the application, which no longer polls. Otherwise this member could
+            // not finish the rebalance, and the group would accept no commits.
             while self.ownership.next_event().is_some() {
                 self.ownership.confirm_event();
                 // Pending commits must complete before the partitions move to other members.
@@ -489,7 +491,7 @@ impl Consumer {
         let joining = self.member_serial;
         self.member_serial += 1;
         if self.leaving.is_some() {
-            // The previous member has not left yet, so this one never joined.
+            // The previous member has not left yet, so the current member never joined and need not leave.
             return;
         }
         let identity = member.identity();
@@ -497,8 +499,8 @@ impl Consumer {
             self.commits.fail_lost();
         }
         let leave_request = member.leave();
-        // Wait only for a joining heartbeat, which is answered at once. A classic JoinGroup may itself be waiting for
-        // this leave request.
+        // Delay the leave only for a KIP-848 join heartbeat, which the coordinator answers at once. The response to a
+        // classic JoinGroup may itself be waiting for this leave request.
         let is_heartbeat = matches!(leave_request, Some(GroupCall::ConsumerHeartbeat(_)));
         let joining = (identity.is_none() && is_heartbeat).then_some(joining);
         let leave_request = leave_request.map(|call| {

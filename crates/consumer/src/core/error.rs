@@ -124,7 +124,7 @@ pub enum ConsumerError {
     LockLost {
         /// The partition.
         partition: TopicPartition,
-        /// The first such record.
+        /// The offset of the first record whose lock was lost.
         offset: i64,
     },
     /// A share consumer cannot read a batch. It releases those records, and delivers the others.
@@ -146,7 +146,7 @@ pub enum ConsumerError {
     Unsupported {
         /// The feature.
         feature: &'static str,
-        /// The brokers that have it.
+        /// The broker versions that support the feature.
         needs: &'static str,
     },
 }
@@ -168,7 +168,8 @@ impl ConsumerError {
             Self::TooManyCommits { .. } | Self::Rebalanced | Self::Abandoned { .. } => {
                 Disposition::Retriable
             }
-            // Carrying on would use up the deliveries of every record with that codec.
+            // This build lacks the codec, so continuing would use up the delivery attempts of every record compressed
+            // with it.
             Self::BatchReleased {
                 cause: BatchError::Compression { source: CompressionError::NotBuilt(_), .. },
                 ..

@@ -34,7 +34,7 @@ pub struct Fetched {
     aborted: Option<AbortedTransactions>,
     /// The fetched size in bytes.
     bytes: usize,
-    /// Whether the last [`Fetched::take`] gave records.
+    /// Whether the last [`Fetched::take`] returned records.
     has_delivered: bool,
 }
 
@@ -75,7 +75,7 @@ struct AbortedTransactions {
 pub(super) struct End {
     /// The offset after the last complete batch.
     pub offset: i64,
-    /// Its leader epoch; -1 in the formats that have none.
+    /// The leader epoch of the last complete batch; -1 in the legacy formats, which have none.
     pub epoch: i32,
 }
 
@@ -166,7 +166,7 @@ impl Fetched {
         self.open_batch.is_none() && self.batches.is_empty() && self.decode_error.is_none()
     }
 
-    /// Whether the last [`Fetched::take`] gave records.
+    /// Whether the last [`Fetched::take`] returned records.
     pub(super) fn has_delivered(&self) -> bool {
         self.has_delivered
     }

@@ -155,7 +155,7 @@ impl Fetcher {
                 source.session.handle_error(None);
                 positions.forget_replica(broker);
                 source.resume_ms = now_ms.saturating_add(source.backoff.failed());
-                // Its partitions may have another leader by now.
+                // The failed broker's partitions may have new leaders by now, so refresh the metadata.
                 let topics = positions.iter().map(|(at, _)| at.topic.to_string());
                 changes.outdated.extend(topics);
                 if !is_transient(&error) {
@@ -295,8 +295,8 @@ impl Fetcher {
         (self.settings.prefetch_bytes / brokers).max(FETCH_BYTES_MIN)
     }
 
-    /// The buffered bytes from this broker that can be delivered now. Polling does not drain the others, so they must
-    /// not block further fetches.
+    /// The buffered bytes from this broker that can be delivered now. Other buffered records, e.g. of paused
+    /// partitions, do not count: polling does not drain them, so they would block further fetches.
     fn buffered_bytes(&self, broker: BrokerId, positions: &Positions) -> usize {
         let of_broker = self.buffered.iter().filter(|(from, _)| *from == broker);
         let wanted = of_broker.filter(|(_, fetched)| is_deliverable(fetched, positions));
@@ -354,7 +354,7 @@ impl Fetcher {
                 .topic_id
                 .is_some_and(|id| id != params.topic_id && !params.topic_id.is_zero());
         if is_recreated && params.offset == 0 {
-            // Offset 0 means the same in every topic.
+            // Offset 0 is equally valid in the recreated topic, so adopt the new topic id without a reset.
             assigned.topic_id = Some(params.topic_id);
         } else if is_recreated && !is_done_so_far {
             assigned.resume_ms = rest_ms;
@@ -406,7 +406,7 @@ impl Fetcher {
             {
                 changes.outdated.insert(at.topic.to_string());
             } else {
-                // Report the error for as long as it persists, but with the maximum backoff in between.
+                // Report the error for as long as it persists, but wait the maximum backoff between fetches.
                 assigned.resume_ms = rest_ms;
                 if is_done_so_far {
                     self.report_error(error);
@@ -503,7 +503,7 @@ fn refused(broker: BrokerId, subject: Subject, code: i16) -> Refusal {
     Refusal { api, broker, subject, code, message: None }
 }
 
-/// The newer leader that an answer names (KIP-951).
+/// The new leader that a Fetch response names, if any (KIP-951).
 fn hint(
     at: &TopicPartition,
     data: &PartitionData,

@@ -70,7 +70,8 @@ fn truncation_or_corruption_does_not_discard_fetched_records() {
         harness.core.assign([(at(0), StartAt::Offset(0))]);
         next_fetch(&mut harness).unwrap();
         respond(&mut harness, 1, records(0, batch_at(0)));
-        // The application works on the first three, has four more to read, then works on those.
+        // The fault occurs twice: while the application processes the first three records, and while it processes the
+        // remaining four.
         for done in [0, 3] {
             harness.take(3 + done);
             let (_, request) = next_fetch(&mut harness).unwrap();

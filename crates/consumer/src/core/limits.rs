@@ -4,8 +4,8 @@
 /// overstates its size costs little.
 pub const BATCH_BYTES_MAX: usize = 512 << 20;
 
-/// The minimum size limit of a Fetch, however little prefetch space is left. A lower one would split one large fetch
-/// into many small ones.
+/// The lower bound for a Fetch request's `max_bytes`, however little prefetch space is left. A lower value would split
+/// one large fetch into many small ones.
 pub const FETCH_BYTES_MIN: usize = 64 << 10;
 
 /// The maximum number of errors queued for the application. A broker that rejects a thousand partitions returns the
@@ -24,15 +24,15 @@ pub const CLOSE_MS: u64 = 30_000;
 /// How long the consumer uses a preferred read replica before it asks the leader again, in milliseconds (KIP-392).
 pub const REPLICA_MS: u64 = 300_000;
 
-/// Bytes of keys and values after which a share consumer decodes no further batch of one partition's
-/// answer. The remaining records are released.
+/// The limit on decoded key and value bytes for one partition of a ShareFetch response. Beyond it, the share consumer
+/// decodes no further batch and releases the remaining records.
 pub(super) const SHARE_DECODED_BYTES_MAX: usize = BATCH_BYTES_MAX;
 
-/// The duration of a record's lock until the broker names one, in milliseconds.
+/// The assumed duration of a record's acquisition lock until the broker reports the real one, in milliseconds.
 pub(super) const SHARE_LOCK_MS: u64 = 30_000;
 
 /// The shortest wait of a fetch while a share consumer holds records, in milliseconds.
 pub(super) const SHARE_WAIT_MIN_MS: u64 = 10;
 
-/// How long a share consumer skips a broker without records while another has some, in milliseconds.
+/// How long a share consumer skips a broker that returned no records while another broker has records, in milliseconds.
 pub(super) const SHARE_EMPTY_BACKOFF_MS: u64 = 50;

@@ -18,7 +18,7 @@ use headwater_protocol::wire::Str;
 use headwater_types::ErrorCode;
 use std::collections::BTreeMap;
 
-/// The newest versions that name topics by name.
+/// The newest version of OffsetFetch and OffsetCommit that identifies topics by name.
 const NEWEST_BY_NAME: i16 = 9;
 
 /// The first version of OffsetFetch that asks for several groups at once.

@@ -36,7 +36,7 @@ impl Position {
 /// A partition's fetch position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FetchState {
-    /// The offset must be looked up first. `asked` is the ticket of the lookup in flight.
+    /// The offset must be looked up first. `lookup` is the id (`ticket`) of the lookup in flight.
     Initializing { start: StartAt, lookup: Option<u64> },
     /// The next fetch begins here.
     At(Position),
@@ -82,7 +82,8 @@ pub(super) struct PartitionState {
     pub refused: Option<Refusal>,
     /// The offsets of records that are still being processed.
     pub held: BTreeSet<i64>,
-    /// The generation of the application's last seek. Holds from earlier generations are ignored.
+    /// The generation of the application's last seek. Requests to release or abandon a record that was held in an
+    /// earlier generation are ignored.
     pub held_since: u64,
 }
 
@@ -104,7 +105,7 @@ pub(super) struct Positions {
     /// See [`Settings::began_ms`](super::settings::Settings::began_ms).
     pub(super) began_ms: i64,
     partitions: BTreeMap<TopicPartition, PartitionState>,
-    /// Counts generations and lookups.
+    /// The counter that supplies generation numbers and lookup ids.
     number: u64,
 }
 
@@ -125,7 +126,7 @@ impl Positions {
         self.partitions.get_mut(source)
     }
 
-    /// Sends the partitions that prefer this broker back to their leaders.
+    /// Clears this broker as the preferred read replica, so that its partitions are fetched from their leaders again.
     pub(super) fn forget_replica(&mut self, broker: BrokerId) {
         for assigned in self.partitions.values_mut() {
             assigned.preferred_replica.take_if(|(replica, _)| *replica == broker);
@@ -249,7 +250,7 @@ impl Positions {
         }
     }
 
-    /// Forgets all offsets of a deleted topic, so that none is committed for its successor.
+    /// Forgets all offsets of a deleted topic, so that none is committed for a recreated topic of the same name.
     pub(super) fn forget_topic(&mut self, source: &TopicPartition) {
         self.seek(source, StartAt::Earliest);
         if let Some(assigned) = self.partitions.get_mut(source) {
@@ -393,8 +394,9 @@ impl PartitionState {
         self.processed = Some(position);
     }
 
-    /// The leader of `leader_epoch` says that the position is out of range. Returns whether to wait for a newer leader
-    /// instead of a reset: a deposed leader lacks the records of later epochs, which another member may have committed.
+    /// Called when the leader with `leader_epoch` reports the position as out of range. Returns whether to wait for a
+    /// newer leader instead of resetting. Another member may have committed an offset from a later epoch, whose records
+    /// a deposed leader lacks.
     pub(super) fn awaits_newer_leader(&mut self, leader_epoch: i32, now_ms: u64) -> bool {
         let FetchState::At(Position { epoch, .. }) = self.fetch_state else { return false };
         if !(0..epoch).contains(&leader_epoch) {

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 pub use headwater_protocol::records::RecordHeader;
 
-/// What the records of one batch have in common.
+/// The data that all records of one batch share.
 #[derive(Debug)]
 pub(super) struct BatchData {
     pub source: TopicPartition,
@@ -71,7 +71,7 @@ pub struct Record {
 }
 
 impl Record {
-    /// A record that points into the origin's bytes.
+    /// A record that points into the bytes of `batch`.
     #[inline]
     pub(super) fn new(batch: &Arc<BatchData>, view: &RecordView<'_>) -> Self {
         let (count, headers) = view.raw_headers();

@@ -142,7 +142,7 @@ pub struct Settings {
     pub interceptors: Vec<Arc<dyn ConsumerInterceptor>>,
     /// The wall-clock time at which the core's clock started, in milliseconds since 1970; for [`StartAt::Ago`].
     pub began_ms: i64,
-    /// Seed of the jitter and of the member's id: two consumers must not have the same.
+    /// The random seed for backoff jitter and the member id. Each consumer needs a different one.
     pub seed: u64,
 }
 

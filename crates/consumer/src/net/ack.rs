@@ -63,7 +63,7 @@ impl std::fmt::Debug for Ack {
 
 /// A pending commit. It is sent whether or not it is awaited; await it to get the result.
 ///
-/// Cancel-safe: dropped, the commit goes on.
+/// Cancel-safe: the commit continues if this future is dropped.
 #[derive(Debug)]
 pub struct Committing {
     pub(super) outcome: Result<oneshot::Receiver<Result<(), ConsumerError>>, ConsumerError>,

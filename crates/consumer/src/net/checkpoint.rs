@@ -35,7 +35,7 @@ impl TopicIdentity {
         Self { cluster: crc32c(cluster_id.as_bytes()), topic }
     }
 
-    /// Asks the cluster once. Cancel-safe.
+    /// Looks up the topic's identity with one metadata refresh. Cancel-safe.
     ///
     /// # Errors
     /// The topic does not exist, the user may not describe it, or no broker answers.
@@ -137,7 +137,8 @@ impl Checkpoint {
         Self::after_write(identity, record.offset(), fingerprint, record.timestamp())
     }
 
-    /// The position after a record that the program has written. Offset and timestamp come from its delivery.
+    /// The position after a record that the program has written. The offset and timestamp come from the producer's
+    /// result for that record.
     pub fn after_write(
         identity: TopicIdentity,
         offset: i64,
@@ -147,19 +148,19 @@ impl Checkpoint {
         Self { identity, offset, timestamp, fingerprint }
     }
 
-    /// The offset at which to continue. No later one is safe: where the reader passed transaction markers, a restored
-    /// log may have records.
+    /// The offset at which to resume. No later offset is safe, because a restored log may have records at offsets where
+    /// the consumer skipped transaction markers.
     pub fn next_offset(&self) -> i64 {
         self.offset.saturating_add(1)
     }
 
-    /// At most 100 ASCII characters, which later releases can decode too.
+    /// Encodes the checkpoint in at most 100 ASCII characters, which later releases can decode too.
     pub fn encode(&self) -> String {
         let Self { identity: TopicIdentity { cluster, topic }, offset, timestamp, .. } = self;
         format!("{VERSION}:{cluster:x}:{topic}:{offset}:{timestamp}:{:x}", self.fingerprint.0)
     }
 
-    /// Gives `None` for damaged text, and for a version that this release does not know.
+    /// Decodes a checkpoint. Returns `None` for damaged text, or for a version that this release does not know.
     pub fn decode(text: &str) -> Option<Self> {
         let parts: Vec<_> = text.split(':').collect();
         let &[VERSION, cluster, topic, offset, timestamp, fingerprint] = parts.as_slice() else {
@@ -176,7 +177,7 @@ impl Checkpoint {
 
     /// Compares the checkpoint with the log. It fetches one batch, and needs only READ on the topic. Cancel-safe.
     ///
-    /// A checkpoint also holds in a cluster that has mirrored the topic from the checkpoint's cluster.
+    /// A checkpoint is also valid in a cluster that has mirrored the topic from the checkpoint's cluster.
     ///
     /// With [`Isolation::ReadCommitted`] the record must also be committed, because a restore can abort a transaction.
     ///
@@ -214,7 +215,8 @@ impl Checkpoint {
         let (topic, partition) = (at.topic.to_string(), at.partition);
         let subject = Subject::Partition { topic: topic.clone(), partition };
         let unanswered = |api| AdminError::NotAnswered { api, subject: subject.clone() };
-        // Unlike Fetch, ListOffsets never names the outdated high watermark of a new leader.
+        // Get the end offset from ListOffsets because, unlike Fetch, it never returns a new leader's stale high
+        // watermark.
         let partitions = [(at.key(), OffsetSpec::Latest)].into();
         let listed = client.run(ListOffsets { partitions, ..Default::default() }).await;
         let end = listed.into_values().next().transpose()?.and_then(|it| it.offset);

@@ -363,7 +363,7 @@ impl Consumer {
         self.handle.assignment()
     }
 
-    /// How many records there are still to read in a partition, as of the last answer.
+    /// The number of records left to read in a partition, as of the last fetch response.
     pub fn lag(&self, partition: &TopicPartition) -> Option<i64> {
         self.handle.lag(partition)
     }
@@ -574,7 +574,7 @@ impl Consumer {
         self.handle.shared.state.lock().core.mark_processed();
     }
 
-    /// The application does not wait for records any more.
+    /// Notifies the core that the application is no longer waiting for records.
     pub(super) fn end_poll(&mut self) {
         if std::mem::take(&mut self.waiting) {
             let now_ms = self.handle.shared.client.now_ms();
@@ -586,13 +586,13 @@ impl Consumer {
 /// How a poll handles revoked or lost partitions.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum OnRevoke {
-    /// It notifies the listener, and releases them.
+    /// The poll notifies the listener, and releases the partitions.
     Continue,
-    /// It returns, and leaves the event to a later poll.
+    /// The poll returns, and leaves the rebalance event to a later poll.
     Stop,
 }
 
-/// The application waits for records until this is dropped.
+/// Ends the poll when dropped, so that the application no longer counts as waiting for records.
 struct PollGuard<'a>(&'a mut Consumer);
 
 impl Drop for PollGuard<'_> {

@@ -29,14 +29,14 @@ const FEW_RECORDS_BYTES: usize = 4 << 10;
 /// Whether the application's callbacks may block their thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Callbacks {
-    /// They belong to an asynchronous program, and are quick.
+    /// The callbacks belong to an async program, and must return quickly.
     NonBlocking,
-    /// They belong to a blocking program, which need not know about the runtime. The runtime is the multi-threaded
-    /// kind.
+    /// The callbacks belong to a blocking program, which need not know about the runtime. The runtime is
+    /// multi-threaded.
     MayBlock,
 }
 
-/// What the handle and the task share.
+/// The state shared by the consumer's handles and its background task.
 pub(super) struct Shared {
     pub(super) state: Mutex<State>,
     /// Wakes the task after the application has changed the core.
@@ -263,9 +263,9 @@ async fn yield_to_application(has_few_records: bool) {
         }
         return;
     }
-    // Tokio runs the application next on this thread, for as long as it likes, and wakes another thread only for a task
-    // that can be stolen. Waking itself makes this task stealable, so that its heartbeats continue. With `yield_now` it
-    // would wait for the application.
+    // Tokio runs the woken application next on this thread, possibly for a long time, and wakes another thread only for
+    // a task that can be stolen. This task wakes itself to become stealable, so that heartbeats continue. With
+    // `yield_now` it would wait until the application yields.
     let mut has_waited = false;
     poll_fn(|cx| {
         if std::mem::replace(&mut has_waited, true) {

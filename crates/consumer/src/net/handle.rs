@@ -103,10 +103,10 @@ impl ConsumerHandle {
         self.shared.state.lock().core.position(partition)
     }
 
-    /// A generation number for the current pass over a partition. It changes with each seek, and when the partition is
-    /// taken away and assigned again. Before seeking back into a long-running batch, check that it is unchanged;
-    /// otherwise the group may have committed further than the program knows. `None` if the partition is not assigned,
-    /// or the last poll reported its revocation.
+    /// A generation number that stays the same while a partition is read without interruption. It changes with each
+    /// seek, and when the partition is revoked or lost and then assigned again. Before seeking back into a long-running
+    /// batch, check that it is unchanged; otherwise the group may have committed further than the program knows. `None`
+    /// if the partition is not assigned, or the last poll reported its revocation.
     pub fn reading(&self, partition: &TopicPartition) -> Option<u64> {
         self.shared.state.lock().core.reading(partition)
     }
@@ -116,7 +116,7 @@ impl ConsumerHandle {
         self.shared.state.lock().core.needs_seek(partition)
     }
 
-    /// How many records there are still to read in a partition, as of the last answer.
+    /// The number of records left to read in a partition, as of the last fetch response.
     pub fn lag(&self, partition: &TopicPartition) -> Option<i64> {
         self.shared.state.lock().core.lag(partition)
     }

@@ -1,5 +1,5 @@
-//! The tokio shell: a task that carries out what the [`core`](crate::core) wants, and the handle
-//! that applications hold.
+//! The tokio shell: a task that executes the actions of the [`core`](crate::core), and the handle that applications
+//! hold.
 
 mod ack;
 mod blocking;

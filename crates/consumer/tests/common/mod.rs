@@ -1,6 +1,6 @@
 //! Test helpers: an embedded broker, and functions that write records to any broker.
 
-// Each test file uses a part of it.
+// Each test file uses only some of these helpers.
 #![allow(dead_code)]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
@@ -34,7 +34,7 @@ impl Transport for DisconnectingTransport {
     }
 }
 
-/// Far beyond what anything here takes: a test that waits that long has failed.
+/// A timeout far longer than any operation here needs. A test that reaches it has failed.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Awaits the future, and panics if it takes longer than `PATIENCE`.

@@ -91,7 +91,7 @@ impl<T> Core<T> {
             )));
         }
         let known = self.committed.member(node).and_then(|known| known.endpoint.as_ref());
-        // Two processes cannot listen at one address.
+        // The same address suggests that the old process is gone, because two processes cannot listen on one address.
         let has_its_port = known.is_some() && known == requested.endpoint.as_ref();
         let needed = match (holder == requested.raft_id, has_its_port) {
             (true, true) => 0,

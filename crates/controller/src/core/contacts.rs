@@ -16,14 +16,14 @@ pub(super) struct Contacts {
 
 #[derive(Debug)]
 struct Contact {
-    /// When the leader began to expect answers.
+    /// The tick at which the leader began to expect responses from this member.
     since: usize,
     last_response: Option<usize>,
     caught_up: Option<usize>,
     /// The disk health from its last heartbeat response.
     disk: Option<DiskHealth>,
-    /// The commit index that the member must reach next, and the time of that index. Under constant load, a member may
-    /// never have the newest entry.
+    /// The commit index that the member must reach to count as caught up, and the tick at which this target was set.
+    /// The target is fixed because, under constant load, a member may never have the newest entry.
     catch_up_target: (u64, usize),
 }
 
@@ -81,7 +81,7 @@ impl Contacts {
         }
     }
 
-    /// Ticks since a member's last answer, if it has given one.
+    /// Ticks since a member's last response, if it has sent one.
     pub(super) fn since_last_response(&self, member: u64) -> Option<usize> {
         Some(self.now - self.members.get(&member)?.last_response?)
     }
@@ -91,7 +91,7 @@ impl Contacts {
         Some(self.now - self.members.get(&member)?.caught_up?)
     }
 
-    /// Ticks for which the leader has waited for an answer of a member.
+    /// Ticks for which the leader has waited for a response from a member.
     pub(super) fn silent_ticks(&self, member: u64) -> usize {
         self.members.get(&member).map_or(0, |one| self.now - one.last_response.unwrap_or(one.since))
     }

@@ -108,7 +108,7 @@ impl DiskHealth {
         self.phase == Phase::Works
     }
 
-    /// Whether it helps to move work from the other disk to this one.
+    /// Whether this disk works and is so much faster than `other` that moving work to it helps.
     pub(super) fn is_faster_than(self, other: Self) -> bool {
         self.works() && self.worst_checks.saturating_mul(FASTER_FACTOR) <= other.worst_checks
     }

@@ -101,12 +101,12 @@ impl<T> Core<T> {
         let raft = &mut self.node.raft;
         let is_due = self.timeouts.has_expired(raft.election_elapsed);
         match (raft.state, raft.promotable()) {
-            // This leader was removed from the voters.
+            // This leader was removed from the voters, so it transfers leadership.
             (StateRole::Leader, false) if raft.lead_transferee.is_none() => {
                 self.transfer_leadership();
             }
             (StateRole::Leader, _) => {}
-            // Otherwise an observer would follow a dead leader forever.
+            // Forget the leader after the timeout. Otherwise an observer would follow a dead leader forever.
             (_, false) if is_due => raft.become_follower(raft.term, raft::INVALID_ID),
             (_, false) => {}
             (StateRole::Candidate | StateRole::PreCandidate, true) if is_due => {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 /// Entries after which a snapshot is due.
 pub const SNAPSHOT_ENTRIES: u64 = 10_000;
 
-/// Bytes of entries after which a snapshot is due (Kafka's figure).
+/// Bytes of entries after which a snapshot is due, as in Kafka.
 pub const SNAPSHOT_BYTES: u64 = 20 * 1024 * 1024;
 
 /// The maximum size of one entry. The largest comes from a broker with a million partitions that joins or leaves.

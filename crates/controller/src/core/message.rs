@@ -155,7 +155,8 @@ pub(super) fn check(
         MessageType::MsgHeartbeat if message.commit > local.last_index => {
             return Err(impossible(COMMIT_INDEX));
         }
-        // The log may have changed since an earlier term. The library ignores such responses.
+        // Do not validate a message from an earlier term, because the log may have changed since. The Raft library
+        // ignores such responses.
         _ if message.term < local.term => {}
         MessageType::MsgAppendResponse if !message.reject && message.index > local.last_index => {
             return Err(impossible("index"));

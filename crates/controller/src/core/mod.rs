@@ -228,7 +228,8 @@ impl<T> Core<T> {
         self.agreed_cluster.as_deref().or(self.committed.cluster_id().map(|id| &**id))
     }
 
-    /// Whether this node leads and can decide commands. During a hand-over the next leader must take them.
+    /// Whether this node leads and can decide commands. False during a leadership transfer, when commands must go to
+    /// the next leader.
     pub fn is_active(&self) -> bool {
         self.proposed.is_some()
             && self.node.raft.lead_transferee.is_none()
@@ -705,7 +706,8 @@ impl<T> Core<T> {
             || self.snapshots.bytes_since >= every.bytes
             || (self.snapshots.entries_since > 0
                 && buggify::fires("controller: a snapshot is due"));
-        // A snapshot in the middle of a decision would lose its first entries.
+        // Do not snapshot while a decision of several entries is incomplete, because the snapshot would lack the
+        // decision's first entries.
         if !due || self.snapshots.writing || self.partial_decision.is_incomplete() {
             return;
         }

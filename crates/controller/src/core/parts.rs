@@ -92,7 +92,7 @@ impl PartialDecision {
     /// Adds the next committed entry. Returns the records that take effect with it.
     pub(super) fn push(&mut self, term: u64, entry: MetadataEntry) -> Vec<MetadataRecord> {
         if term != self.term {
-            // Another leader has begun. The rest of the decision will never come.
+            // The leader has changed, so the remaining entries of the decision will never arrive.
             self.records.clear();
             self.term = term;
         }

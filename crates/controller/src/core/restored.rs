@@ -39,7 +39,7 @@ impl Restored {
         };
         let committed = self.committed_index();
         for entry in self.member_changes() {
-            // An unreadable change is an error when it is applied.
+            // Skip an unreadable change here. It causes an error later, when it is applied.
             let Some((change, _)) = voters::decode(&entry.data) else { continue };
             if change.get_change_type() != ConfChangeType::RemoveNode {
                 members.insert(change.node_id);

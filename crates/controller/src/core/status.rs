@@ -120,7 +120,7 @@ impl<T> Core<T> {
         }
     }
 
-    /// The term, and the Raft id of the leader that this node hears.
+    /// The term, and the Raft id of the current leader, if this node knows one.
     pub(crate) fn leadership(&self) -> (u64, Option<u64>) {
         let raft = &self.node.raft;
         (raft.term, (raft.leader_id != raft::INVALID_ID).then_some(raft.leader_id))

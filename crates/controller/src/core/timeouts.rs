@@ -62,7 +62,7 @@ pub(super) struct Timeouts {
     random: SplitMix64,
     /// The half-open range of ticks until a follower starts an election.
     follower: (usize, usize),
-    /// The same for a candidate.
+    /// The half-open range of ticks until a candidate starts another election.
     candidate: (usize, usize),
     current: usize,
     drawn_for: (u64, StateRole),

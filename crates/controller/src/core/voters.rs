@@ -108,7 +108,7 @@ impl<T> Core<T> {
         for member in image.members() {
             let id = member.raft_id;
             let proposed = if !self.is_member(id) {
-                // The metadata directory that this member replaces has left the quorum.
+                // The node's previous metadata directory has left the quorum, so add its new one as an observer.
                 self.set_member(ConfChangeType::AddLearnerNode, member)
             } else if self.is_voter(id) {
                 continue;
@@ -148,8 +148,8 @@ impl<T> Core<T> {
         self.node.raft.prs().iter().map(|(id, _)| *id).find(|id| node_of(*id) == node)
     }
 
-    /// Whether messages from a Raft id are accepted. A lagging node does not know all members, so a matching quorum
-    /// name is enough if one was agreed.
+    /// Whether messages from a Raft id are accepted. Once a cluster id is agreed, any sender with that cluster id is
+    /// accepted, because a lagging node does not know all members.
     pub(super) fn is_peer(&self, raft_id: u64) -> bool {
         self.is_member(raft_id) || (raft_id != 0 && self.agreed_cluster.is_some())
     }

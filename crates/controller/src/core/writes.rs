@@ -1,8 +1,8 @@
 //! Orders Raft's writes. One is in flight at a time, and all changes in the meantime form the next one.
 //!
 //! Raft requests writes in numbered steps. A node with peers keeps running during a sync, so that a slow disk does not
-//! stop its heartbeats. The entries and votes of the steps in between are merged into one write, and their messages are
-//! sent when that write is durable.
+//! stop its heartbeats. The entries and votes of all steps that arrive during the sync are merged into one write, and
+//! their messages are sent when that write is durable.
 
 use super::Write;
 use crate::generated::controller as wire;

@@ -11,7 +11,8 @@ const FOREIGN_QUORUM_TICKS: u32 = 100;
 /// The part of readiness that this node can only learn from other controllers.
 #[derive(Debug, Default)]
 pub(super) struct Readiness {
-    /// The last entry that an active controller had applied when it first confirmed this process.
+    /// The index that this node must apply to be ready: the active controller's applied index when it first confirmed
+    /// this process as a member.
     must_apply: Option<u64>,
     /// A description of the last contact with another cluster's controller, and the ticks until it expires.
     foreign_quorum: Option<(String, u32)>,
@@ -80,7 +81,7 @@ impl<T> Driver<T> {
         self.core.keep_alive_messages()
     }
 
-    /// The term, and the Raft id of the leader that this node hears.
+    /// The term, and the Raft id of the current leader, if this node knows one.
     #[cfg(feature = "net")]
     pub(crate) fn leadership(&self) -> (u64, Option<u64>) {
         self.core.leadership()

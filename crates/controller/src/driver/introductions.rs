@@ -16,7 +16,8 @@ use std::collections::BTreeMap;
 /// The state of a member's introductions.
 #[derive(Debug, Default)]
 pub(super) struct Introductions {
-    /// This node's report without its view. A lone voter without a listener has none.
+    /// The `Report` with which this node introduces itself, with `view` left unset. `None` for a sole voter without a
+    /// listener.
     own: Option<Report>,
     /// Why this node cannot go on.
     pub(super) failure: Option<String>,
@@ -83,8 +84,8 @@ impl<T> Driver<T> {
     #[doc(alias = "question")]
     pub fn introduction(&self) -> Option<Report> {
         let is_settled = match self.core.leadership() {
-            // A leader without peers keeps asking, because it may have formed a separate cluster from the one in its
-            // settings.
+            // A leader without peers keeps introducing itself, because it may have formed a cluster separate from the
+            // one that its settings name.
             (_, Some(leader)) if leader == self.raft_id => self.has_peers(),
             (term, leader) => leader.is_some() && self.introductions.confirmed == Some(term),
         };
@@ -132,7 +133,7 @@ impl<T> Driver<T> {
         Some(response)
     }
 
-    /// Keeps this leader's own record up to date.
+    /// Keeps this leader's own member record in the metadata up to date.
     pub(super) fn admit_itself(&mut self) -> Result<(), Refusal> {
         let own = self.introductions.own.as_ref().filter(|_| self.core.is_active());
         let changing = || Refusal::Wait("the active controller is changing".to_owned());

@@ -120,11 +120,11 @@ pub struct Driver<T> {
     pending_write: Option<PendingWrite>,
     /// The error message if the disk is too full for the write.
     disk_full: Option<String>,
-    /// Whether the surroundings were notified that commands wait for disk space.
+    /// Whether the environment was notified that commands wait for disk space.
     reported_stall: bool,
     /// A snapshot to write once the storage is available.
     pending_snapshot: Option<(SnapshotMark, Arc<Image>)>,
-    /// A snapshot that is durable, and the entry up to which the log can be deleted for it.
+    /// A durable snapshot, and the index up to which the log can now be deleted.
     pending_prune: Option<(WrittenSnapshot, u64)>,
     /// A fatal storage error from a snapshot. It stops the controller, because the log is in the same directory.
     failure: Option<StorageError>,
@@ -141,8 +141,8 @@ pub struct Driver<T> {
     deferred: Vec<(T, OpenCommand)>,
     introductions: Introductions,
     split_brain: SplitBrainGuard,
-    /// The disk and the metadata directory's path, to record a rival's term before stopping, even while a job owns the
-    /// storage.
+    /// The disk and the metadata directory's path. With them, the driver can store a conflicting recovered quorum's
+    /// term before it stops, even while a job owns the storage.
     metadata_dir: (Arc<dyn Disk>, PathBuf),
 }
 
@@ -236,8 +236,8 @@ impl<T> Driver<T> {
         }
         let home = (options.disk, storage.metadata_dir().to_owned());
         let mut split_brain = SplitBrainGuard::new(report.as_ref(), &restored.snapshot);
-        // If the recovery jumped past another recovered quorum's term, the old log end cannot be derived from the
-        // snapshot.
+        // Forget the log end from before the recovery if the recovery also jumped past another recovered quorum's term.
+        // That log end cannot be derived from the snapshot then.
         split_brain.recovered_from.take_if(|_| !matches!(rival_term(&*home.0, &home.1), Ok(0)));
         let mut core = Core::with_timeouts(core_options, restored, &timeouts)?;
         if let Some(set) = report.as_ref().and_then(Report::quorum) {
@@ -343,7 +343,7 @@ impl<T> Driver<T> {
         self.introductions.readiness.tick();
         self.split_brain.tick(self.core.leadership().1.is_some() && self.has_peers());
         if self.is_active() && (self.has_peers() || self.image().members().next().is_some()) {
-            // The next tick tries again.
+            // Ignore a failure, because the next tick retries.
             let _ = self.admit_itself();
         }
         let Some(sessions) = &mut self.sessions else { return };
@@ -558,7 +558,7 @@ impl<T> Driver<T> {
         self.start_job(job, env)
     }
 
-    /// Runs a disk job: inline for a sole voter, otherwise through the surroundings.
+    /// Runs a disk job: inline for a sole voter, otherwise through the environment.
     fn start_job(
         &mut self,
         job: Job,
@@ -573,7 +573,7 @@ impl<T> Driver<T> {
         }
     }
 
-    /// Handles the result of a disk job that the surroundings ran. [`Driver::work`] carries out the effects.
+    /// Handles the result of a disk job that the environment ran. [`Driver::work`] carries out the effects.
     ///
     /// # Errors
     /// The controller cannot go on, because the disk has failed.
@@ -673,7 +673,7 @@ impl<T> Driver<T> {
         self.core.request_snapshot();
     }
 
-    /// Writes a snapshot. A sole voter writes a small one inline, and all others go to the surroundings.
+    /// Writes a snapshot. A sole voter writes a small snapshot inline. In all other cases the environment writes it.
     fn write_snapshot(
         &mut self,
         prepared: Result<SnapshotJob, StorageError>,

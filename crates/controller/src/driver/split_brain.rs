@@ -79,8 +79,8 @@ impl SplitBrainGuard {
     ) -> Option<String> {
         if let Some(reason) = refusal_of_survivor(own, other) {
             if own.view.members.len() <= 1 {
-                // Stop only on a response. A node without peers keeps sending requests, and only to the controllers in
-                // its own settings.
+                // Stop only on a response, not on another node's request. This node has no peers, so it keeps
+                // introducing itself, and only to the controllers in its own settings.
                 return (kind == ReportKind::Response).then_some(reason);
             }
         } else {
@@ -141,7 +141,8 @@ fn advice_to_former(
          node that has joined it, and start all nodes; if no majority of the former voters is left, recover this \
          node before that start"
     );
-    // After two recoveries the positions belong to different logs.
+    // Compare the log ends only if exactly one recovery separates the quorums. After two, the positions belong to
+    // different logs.
     let is_comparable = reported.term.saturating_add(JUMP) == recovered.recovered_term
         && (former.recovered_term..former.recovered_term.saturating_add(JUMP))
             .contains(&reported.term);

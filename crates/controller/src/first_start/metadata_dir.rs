@@ -84,8 +84,8 @@ impl MetadataDir {
             }
             _ => {}
         }
-        // Do this even if a record exists, because the last process may have been killed before it synced the record's
-        // directory entry.
+        // Sync the directory even if a record exists, because the last process may have been killed before it synced
+        // the record's directory entry.
         create_dir_durably(&**disk, path)?;
         if let Some(record) = record {
             return Ok((voter_folder, record));

@@ -53,11 +53,11 @@ pub enum FirstVoters {
 /// The next step of a node at a first start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// Writes this record durably, then calls [`FirstStart::written`].
+    /// The caller must write this record durably, then call [`FirstStart::written`].
     Write(MetadataDirRecord),
-    /// Votes in this set, now and after every restart.
+    /// The node votes in this voter set, now and after every restart.
     Vote(VoterSet),
-    /// Asks the listed voters again. The map has the reason for waiting on each.
+    /// The caller must query the listed voters again. The map has the reason for waiting on each.
     Wait(BTreeMap<BrokerId, Obstacle>),
 }
 
@@ -155,7 +155,7 @@ impl FirstStart {
         }
     }
 
-    /// This node's report for the others.
+    /// The report with which this node introduces itself to the other nodes.
     pub fn report(&self) -> Report {
         let listed = match &self.record.stage {
             Stage::Prepared(set) => set.voters.iter().map(|voter| voter.node).collect(),
@@ -359,7 +359,7 @@ impl FirstStart {
     }
 
     fn obstacles_to_prepare(&self, proposal: &VoterSet) -> BTreeMap<BrokerId, Obstacle> {
-        // Until all have answered, the proposal lacks voters that others know already.
+        // Until all listed voters have responded, this node's proposal may lack voters that other nodes already know.
         let is_complete = proposal.voters.len() == self.listed.len();
         let contradicts = |set: &VoterSet| match is_complete {
             true => set != proposal,

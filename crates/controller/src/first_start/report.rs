@@ -27,7 +27,7 @@ pub struct Report {
     pub record: MetadataDirRecord,
     /// Its settings.
     pub profile: Profile,
-    /// Its quorum; empty before its first start is over.
+    /// Its view of its quorum; empty until its first start completes.
     pub view: View,
     /// In a leader's response: the reason why the requesting node is not confirmed as a member.
     pub refusal: Option<Refusal>,
@@ -69,7 +69,7 @@ impl Default for Profile {
 pub struct View {
     /// The node's term.
     pub term: u64,
-    /// The Raft id of the leader that it hears.
+    /// The Raft id of the current leader, if the node knows one.
     pub leader: Option<u64>,
     /// The last entry that it has applied.
     pub applied: u64,

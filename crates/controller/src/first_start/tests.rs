@@ -18,7 +18,7 @@ struct Nodes {
     /// Responses in flight: the recipient, its incarnation, the request number and the report.
     responses: Vec<(usize, u64, u64, Report)>,
     incarnations: Vec<u64>,
-    /// The request counter, followed by the last answered request for each pair of nodes.
+    /// The number of requests sent. `answered` holds the number of the last answered request for each pair of nodes.
     request_count: u64,
     answered: BTreeMap<(usize, BrokerId), u64>,
     /// Every set that ever had a voter.
@@ -165,7 +165,7 @@ fn no_order_of_starts_and_replaced_disks_gives_two_clusters() {
             }
         }
     }
-    // Otherwise the test would prove nothing.
+    // The seeds must produce both formed clusters and stuck starts, or the test would prove nothing.
     assert!(clusters > 50 && stuck > 50, "{clusters} {second_clusters} {stuck}");
 }
 

@@ -28,7 +28,8 @@ use tonic::codegen::http::Uri;
 /// The maximum number of addresses tried for one host name.
 const ADDRESSES_MAX: usize = 16;
 
-/// How long a controller may take for its report. A connection without any sign of life ends earlier.
+/// How long a controller may take to identify itself with its `Report`. A completely unresponsive connection closes
+/// earlier.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a connection for introductions is reused. After that, the name may resolve to a better controller.
@@ -210,7 +211,8 @@ impl Target {
         best.map(|(_, open)| open).ok_or(problem.unwrap_or(DialError::Silent))
     }
 
-    /// Whether no other address can be better. A bootstrap server without a leader may be this node itself.
+    /// Whether the node that sent `report` is good enough to skip the name's other addresses. A bootstrap server
+    /// without a leader is not, because it may be this node itself.
     fn is_best(&self, report: &Report) -> bool {
         let has_company = report.view.leader.is_some() && report.view.members.len() > 1;
         report.quorum().is_some_and(|set| set.name() == self.quorum_name)
@@ -271,7 +273,8 @@ impl Target {
         }
     }
 
-    /// Logs the problems that an operator may have to fix. The first start reports its own.
+    /// Logs the connection errors that an operator may have to fix. During a quorum's first start, that code reports
+    /// errors itself.
     fn log_error(&self, problem: &DialError) {
         let address = &self.address;
         match problem {

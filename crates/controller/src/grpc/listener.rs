@@ -51,7 +51,7 @@ pub fn plain(stream: TcpStream) -> Streams {
 
 /// The rules of one listener.
 pub(crate) struct Acceptor<F> {
-    /// Without one, every caller may do everything.
+    /// Authenticates and authorizes callers. If it is `None`, every caller may do everything.
     pub guard: Option<Arc<dyn Guard>>,
     /// The metadata for authentication.
     pub metadata: Metadata,

@@ -19,7 +19,7 @@ const REASON_CHARS_MAX: usize = 300;
 /// How long to wait for a rejected caller to disconnect.
 const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The kinds of frames. No kind is also the first byte of TLS, HTTP/2 or a Kafka request.
+/// The kinds of frames. Their bytes differ from the first byte of TLS, HTTP/2 and a Kafka request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 #[repr(u8)]

@@ -90,7 +90,7 @@ pub(super) struct InputQueue {
     pub(super) inputs: mpsc::Sender<Input>,
     bytes: Arc<Semaphore>,
     shared: Arc<Shared>,
-    /// This node's report without its view, once it belongs to a quorum.
+    /// The `Report` that identifies this node, with `view` left unset. It is set once the node belongs to a quorum.
     identity: Arc<OnceLock<Report>>,
 }
 
@@ -108,8 +108,8 @@ impl InputQueue {
         )
     }
 
-    /// Lets the gate itself respond to the identity check of new connections. Otherwise the heartbeats that follow the
-    /// check would wait for the controller's thread.
+    /// Lets the input queue itself respond to the identity check of new connections. Otherwise the heartbeats that
+    /// follow the check would wait for the controller's thread.
     pub(super) fn identify_as(&self, report: Report) {
         self.identity.get_or_init(|| report);
     }

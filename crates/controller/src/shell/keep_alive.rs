@@ -1,7 +1,7 @@
 //! Keeps a node's heartbeats going while the controller's thread decides or applies a large change.
 //!
-//! At each tick that thread stores its keep-alive messages here. If it misses ticks, the network thread sends them.
-//! They claim nothing about the log, so Raft treats them like any delayed or duplicate message.
+//! At each tick the controller's thread stores its keep-alive messages here. If it misses ticks, the network thread
+//! sends them. They refer to no log entry, so Raft treats them like any delayed or duplicate message.
 
 use super::handle::{SessionAnswer, Shared, lock};
 use super::links::Links;
@@ -93,7 +93,8 @@ async fn send_while_busy(keep_alive: Weak<KeepAlive>, shared: Arc<Shared>) {
     loop {
         tokio::time::sleep(TICK).await;
         let Some(keep_alive) = keep_alive.upgrade() else { return };
-        // If the disk hangs, the controller's thread may be blocked on it, for example to write a log line.
+        // Send no keep-alives while the disk hangs. The controller's thread may then be blocked on the disk, for
+        // example to write a log line, and not merely busy.
         if lock(&shared.disk).hangs() {
             continue;
         }

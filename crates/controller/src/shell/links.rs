@@ -34,7 +34,7 @@ const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(2);
 /// How often a node introduces itself until it is confirmed.
 pub(super) const INTRODUCE_EVERY: Duration = TICK.saturating_mul(2);
 
-/// Forwarded commands that may wait for the leader's answer.
+/// The maximum number of forwarded commands that wait for the leader's response.
 const FORWARDS_MAX: usize = 1_000;
 
 /// The maximum number of this broker's heartbeats in flight. The broker sends them one at a time.

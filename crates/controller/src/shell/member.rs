@@ -281,7 +281,7 @@ fn newest_image(shared: &Arc<Shared>) -> Metadata {
     Arc::new(move || Arc::clone(&lock(&shared.image)))
 }
 
-/// The newest image, or an empty one while the controller catches up. Old metadata may lack an ACL that denies.
+/// The newest image, or an empty one while the controller catches up, because stale metadata may lack a deny ACL.
 fn caught_up_image(shared: &Arc<Shared>) -> Metadata {
     let (shared, newest, empty) = (Arc::clone(shared), newest_image(shared), Arc::default());
     Arc::new(move || if shared.caught_up.get().is_some() { newest() } else { Arc::clone(&empty) })

@@ -251,7 +251,7 @@ fn a_node_with_a_new_disk_votes_again() {
     quorum.nodes.remove(&lost).unwrap().stop();
     quorum.start_node(lost, listener);
     quorum.wait_for("before");
-    // Without its vote there would be no majority.
+    // Wait until the node votes again, because the rest of the test needs it for a majority.
     let votes = |quorum: &Quorum| {
         let status = quorum.nodes[&leader].handle.quorum();
         status.voters.iter().any(|voter| voter.node() == lost)

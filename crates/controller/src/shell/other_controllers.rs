@@ -228,7 +228,7 @@ fn block_on<T: Send>(calls: impl Future<Output = T> + Send) -> io::Result<T> {
         let thread = std::thread::Builder::new().spawn_scoped(scope, || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             let outcome = runtime.block_on(calls);
-            // A DNS lookup may hang.
+            // Do not wait for the runtime's tasks, because a DNS lookup may hang.
             runtime.shutdown_background();
             Ok(outcome)
         })?;

@@ -166,7 +166,8 @@ impl DriverEnvironment for ThreadEnvironment {
     fn committed(&mut self, committed: &Committed) {
         *lock(&self.shared.image) = Arc::clone(&committed.image);
         if let Some(peers) = &self.peers {
-            // A broker that has just registered may become active and die before the next tick.
+            // Update the probes now, because a broker that has just registered may become active and die before the
+            // next tick.
             peers.keep_alive.links().probe_brokers(&committed.image);
         }
         (self.on_committed)(committed);
@@ -343,7 +344,8 @@ impl Runner {
                 // A member with a full disk still forwards commands to the active controller.
                 request = requests.recv(), if !full || peers => request,
                 () = tokio::time::sleep_until(retry_at), if full => {
-                    // An active controller that cannot write never sees a decision commit, not even its own.
+                    // Transfer leadership, because an active controller with a full disk cannot apply any decision, not
+                    // even its own.
                     if self.driver.transfer_leadership() {
                         tracing::warn!("another controller is asked to lead: this one has no room for metadata");
                     }

@@ -39,7 +39,7 @@ fn options(dir: &Path) -> ControllerOptions {
 struct Running {
     handle: ControllerHandle,
     thread: JoinHandle<()>,
-    /// Built from the deltas alone.
+    /// The updates that the `on_committed` callback has received.
     followed: Arc<Mutex<Vec<Committed>>>,
 }
 

@@ -17,11 +17,11 @@ const TIMED_MAX: usize = 1_024;
 pub struct RaftTimings {
     /// The mean time from an append by this leader to its commit.
     pub commit_mean_ms: f64,
-    /// The longest such time.
+    /// The maximum time from an append by this leader to its commit.
     pub commit_max_ms: f64,
     /// The mean time from this node's candidacy until it knew a leader.
     pub election_mean_ms: f64,
-    /// The longest such time.
+    /// The maximum time from this node's candidacy until it knew a leader.
     pub election_max_ms: f64,
     /// Entries that this node has appended as the leader. Each is one record of the metadata log.
     pub appends_per_second: f64,

@@ -139,8 +139,8 @@ fn newest(content: &[u8]) -> Option<(u64, HardState)> {
     slots(content).max_by_key(|(number, _)| *number)
 }
 
-/// Whether the slot for the second write is still empty. Then the first write was never synced, or the second would
-/// have followed.
+/// Whether the slot for the file's second write is still empty. If so, the first write was never synced, or the second
+/// would have followed.
 fn first_write_torn(content: &[u8]) -> bool {
     content.iter().take(SLOT_DISTANCE as usize).all(|&byte| byte == 0)
 }

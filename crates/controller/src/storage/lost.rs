@@ -53,8 +53,8 @@ pub fn find_lost_entries(
     if !is_damaged && !has_gap {
         return Ok(None);
     }
-    // Opening the log would truncate the later entries too. This node may have acknowledged them, and a leader may rely
-    // on that.
+    // A snapshot covers the damage only if it reaches the log end, because opening the log also truncates all entries
+    // after the damage. This node may have acknowledged them, and a leader may rely on that.
     let last = committed.max(report.end.0.unsigned_abs());
     let mut covering = snapshots.into_iter().filter(|file| file.index >= last);
     let is_covered = covering.any(|file| snapshot::read(disk, &file).is_ok());

@@ -260,8 +260,8 @@ impl Storage {
                     newest = found;
                     break;
                 }
-                // It may be damaged or written by a newer version; either way an older one and a
-                // longer log may do.
+                // The snapshot is damaged or was written by a newer version. Try an older snapshot, and replay more of
+                // the log.
                 Err(StorageError::SnapshotDamaged { path, reason }) => {
                     damaged.push(format!("{}: {reason}", path.display()));
                     kept.pop();

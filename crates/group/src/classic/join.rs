@@ -320,7 +320,8 @@ impl ClassicGroup {
                 self.take_awaiting_join(&member_id);
                 step.reply_join(ticket, response);
             }
-            // In a generation that is being completed, the leader may be about to assign to the old id.
+            // Rebalance even in CompletingRebalance, because the leader may be about to assign partitions to the old
+            // member id.
             Phase::Stable { .. } | Phase::CompletingRebalance { .. } => {
                 self.prepare_rebalance(step, Cause::Rejoined);
             }

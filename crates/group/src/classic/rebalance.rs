@@ -55,7 +55,8 @@ impl ClassicGroup {
     /// Starts a rebalance of a loaded group if it exceeds the size limit, or if no leader has assigned yet. Returns the
     /// join deadline.
     pub fn rebalance_after_load(&mut self, members_max: usize, now: Now) -> Option<u64> {
-        // A downgrade writes no leader, and the partitions of the members that left have no owner.
+        // A group that was just downgraded from the consumer protocol has no leader in its record. It must rebalance,
+        // because the partitions of the members that left have no owner.
         let is_downgraded = !self.members.is_empty()
             && self.stored.as_ref().is_some_and(|value| value.leader.is_none());
         if self.members.len() <= members_max && !is_downgraded {

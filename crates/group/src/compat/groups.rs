@@ -1,4 +1,5 @@
-//! The released machine. No request or record of a share group passes it, so its coordinator never has one.
+//! The released group state machine. It accepts no share group requests or records, so its inner coordinator never has
+//! a share group.
 
 use super::{Record, Request, Response};
 use crate::api::{Request as AnyRequest, Response as AnyResponse};

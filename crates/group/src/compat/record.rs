@@ -89,7 +89,7 @@ records! {
     StreamsGroupMetadata(ConsumerGroupKey, StreamsGroupMetadataValue),
     /// A member of a streams group.
     StreamsGroupMemberMetadata(ConsumerGroupMemberKey, StreamsGroupMemberMetadataValue),
-    /// The epoch of its target assignment.
+    /// The epoch of a streams group's target assignment.
     StreamsGroupTargetAssignmentMetadata(
         ConsumerGroupKey,
         StreamsGroupTargetAssignmentMetadataValue

@@ -137,8 +137,8 @@ impl GroupCoordinator {
     /// Checks the id of a new member without a `group.instance.id`.
     ///
     /// A removed member must learn that it has lost its partitions. Otherwise it would revoke them gracefully, and
-    /// commit old offsets over those of their new owners. Some clients still claim partitions with their next id, so
-    /// that id is accepted.
+    /// commit old offsets over those of their new owners. Some clients still report owned partitions when they rejoin
+    /// with a newly issued member id, so such an id is accepted.
     fn admit_dynamic(
         &mut self,
         caller: &Caller,

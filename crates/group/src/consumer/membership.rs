@@ -158,7 +158,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// After loading, and after a failed write: members whose deadlines are not known get new ones.
+    /// Sets new deadlines for the members that have none. Called after loading and after a failed write.
     pub(crate) fn restore_consumer_deadlines(
         &mut self,
         now: Now,

@@ -118,7 +118,7 @@ impl GroupCoordinator {
         before
     }
 
-    /// After loading: the sessions of all members begin.
+    /// Starts the sessions of all members after loading.
     pub(crate) fn consumer_groups_loaded(&mut self, now: Now, cluster: &dyn ClusterView) {
         let ids: Vec<Str> = self.groups.keys().cloned().collect();
         for group_id in ids {

@@ -27,7 +27,7 @@ const PENDING_IDS_MAX: usize = 1_000;
 pub(crate) struct ConsumerGroup {
     /// The group's epoch and the hash of its topics.
     metadata: Option<ConsumerGroupMetadataValue>,
-    /// The epoch of the newest target, and when that was made.
+    /// The epoch of the latest target assignment, and when it was computed.
     target: Option<ConsumerGroupTargetAssignmentMetadataValue>,
     /// The record that Kafka before 4.1 wrote instead of the hash. It is removed when the group next changes.
     partition_metadata: Option<ConsumerGroupPartitionMetadataValue>,
@@ -53,7 +53,7 @@ pub(crate) struct TransientState {
     pub(crate) expressions_stale: bool,
     /// When the regular expressions were last matched against all topics, on the monotonic clock.
     pub(crate) resolved_ms: Option<u64>,
-    /// The newest ids that were given to classic members which claim partitions, and have not joined yet.
+    /// The latest member ids issued to classic members that report owned partitions and have not joined yet.
     pending_ids: VecDeque<Str>,
 }
 
@@ -226,12 +226,12 @@ impl ConsumerGroup {
         self.target.as_ref().map_or(0, |target| target.assignment_epoch)
     }
 
-    /// When the target was made, by the wall clock; 0 where that is not known.
+    /// When the target assignment was computed, in wall-clock ms; 0 if unknown.
     pub(crate) fn assignment_wall_ms(&self) -> i64 {
         self.target.as_ref().map_or(0, |target| target.assignment_timestamp)
     }
 
-    /// Whether the record of Kafka before 4.1 is still there.
+    /// Whether the group still has the partition metadata record that Kafka wrote before 4.1.
     pub(crate) fn has_partition_metadata(&self) -> bool {
         self.partition_metadata.is_some()
     }
@@ -308,7 +308,7 @@ impl ConsumerGroup {
         member.subscribed_topic_names.iter().chain(resolved.into_iter().flat_map(|it| &it.topics))
     }
 
-    /// The names of the topics that anybody subscribes to.
+    /// The names of the topics that any member subscribes to.
     pub(crate) fn topics(&self) -> BTreeSet<&Str> {
         self.members().flat_map(|(_, _, metadata)| self.topics_of(metadata)).collect()
     }

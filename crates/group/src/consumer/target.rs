@@ -196,7 +196,7 @@ pub(super) fn assignment_due_in_ms(group: &ConsumerGroup, group_id: &str, turn: 
     interval_ms.saturating_sub(age_ms).max(0)
 }
 
-/// The hash of all topics that anybody subscribes to and that exist.
+/// The hash of all existing topics that any member subscribes to.
 fn hash_of(group: &ConsumerGroup, cluster: &(impl ClusterView + ?Sized)) -> i64 {
     hash_of_topics(group.topics(), cluster)
 }

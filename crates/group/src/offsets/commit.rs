@@ -110,7 +110,8 @@ impl GroupCoordinator {
             Some(GroupRef::Streams(group)) => group.check_commit(request, GROUP_ID_NOT_FOUND_FROM),
         };
         match checked {
-            // The sender is a member of this generation. The next owner waits for the end of the transaction.
+            // Accept the commit during a rebalance, because the sender is a member of this generation. The partition's
+            // next owner waits for the transaction to end.
             Err(ErrorCode::RebalanceInProgress) => Ok(()),
             Err(ErrorCode::StaleMemberEpoch) => Err(ErrorCode::IllegalGeneration),
             checked => checked,

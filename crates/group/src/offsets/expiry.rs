@@ -83,7 +83,8 @@ impl GroupCoordinator {
                 gone.map(move |(partition, _)| Self::offset_tombstone(group_id, topic, *partition))
             })
         });
-        // Otherwise the commit of an open transaction would give an offset to a new topic of the same name.
+        // Also delete the offsets in open transactions. Otherwise their commit would give an offset to a new topic of
+        // the same name.
         let pending = turn.pending().filter_map(|record| match record {
             Record::OffsetCommit(key, Some(value)) if is_gone(&key.topic, value.topic_id) => {
                 Some(Self::offset_tombstone(&key.group, &key.topic, key.partition))
@@ -131,7 +132,8 @@ impl Group {
                 self.members.retention_start_ms(offset.committed_ms).is_some() && now_ms >= given_ms
             }
         };
-        // A tombstone would also remove the offset of an open transaction (KAFKA-19163).
+        // Keep partitions that have an offset in an open transaction, because a tombstone would remove that offset too
+        // (KAFKA-19163).
         let mut left = pending.partitions(group_id).next().is_some();
         for (topic, partition, offset) in self.offsets.iter() {
             if batch.is_full() {

@@ -5,7 +5,7 @@ use crate::record::Record;
 use headwater_protocol::wire::Str;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The partitions with such offsets, by group.
+/// The partitions that have an offset in an open transaction, by group.
 #[derive(Default)]
 pub(crate) struct PendingOffsets<'a>(BTreeMap<&'a str, BTreeSet<(&'a Str, i32)>>);
 

@@ -109,7 +109,7 @@ impl GroupCoordinator {
         let (starts, response) = check_start_offsets(cluster, request);
         let mut steps = Steps::new();
         if !starts.is_empty() {
-            // A new epoch replaces the state, and fences its writers.
+            // With a new state epoch, the share coordinator replaces the stored state and fences its earlier writers.
             let state_epoch = self.bump_share_epoch(turn, group_id);
             let topics: BTreeSet<TopicId> = starts.keys().map(|it| it.topic).collect();
             steps = deletions(cluster, topics.intersection(&deleting));

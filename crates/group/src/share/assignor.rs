@@ -16,7 +16,7 @@ pub(super) struct MemberSpec {
     pub previous: Partitions,
 }
 
-/// One member's share of a pool.
+/// One member's partitions within a pool: a set of topics with the same subscribers.
 struct MemberAssignment {
     member: usize,
     /// Its earlier partitions that were not considered yet.

@@ -1,11 +1,11 @@
 //! Changes at the share coordinator: initialising, resetting and deleting the state of partitions.
 //!
-//! A change first marks its partitions in the group's record. When that is committed, the broker carries out the steps
-//! and reports the failures. The marks of the other topics are then removed. A mark that stays makes a later heartbeat
-//! or request repeat the work.
+//! A change first marks its partitions as initialising or deleting in the group's record. When that is committed, the
+//! broker sends the requests to the share coordinator and reports the failures. The topics that succeeded are then
+//! unmarked. For a topic that stays marked, a later heartbeat or request repeats the work.
 //!
-//! A group has one change at a time. The broker gives each a fence, so that the share coordinator can reject the steps of
-//! a change that arrive after those of a later one.
+//! A group has one change in flight at a time. The broker gives each change a fencing token, so that the share
+//! coordinator can reject requests that arrive after those of a later change.
 
 use super::state::{ShareGroup, StatePartitions, partitions_of};
 use super::{ShareGroups, Timer};
@@ -32,7 +32,8 @@ const VERIFY_INTERVAL_MS: u64 = 300_000;
 /// The work on the state of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// InitializeShareGroupState for a partition that is new to the group. It replaces a state that a late reset has left.
+    /// InitializeShareGroupState for a partition that is new to the group. It replaces any state left by an offset
+    /// reset that arrived late.
     Create {
         /// The group's epoch.
         state_epoch: i32,
@@ -41,7 +42,7 @@ pub enum Step {
     Initialize {
         /// The group's epoch.
         state_epoch: i32,
-        /// With -1 an existing state stays as it is.
+        /// The start offset. With -1, existing state is left unchanged.
         start: i64,
     },
     /// DeleteShareGroupState.
@@ -85,7 +86,7 @@ impl GroupCoordinator {
         let (state_partitions, mut steps) = (group.state_partitions(), Steps::new());
         let step_for = |partition: &TopicPartition| {
             if state_partitions.deleting.contains(&partition.topic) {
-                // The next heartbeat initialises a topic whose deletion is finished here.
+                // Finish the topic's pending deletion first. The next heartbeat then initialises it.
                 Step::Delete
             } else if state_partitions.resetting.contains(partition) {
                 initialize
@@ -212,7 +213,8 @@ impl ShareGroups {
         change.is_some_and(|change| change.request.is_some())
     }
 
-    /// Cancels the changes that a rolled-back turn began, because its effects are dropped.
+    /// Cancels the changes begun while handling the last input. Its records were rolled back, so the broker never
+    /// carries them out.
     pub(super) fn cancel_changes_of_turn(&mut self, now: Now) -> Replies<Response> {
         let numbers = self.first_change_of_turn..self.next_change;
         numbers.filter_map(|number| self.cancel_change(now, number)).collect()

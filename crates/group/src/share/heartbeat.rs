@@ -98,11 +98,11 @@ impl GroupCoordinator {
             None if received != JOIN_EPOCH => {
                 Err(Refusal::UnknownMember(request.member_id.clone()))
             }
-            // The group stays empty until a reset or a deletion has ended.
+            // Reject new members until the offset reset or deletion in flight has ended.
             None if self.shares.has_admin_change_in_flight(group) => Err(Refusal::Busy),
             None => Ok(()),
             Some(member) => {
-                // The response with the newest epoch may have been lost.
+                // Accept the previous epoch too, because the response with the newest epoch may have been lost.
                 let previous =
                     member.current.as_ref().map_or(JOIN_EPOCH, |it| it.previous_member_epoch);
                 match [JOIN_EPOCH, previous, member.epoch()].contains(&received) {
@@ -233,7 +233,8 @@ impl GroupCoordinator {
         records.into_iter().for_each(|record| turn.emit(self, record));
     }
 
-    /// Gives a member its target, as far as it still subscribes to it. Returns whether its partitions have changed.
+    /// Gives a member the partitions of its target assignment whose topics it still subscribes to. Returns whether its
+    /// partitions have changed.
     fn reconcile_share_member(
         &mut self,
         turn: &mut Turn<'_>,

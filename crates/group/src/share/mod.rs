@@ -33,7 +33,7 @@ pub(crate) struct ShareGroups {
     /// The changes that wait for the share coordinator, by number.
     changes: BTreeMap<u64, Change>,
     next_change: u64,
-    /// The changes from this number on began in the last turn.
+    /// The changes from this number on were begun while handling the last input. A rollback cancels them.
     first_change_of_turn: u64,
 }
 
@@ -68,7 +68,8 @@ impl ShareGroups {
         ids.iter().for_each(|group_id| self.begin_sessions(now, cluster, group_id));
     }
 
-    /// Remembers where this turn's changes start, so that a rollback can cancel them.
+    /// Remembers the next change number before an input is handled, so that a rollback can cancel the changes that the
+    /// input begins.
     pub fn begin_turn(&mut self) {
         self.first_change_of_turn = self.next_change;
     }
@@ -95,7 +96,7 @@ impl ShareGroups {
         self.timers.next_ms()
     }
 
-    /// Handles the rollback of the last turn's records.
+    /// Handles the rollback of the records emitted for the last input.
     pub fn reverted(
         &mut self,
         now: Now,
@@ -124,7 +125,7 @@ impl ShareGroups {
 }
 
 impl GroupCoordinator {
-    /// Stops at the first timer that writes, because one step is one batch.
+    /// Runs the due timers. Stops after the first one that emits records, because each tick writes only one batch.
     pub(crate) fn tick_share_groups(&mut self, turn: &mut Turn<'_>) {
         while turn.records() == 0
             && let Some(timer) = self.shares.timers.pop_due(turn.now.monotonic_ms)

@@ -40,7 +40,7 @@ impl Refusal {
             Self::NoGroupId => ErrorCode::InvalidGroupId,
             Self::UnknownGroup(_) | Self::OtherKind(_) => ErrorCode::GroupIdNotFound,
             Self::NotEmpty => ErrorCode::NonEmptyGroup,
-            // Clients retry it at the same broker.
+            // Clients retry this error on the same broker.
             Self::Busy => ErrorCode::CoordinatorLoadInProgress,
             Self::Full(_) => ErrorCode::GroupMaxSizeReached,
             Self::UnknownMember(_) => ErrorCode::UnknownMemberId,

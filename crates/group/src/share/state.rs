@@ -33,9 +33,9 @@ pub(crate) struct ShareGroup {
     pub is_initialized: bool,
     /// The number of the change that waits for the share coordinator.
     pub change: Option<u64>,
-    /// After a failure no heartbeat begins a change before this time.
+    /// After a failed share coordinator request, heartbeats do not retry before this time.
     pub retry_ms: u64,
-    /// When a heartbeat next makes sure that the initialised partitions have a state.
+    /// When a heartbeat next verifies that the initialised partitions have state at the share coordinator.
     pub verify_ms: u64,
 }
 
@@ -52,7 +52,8 @@ pub(crate) struct Member {
 pub(crate) struct StatePartitions {
     pub initializing: Partitions,
     pub initialized: Partitions,
-    /// Those of `initializing` whose reset to an offset may have taken effect. The record lists them as initialised too.
+    /// The partitions of `initializing` whose offset reset may have taken effect. The record lists them as initialised
+    /// too.
     pub resetting: Partitions,
     /// Any partition of these topics may still have a state that must be deleted.
     pub deleting: BTreeSet<TopicId>,
@@ -98,7 +99,7 @@ impl ShareGroup {
         before
     }
 
-    /// Whether no record of it is left.
+    /// Whether the group has no records left.
     pub fn has_no_records(&self) -> bool {
         self.metadata.is_none()
             && self.target.is_none()

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 /// A member as the assignor sees it.
 pub(super) struct MemberSpec<'a> {
     pub process_id: &'a Str,
-    /// Its target so far.
+    /// The member's previous target assignment.
     pub previous: Option<&'a Tasks>,
 }
 
@@ -20,7 +20,8 @@ pub(super) struct TaskCount {
     pub has_state: bool,
 }
 
-/// The target of each member, in their order. No process gets a task twice, so a group of few processes lacks standbys.
+/// Computes each member's target tasks, in the order of `members`. No process gets a task twice, so a group with too
+/// few processes gets fewer standbys.
 pub(super) fn assign(
     members: &[MemberSpec<'_>],
     counts: &[TaskCount],

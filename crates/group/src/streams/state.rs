@@ -37,7 +37,7 @@ pub(super) struct TransientState {
     pub configured: Option<Arc<ConfiguredTopology>>,
     /// Before this time of the monotonic clock the group waits for more members.
     pub delayed_until_ms: u64,
-    /// The member that has asked all to shut down. The request stands until the group is empty.
+    /// The member that has asked the whole application to shut down. The request stands until the group is empty.
     pub shutdown_by: Option<Str>,
     /// Changes whenever an endpoint's tasks change. It is seeded from the wall clock, so that it differs from the value
     /// that members got from an earlier coordinator.

@@ -82,7 +82,7 @@ pub(super) fn to_record<'a>(role: Role, tasks: impl IntoIterator<Item = &'a Task
 /// Converts the active tasks to the record format, with their epochs.
 pub(super) fn active_to_record(held: &TaskEpochs) -> Vec<TaskIds> {
     let mut all = to_record(Role::Active, held.keys());
-    // Active tasks come first.
+    // Active tasks sort first in `held`, so its first epochs are theirs.
     let mut epochs = held.values().copied();
     for ids in &mut all {
         ids.assignment_epochs = Some(epochs.by_ref().take(ids.partitions.len()).collect());

@@ -333,7 +333,7 @@ fn a_static_member_comes_back_without_a_rebalance() {
     assert!(coordinator.synced(sync).is_some());
     assert_eq!(coordinator.beat(&fixed.member_id, 2), ErrorCode::None);
 
-    // Restarted: it knows its instance id only.
+    // The member restarts, and knows only its instance id.
     let ticket = coordinator.join(joining_as("disk-1"));
     let back = coordinator.joined(ticket).expect("at once");
     assert_eq!((back.generation_id, back.error_code), (2, 0));
@@ -364,12 +364,12 @@ fn a_failed_write_does_not_fence_a_static_member_that_has_restarted() {
     };
     let first = join(&mut coordinator, "");
     coordinator.sync(&first, &[]);
-    // It restarts during a rebalance, so only the assignment would write its new id.
+    // The member restarts during a rebalance, so its new id is not written until the assignment is.
     join(&mut coordinator, &first.member_id);
     let second = join(&mut coordinator, "");
     coordinator.append_error = Some(ErrorCode::NotEnoughReplicas);
     coordinator.sync(&second, &[]);
-    // The removal after its session fails too.
+    // The write that removes the member after its session timeout fails too.
     coordinator.advance_time(10_000);
     assert_eq!(coordinator.refused, 2);
     coordinator.append_error = None;

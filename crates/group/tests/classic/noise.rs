@@ -17,7 +17,7 @@ use headwater_protocol::messages::sync_group::SyncGroupRequest;
 use headwater_protocol::wire::{Reader, Str};
 use headwater_types::ErrorCode;
 
-/// The ids that a hostile client may have learned.
+/// Generates random requests with the real member ids that a hostile client may have learned.
 struct RequestGenerator {
     random: Random,
     members: Vec<Str>,
@@ -153,7 +153,7 @@ fn random_requests_get_one_response_and_cause_no_panic() {
             }
         }
         coordinator.append_error = None;
-        // The longest timeouts that members may have asked for.
+        // Advance past the longest timeout that a member may have requested.
         coordinator.advance_time(1 << 32);
         assert_eq!(coordinator.waiting(), 0, "seed {seed}: somebody was never answered");
     }

@@ -278,7 +278,7 @@ impl History {
     fn run(seed: u64) {
         let mut history = Self::new(seed);
         for _ in 0..STEPS {
-            // The first ones act most, so that the last ones lag.
+            // Clients with low numbers act most often, so that the others lag.
             let lively = 1 + history.random.below(CLIENTS);
             let number = history.random.below(lively);
             if history.clients[number].alive && !history.clients[number].deaf {

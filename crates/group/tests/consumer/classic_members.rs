@@ -176,7 +176,7 @@ fn a_classic_member_that_does_not_sync_or_rejoin_in_time_is_removed() {
         rebalance_timeout_ms: 15_000,
         ..join("old", &["a"], &Partitions::new())
     };
-    // It joins and does not ask for its assignment.
+    // The member joins, but sends no SyncGroup.
     coordinator.join(quick.clone());
     coordinator.advance_time(9_000);
     assert_eq!(coordinator.classic_heartbeat("old", 2), ErrorCode::None);
@@ -224,7 +224,7 @@ fn a_removed_member_learns_that_it_has_lost_its_partitions() {
         assert_eq!(refused.error_code, ErrorCode::UnknownMemberId.code());
         assert_eq!(coordinator.describe().members.len(), 1);
 
-        // This client repeats its claim.
+        // The client still reports its old partitions when it joins with a new member id.
         id = coordinator.join(join("", &["a"], &has)).member_id.to_string();
         assert_eq!(coordinator.join(join(&id, &["a"], &has)).error_code, 0);
     }

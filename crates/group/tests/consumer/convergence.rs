@@ -176,7 +176,7 @@ impl Run {
     fn send_request(&mut self, member: &mut Member) {
         let api = match (member.is_classic, member.next) {
             (true, Next::Join) => {
-                // It reads nothing while it joins, as consumers with the range assignor do.
+                // The member revokes all its partitions before it joins, as consumers with the range assignor do.
                 member.has.clear();
                 let mut request = join(&member.id, &member.topics, &Partitions::new());
                 request.protocols.remove(0);

@@ -153,7 +153,8 @@ impl Coordinator {
         self.notify(Notification::TopicsChanged);
     }
 
-    /// Ends the only open change, which fails in these topics. Returns its steps, each with the number of its topic.
+    /// Completes the only share state change in flight, with failures for the `failing` topics. Returns its steps, each
+    /// with the number of its topic.
     fn end_change(&mut self, failing: &[&str]) -> Vec<(u8, i32, Step)> {
         assert_eq!(self.changes.len(), 1);
         let change = self.changes.remove(0);

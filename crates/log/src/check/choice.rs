@@ -46,8 +46,8 @@ impl ChosenBatches {
         if all.is_sorted_by(|a, b| a.last < b.base && a.end <= b.position) {
             return Self { locations: all };
         }
-        // Find the best ascending subsequence. A successor must start after a batch's last byte, so that batch's run
-        // can be extended only once the scan has reached that position.
+        // Find the best ascending subsequence. A batch can only follow a batch that ends before it starts, so each
+        // candidate sequence waits in a heap until the scan has passed its last byte.
         let mut lasts: Vec<i64> = all.iter().map(|location| location.last).collect();
         lasts.sort_unstable();
         let rank = |offset: i64| lasts.partition_point(|last| *last < offset);
@@ -100,7 +100,8 @@ impl ChosenBatches {
     }
 }
 
-/// A run of batches. Runs rank by more batches, then more offsets, then an earlier end.
+/// A sequence of batches with ascending offsets. The better sequence has more batches, then more offsets, then an
+/// earlier end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Run {
     batches: usize,
@@ -118,7 +119,7 @@ impl Run {
     }
 }
 
-/// The best runs by the rank of their last offset: a Fenwick tree.
+/// A Fenwick tree of the best sequences, indexed by the rank of their last offset.
 struct BestRuns(Vec<Option<Run>>);
 
 impl BestRuns {
@@ -130,7 +131,7 @@ impl BestRuns {
         }
     }
 
-    /// The best run with a rank less than `below`.
+    /// The best sequence whose last offset has a rank less than `below`.
     fn best(&self, below: usize) -> Option<Run> {
         let mut best = None;
         let mut at = below;
@@ -152,7 +153,7 @@ pub(super) fn is_out_of_order(epoch: i32, behind: &[i32]) -> bool {
 
 /// The length of the longest non-decreasing subsequence.
 fn longest_ascending_len(epochs: impl Iterator<Item = i32>) -> usize {
-    // For each length, the lowest end of a run of that length.
+    // For each length, the lowest last epoch of a subsequence of that length.
     let mut ends: Vec<i32> = Vec::new();
     for epoch in epochs {
         let at = ends.partition_point(|end| *end <= epoch);

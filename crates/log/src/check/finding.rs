@@ -18,7 +18,7 @@ pub enum Severity {
 /// The meaning of a finding for the operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Meaning {
-    /// Bytes that a repair kept beside the log.
+    /// Damaged bytes that a repair saved in a side file.
     KeptAside,
     /// A directory of an unknown topic, or of a topic that is being deleted.
     Stray,

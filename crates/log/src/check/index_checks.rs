@@ -83,7 +83,7 @@ impl<E: Copy> IndexCheck<E> {
         Some(entry)
     }
 
-    /// Notes what is wrong with the entry that was taken last.
+    /// Records a problem with the most recently read entry.
     fn fail(&mut self, problem: String) {
         let at = self.seen.saturating_sub(1) * self.entry_bytes;
         self.problem.get_or_insert((Some(at), problem));

@@ -48,7 +48,8 @@ impl JournalReport {
         self.logs.get(&(topic, partition)).is_some_and(|(_, has_records)| *has_records)
     }
 
-    /// Moves the recovery point of a checked partition to the end of the records that its own files must have.
+    /// Returns `checkpointed_state` with the recovery point updated from the journal. The partition's segments must
+    /// hold all records before that point.
     pub fn complete(
         &self,
         partition: &PartitionReport,

@@ -30,7 +30,7 @@ pub(super) fn parse_dir_name(name: &str) -> Option<(String, PartitionIndex)> {
 pub struct CheckpointedState {
     /// The log directory was shut down cleanly, so no broker is writing to it.
     pub clean_stop: bool,
-    /// Everything before it was on stable storage; `None` where no checkpoint says so.
+    /// All records before this offset were on stable storage. `None` if the checkpoint has no entry.
     pub recovery_point: Option<EndOffset>,
     /// Records before it were deleted.
     pub log_start: Offset,

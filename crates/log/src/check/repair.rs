@@ -25,7 +25,8 @@ const INDEXES: [FileKind; 3] = [FileKind::OffsetIndex, FileKind::TimeIndex, File
 /// One thing that a repair does.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RepairStep {
-    /// Bytes are taken out of a segment and kept in a file beside it. With no bytes, the records of a lost segment are given up.
+    /// Moves bytes from a segment into a side file. If `bytes` is 0, the step accepts the loss of a missing segment's
+    /// records.
     TakeOut {
         /// The segment.
         file: PathBuf,
@@ -35,7 +36,7 @@ pub enum RepairStep {
         bytes: u64,
         /// The offsets that are lost.
         offsets: Option<OffsetRange>,
-        /// Whether they are only the end of a write that was never finished.
+        /// Whether the removed bytes are only an unfinished write at the end of the log.
         is_torn_tail: bool,
     },
     /// A batch's header is corrected. Its records do not change.
@@ -179,7 +180,7 @@ impl RepairPlan {
         self.outcome.producers.iter().filter(|producer| producer.transaction_start.is_some())
     }
 
-    /// Offsets of which the records are lost.
+    /// The offset ranges whose records are lost.
     pub fn lost(&self) -> Vec<OffsetRange> {
         let lost = |step: &RepairStep| match step {
             RepairStep::TakeOut { offsets, is_torn_tail: false, .. } => {
@@ -376,7 +377,8 @@ impl RepairPlan {
         accept_gaps(disk, after, self.checkpointed_state.log_start)
     }
 
-    /// A failed sync of the broker may have left records only in the page cache, and no later sync writes them.
+    /// Rewrites the segments that extend past the recovery point. A failed sync in the broker may have left their
+    /// records only in the page cache, where a later sync would skip them.
     fn rewrite_unsynced(&self, disk: &dyn Disk) -> Result<(), DiskError> {
         let point = self.checkpointed_state.recovery_point.unwrap_or(EndOffset(0));
         let mut end = self.outcome.report.end.0;
@@ -391,7 +393,8 @@ impl RepairPlan {
     }
 }
 
-/// Durably allows the gaps that lost segments and a repair have left. Returns the report without them.
+/// Durably records the offset gaps from lost segments and from the repair as expected. Returns the report without their
+/// findings.
 fn accept_gaps(
     disk: &dyn Disk,
     outcome: CheckOutcome,
@@ -401,7 +404,8 @@ fn accept_gaps(
     let (Some(mut coverage), Some(&first)) = (coverage, segments.keys().next()) else {
         return Ok(report);
     };
-    // Without checkpoints no plan has named a lost first segment, so that loss stays for the broker to report.
+    // Without checkpoints, the plan cannot detect a lost first segment. Keep the expected first offset in that case, so
+    // that the broker still reports the loss.
     if first <= start.0 || missing.iter().any(|(gap, _)| gap.end == first) {
         coverage.move_to(disk, &report.folder, first)?;
     }

@@ -20,7 +20,7 @@ pub(super) struct Bounds {
     pub base: i64,
     /// Where the next segment begins.
     pub next_base: Option<i64>,
-    /// Where the log ends, where that is known.
+    /// The log end offset, if it is known.
     pub known_end: Option<i64>,
     /// The leader epoch that follows the segment, if it is known.
     pub next_epoch: Option<i32>,
@@ -61,7 +61,7 @@ pub(super) struct Walker<'a> {
     bounds: Bounds,
     /// The next expected offset.
     expected: i64,
-    /// Epoch of the batch before.
+    /// The leader epoch of the previous batch.
     epoch: i32,
     /// The batches that belong to the log. Computed at the first anomaly.
     chosen: Option<ChosenBatches>,

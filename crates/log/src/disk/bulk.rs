@@ -133,7 +133,7 @@ pub(crate) struct BulkWriter {
     file: Arc<dyn DiskFile>,
     throttle: IoThrottle,
     buffer: AlignedBuffer,
-    /// Where in the file the piece begins.
+    /// The file position of the buffer's first byte.
     position: u64,
 }
 

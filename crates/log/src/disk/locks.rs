@@ -1,8 +1,8 @@
 //! Locks a file against other brokers and against Java programs, on local and on network file systems.
 //!
-//! `flock` keeps out other brokers, also those in this process. Java programs take the record lock of `fcntl`. A local Linux file
-//! system keeps the two apart, so a broker needs both. NFS and SMB turn `flock` into a record lock. There it keeps Java out by
-//! itself, and refuses its own holder the second lock.
+//! `flock` excludes other brokers, including those in this process. Java programs use `fcntl` record locks instead. On
+//! a local Linux file system the two kinds are independent, so a broker takes both. NFS and SMB implement `flock` as a
+//! record lock. There `flock` alone excludes Java, and it makes the broker's own `fcntl` call fail.
 
 use rustix::fs::FlockOperation::{self, NonBlockingLockExclusive, NonBlockingUnlock};
 use rustix::io::{Errno, Result};
@@ -22,7 +22,8 @@ pub(super) fn acquire(
     if try_both()? {
         return Ok(());
     }
-    // If the record lock is free without the `flock`, no other program was in the way.
+    // The conflict may be with our own `flock`, as on NFS. Release it and retry `fcntl`: success shows that no other
+    // program holds the record lock.
     flock(NonBlockingUnlock)?;
     fcntl(NonBlockingLockExclusive)?;
     fcntl(NonBlockingUnlock)?;
@@ -37,7 +38,7 @@ mod tests {
     const FLOCK: u8 = 1;
     const RECORD: u8 = 2;
 
-    /// The locks that a broker ends with, while another program holds `foreign`.
+    /// The locks that a broker acquires while another program holds the locks in `foreign`.
     fn held(is_network: bool, foreign: u8) -> Result<u8> {
         let own = Cell::new(0);
         let call = |kind: u8, operation| {

@@ -1,10 +1,10 @@
 //! All file I/O of this crate goes through [`Disk`], so that tests can lose power, tear writes and
 //! fail any operation by its ordinal.
 //!
-//! Operations on the request path (open, pread, pwritev) run at once on the caller's thread. What
-//! may take long (sync, unlink, ...) is a [`DiskTask`]: either run at once with [`Disk::run`], at
-//! start, stop and recovery, or submitted with a token, in which case a [`Completion`] comes to the
-//! sink that the disk was made with. Every error names the path it is about.
+//! Operations on the request path (open, pread, pwritev) run directly on the caller's thread. A slow operation (sync,
+//! unlink, ...) is a [`DiskTask`]. Startup, shutdown and recovery run tasks inline with [`Disk::run`]. Other callers
+//! submit them with a token, and the disk's completion sink later receives a [`Completion`]. Every error includes the
+//! affected path.
 
 mod aligned;
 mod blocks;
@@ -116,13 +116,13 @@ pub trait Disk: Send + Sync + fmt::Debug {
 
 /// An open file.
 pub trait DiskFile: Send + Sync + fmt::Debug {
-    /// Reads into `into` at a position; less than asked means that the file ends there.
+    /// Reads into `into` at a position. A short read means that the file ends there.
     ///
     /// # Errors
     /// The file system call failed.
     fn read_at(&self, into: &mut [u8], position: u64) -> Result<usize, DiskError>;
 
-    /// Writes all pieces one after the other at a position.
+    /// Writes the buffers consecutively, starting at `position`.
     ///
     /// # Errors
     /// The write failed. Some of the bytes may have been written.
@@ -176,9 +176,9 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     /// The file system call failed. A lack of support for reservations is not an error.
     fn reserve(&self, length: u64) -> Result<(), DiskError>;
 
-    /// Extends the file with written zeros, from `from` or its end, whichever is later, up to `length`. A sync of bytes
-    /// that replace synced zeros changes no metadata, and so waits for the device less often. It is only for speed: it
-    /// may do a part or nothing.
+    /// Writes zeros from `from` or the file's end, whichever is later, up to `length`. Overwriting synced zeros changes
+    /// no file metadata, so later syncs wait for the device less often. This is only an optimisation: an implementation
+    /// may write fewer zeros, or none.
     fn write_zeros(&self, from: u64, length: u64) {
         let _ = (from, length);
     }
@@ -348,7 +348,7 @@ impl DiskError {
             )
     }
 
-    /// Whether the operation may be tried again once there is room. A sync that found no room may not.
+    /// Whether the operation may be retried once space is available. A failed sync must never be retried.
     #[doc(alias = "lacks_only_room")]
     pub fn is_retriable_full(&self) -> bool {
         self.is_full() && !self.is_sync_failure()

@@ -1,6 +1,6 @@
 //! The tasks that wait for a disk's threads.
 //!
-//! A task wakes one thread: the one that has worked last, whose memory is still in the processor's caches.
+//! A new task wakes only the most recently active thread, because its memory is still in the CPU caches.
 
 use super::{DiskTask, QueueFull};
 use parking_lot::{Condvar, Mutex};

@@ -25,8 +25,8 @@ use std::time::UNIX_EPOCH;
 /// The most buffers in one vectored write (`IOV_MAX` is 1024 on Linux).
 const WRITE_PIECES_MAX: usize = 512;
 
-/// Zeros that are written with one call. The system caches them in pieces of this size, and a small write into a large
-/// piece is slow.
+/// The number of zeros per write call. The page cache holds them in units of that size, and a small write into a large
+/// unit is slow.
 const ZEROS_BYTES: usize = 64 * 1024;
 
 /// A limit on open files that is high enough for any broker.
@@ -137,8 +137,8 @@ impl Drop for RealDisk {
     fn drop(&mut self) {
         self.queue.close();
         for thread in std::mem::take(&mut self.threads) {
-            // The sink may own the last handle to the disk: then a thread drops it, and must not
-            // wait for itself.
+            // The completion sink may own the last reference to the disk. This then runs on an I/O thread, which must
+            // not join itself.
             if thread.thread().id() != std::thread::current().id() {
                 let _ = thread.join();
             }
@@ -349,8 +349,8 @@ struct FileLock {
 
 impl Drop for FileLock {
     fn drop(&mut self) {
-        // Closing is not enough, because a child that another thread has just forked still has the file open. If the
-        // call fails, the lock ends when the child starts its program.
+        // Closing is not enough, because a child process that another thread has just forked still has the file open.
+        // If unlocking fails, the lock is released when the child calls `exec`.
         let _ = rustix::fs::flock(&self.file, FlockOperation::NonBlockingUnlock);
     }
 }
@@ -361,7 +361,7 @@ impl LockGuard for FileLock {}
 #[derive(Debug)]
 struct SharedHandles {
     max: usize,
-    /// Counts uses, to know the oldest.
+    /// A logical clock for finding the least recently used handle.
     clock: u64,
     by_path: BTreeMap<PathBuf, (u64, Arc<dyn DiskFile>)>,
 }
@@ -412,7 +412,8 @@ struct RealFile {
     path: PathBuf,
     common: Arc<SharedFileState>,
     syncs: Arc<SyncTracker>,
-    /// The first sync that failed. It is locked during a sync, because the system tells only one caller of an error.
+    /// The error of the first failed sync. The mutex is held during each sync, because the kernel reports a write-back
+    /// error to only one caller.
     failure: Mutex<Option<DiskError>>,
 }
 
@@ -623,7 +624,7 @@ mod platform {
     pub fn reserve(file: &File, length: u64) -> io::Result<()> {
         use rustix::fs::{FallocateFlags, fallocate};
         match fallocate(file, FallocateFlags::KEEP_SIZE, 0, length) {
-            // A file system without the call works without the reservation.
+            // Preallocation is optional, so ignore a file system that lacks `fallocate`.
             Ok(()) | Err(rustix::io::Errno::OPNOTSUPP) => Ok(()),
             Err(error) => Err(error.into()),
         }

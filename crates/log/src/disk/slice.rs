@@ -40,7 +40,7 @@ impl FileSlice {
         self.fd().is_none() && headwater_types::buggify::fires("log: data is not cached")
     }
 
-    /// Reads the range into the page cache. It stops at an error, which the next reader meets again.
+    /// Reads the range into the page cache. Stops silently at an error, because the next read will report it.
     #[doc(hidden)]
     pub fn load(mut self) {
         let mut piece = vec![0; LOADED_BYTES];
@@ -76,7 +76,7 @@ impl FileSlice {
     pub fn evict(&self) {
         #[cfg(target_os = "linux")]
         if let (Some(fd), Some(length)) = (self.fd(), std::num::NonZero::new(self.length.into())) {
-            // Without the advice the pages only stay longer. The next sync reports a failed write.
+            // Ignore errors: the pages just stay cached for longer, and the next sync reports any failed write-back.
             let _ =
                 rustix::fs::fadvise(fd, self.position, Some(length), rustix::fs::Advice::DontNeed);
         }

@@ -124,7 +124,7 @@ pub struct OffsetIndexRow {
 /// An entry of a `.timeindex` file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeIndexRow {
-    /// Largest timestamp so far.
+    /// The largest timestamp in the segment up to `offset`.
     pub timestamp: i64,
     /// Last offset of the batch that has it.
     pub offset: i64,

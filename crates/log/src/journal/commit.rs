@@ -80,7 +80,7 @@ impl Reclaim {
 }
 
 impl Commit {
-    /// Makes plans durable where it takes the fewest syncs.
+    /// Creates a commit that uses the journal or the logs' own files, whichever takes fewer syncs.
     pub(crate) fn cheapest(journal: &Arc<Journal>, plans: Vec<SyncPlan>) -> Self {
         Self { journal: Arc::clone(journal), plans, strategy: SyncStrategy::Cheapest }
     }
@@ -90,7 +90,7 @@ impl Commit {
         Self { journal: Arc::clone(journal), plans: vec![plan], strategy: SyncStrategy::OwnFiles }
     }
 
-    /// Makes plans durable in their logs' own files, so that they no longer depend on the journal.
+    /// Creates a commit that syncs the logs' own files, so that the logs no longer depend on the journal.
     pub(crate) fn closing(journal: &Arc<Journal>, plans: Vec<SyncPlan>) -> Self {
         Self { journal: Arc::clone(journal), plans, strategy: SyncStrategy::FileSystem }
     }
@@ -106,7 +106,7 @@ impl Commit {
 
     fn run_once(&self) -> Result<(), DiskError> {
         let (journaled, own) = self.split_plans();
-        // If journaled frames follow, their sync also covers the `DurableOffsets` frames written here.
+        // If journaled frames follow, their sync also covers the `Durable` frames written here.
         let is_last = journaled.is_empty();
         self.sync_own_files(&own, if is_last { sync_mode_for(&own) } else { SyncMode::Later })?;
         match self.write_journal(&journaled) {
@@ -276,7 +276,7 @@ impl Commit {
     }
 }
 
-/// When the journal must sync the `DurableOffsets` frames of plans that were synced in their own files.
+/// Decides when the journal syncs the `Durable` frames of logs that were synced in their own files.
 fn sync_mode_for(plans: &[impl Borrow<SyncPlan>]) -> SyncMode {
     let mut logs = plans.iter().filter_map(|plan| plan.borrow().journal_plan.as_deref());
     if logs.any(|log| log.must_journal_end) { SyncMode::Now } else { SyncMode::Later }

@@ -10,9 +10,10 @@
 //! Numbers are big-endian. A frame's checksum starts from its file's seed, which changes at every reuse, so that stale
 //! frames from an earlier use are never valid.
 //!
-//! The first write after a sync begins with a *mark*. So invalid bytes are damage if a mark follows them, and a torn
-//! write otherwise. A mark is a frame of kind 2 without a topic, and its third number is its own position. It has no
-//! kind of its own, because an earlier release would stop reading there.
+//! The first write after a sync begins with a *mark*, a frame which proves that all earlier bytes were synced. So
+//! invalid bytes are damage if a mark follows them, and a torn write otherwise. A mark has kind 2 and no topic, and its
+//! third number is its own position. It has no kind of its own, because an earlier release would stop reading at an
+//! unknown kind.
 
 use crate::disk::{DiskError, DiskFile};
 use crate::log::LogIdentity;
@@ -32,11 +33,11 @@ const FIXED_BYTES: usize = 1 + 4 + 16 + 2 + 3 * 8;
 const NAME_BYTES_MAX: usize = 249;
 /// The largest valid frame: the largest journaled append plus the frame's fields.
 const FRAME_BYTES_MAX: usize = super::JOURNALED_BYTES_MAX + FIXED_BYTES + NAME_BYTES_MAX;
-/// Bytes of a mark.
+/// The size of a sync mark, the frame that begins the first write after each sync.
 pub(super) const MARK_BYTES: usize = PREFIX_BYTES + FIXED_BYTES;
-/// Every mark begins with these bytes, which are its length.
+/// The first bytes of every sync mark: its length field.
 const MARK_START: [u8; 4] = (FIXED_BYTES as u32).to_be_bytes();
-/// The kind of [`LogEvent::Durable`], and of a mark.
+/// The frame kind of [`LogEvent::Durable`], which sync marks also use.
 const DURABLE_KIND: u8 = 2;
 /// The size of one read, unless a frame is larger.
 const WINDOW_BYTES: usize = 128 * 1024;
@@ -103,15 +104,15 @@ fn parse_header(bytes: &[u8]) -> Option<(u64, u64)> {
     (bytes == header(generation, seed)).then_some((generation, seed))
 }
 
-/// Whether a file without a valid header had one. A header is written over zeros and cleared with zeros, so a torn one begins
-/// or ends with them.
+/// Whether an invalid header is damaged, rather than torn or absent. A header is written over zeros and cleared with
+/// zeros, so a torn header begins or ends with a zero.
 pub(super) fn has_damaged_header(file: &dyn DiskFile) -> Result<bool, DiskError> {
     let mut bytes = [0; HEADER_BYTES];
     file.read_at(&mut bytes, 0)?;
     Ok(!matches!(bytes, [0, ..] | [.., 0]))
 }
 
-/// The bytes of a valid mark at `position`.
+/// Encodes the sync mark for `position`: a frame which proves that all earlier bytes were synced.
 pub(super) fn mark(seed: u64, position: u64) -> Vec<u8> {
     let nothing =
         LogIdentity { topic: String::new(), topic_id: Uuid::ZERO, partition: PartitionIndex(-1) };
@@ -206,7 +207,7 @@ impl<'a> FrameReader<'a> {
         }))
     }
 
-    /// The next frame about a partition; `None` at the end. After damage, it continues at the next mark.
+    /// The next partition event; `None` at the end. After damaged bytes, reading resumes at the next sync mark.
     pub fn next(&mut self) -> Result<Option<Frame>, DiskError> {
         let mut retried = None;
         loop {
@@ -226,7 +227,7 @@ impl<'a> FrameReader<'a> {
         }
     }
 
-    /// The position of the next mark.
+    /// The position of the next sync mark.
     fn find_mark(&mut self) -> Result<Option<u64>, DiskError> {
         let (finder, seed) = (Finder::new(&MARK_START), self.seed);
         let mut at = self.position;
@@ -246,7 +247,7 @@ impl<'a> FrameReader<'a> {
         }
     }
 
-    /// The frame or the mark at the position, if there is one.
+    /// Reads the frame at the current position, if it is valid. It may be a sync mark.
     fn read(&mut self) -> Result<Option<Frame>, DiskError> {
         let at = self.position;
         let Some(length) = self.bytes(at, PREFIX_BYTES)?.and_then(length_of) else {

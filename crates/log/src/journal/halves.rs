@@ -1,6 +1,6 @@
 //! The journal's two files, and a pair type that guarantees a value for each.
 
-/// One of the two files.
+/// Identifies one of the journal's two files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Half {
     #[default]

@@ -5,9 +5,10 @@
 //! directory entries. Appends too large to be worth writing twice are synced in their own files, and the journal
 //! records only the durable end ([`LogEvent::Durable`]).
 //!
-//! Two files are used in turn. When one is full, the other is reused, which requires that all files it covers have been
-//! synced. Background tasks do that ([`reclaim`], [`pacing`]), so that commits normally do not wait. Each file starts
-//! with the known offsets of every log whose checkpointed recovery point lags behind them.
+//! The journal alternates between two files. A journal file *covers* the log files whose writes it holds, and can be
+//! reused only after those files are synced. Background tasks sync them ([`reclaim`], [`pacing`]), so that commits
+//! normally do not wait. Each journal file starts with the durable offsets of every log whose checkpointed recovery
+//! point lags behind them.
 //!
 //! Any change that invalidates an earlier frame is durably journaled before it is made: a truncation, the removal of a
 //! segment, or the deletion of a partition.
@@ -48,10 +49,11 @@ use std::sync::{Arc, OnceLock};
 /// The most unsynced bytes of one log that are journaled. Beyond this, writing twice costs more than syncing the log's
 /// own file.
 pub(crate) const JOURNALED_BYTES_MAX: usize = 256 * 1024;
-/// The lower limit that applies when syncing the log's own file would also take only one sync. That file grows, so its
-/// sync also writes metadata.
+/// The smaller size limit for journaling an append when a single sync of its segment would also do. The journal is
+/// still cheaper, because syncing a growing segment also writes metadata.
 const JOURNALED_ALONE_BYTES_MAX: usize = 128 * 1024;
-/// At least this many such appends must fit into a journal file, because each switch between the files costs syncs.
+/// At least this many appends under the smaller size limit must fit into a journal file, because each switch between
+/// the files costs syncs.
 const JOURNALED_ALONE_SETS_MIN: usize = 128;
 /// The default size of a journal file, see [`LogDirOptions`](crate::LogDirOptions).
 pub(crate) const FILE_BYTES_DEFAULT: u64 = 32 << 20;
@@ -126,7 +128,8 @@ struct Writer {
     reserved: u64,
     /// The current file has been extended with zeros up to this position.
     zeroed: u64,
-    /// Whether the last write was synced. The next one then begins with a mark.
+    /// Whether the last write was synced. If so, the next write begins with a sync mark, which lets replay tell damage
+    /// from a torn write.
     is_synced: bool,
     blocks: BlockAppender,
 }
@@ -142,7 +145,7 @@ struct JournalState {
     additions: u64,
     /// The value of `additions` at the last check for idle files.
     additions_at_idle_check: u64,
-    /// Which of the two is being written.
+    /// The journal file that is being written.
     current: Half,
     /// Removed partitions. A commit in flight must not write frames for them.
     removed: BTreeSet<Key>,
@@ -157,7 +160,7 @@ struct CoveredFiles {
     dirs: BTreeMap<PathBuf, u64>,
     /// The segments whose data the frames hold.
     segments: BTreeSet<(Key, i64)>,
-    /// Logs that frames are about.
+    /// The logs that have frames in this journal file.
     logs: BTreeSet<Key>,
 }
 
@@ -216,8 +219,8 @@ impl Journal {
         self.state.lock().truncated.clear();
     }
 
-    /// Drops a log's known offsets if its checkpointed recovery point has reached them. They are always kept for a log
-    /// that was truncated meanwhile, because the recovery point may predate the truncation.
+    /// Drops a log's durable offsets once its checkpointed recovery point has reached them. They are kept if the log
+    /// was truncated since the checkpoint began, because the recovery point may predate the truncation.
     pub fn handle_checkpoint(&self, key: Key, recovery_point: EndOffset) {
         let mut state = self.state.lock();
         if state.truncated.contains(&key) {
@@ -333,7 +336,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Durably notes how far a recovery has synced a log. On a full disk the log's next commit does it.
+    /// Durably records the offset up to which recovery has synced a log. If the disk is full, the log's next commit
+    /// records it instead.
     ///
     /// # Errors
     /// When the journal fails.
@@ -469,8 +473,8 @@ impl Journal {
             })
             .sum();
         let result = self.ensure_capacity(writer, (MARK_BYTES + bytes) as u64).and_then(|began| {
-            // The opening lists what was known before these frames. If it listed them too, a torn write
-            // could bring the list to the disk without the frames.
+            // Build the preamble from the durable offsets before these frames are applied. Otherwise a torn write could
+            // persist the new offsets without the frames that hold their data.
             let opening = if began { self.preamble(writer) } else { Vec::new() };
             self.register_covered(entries);
             self.write_frames(writer, opening, entries, sync)?;
@@ -482,8 +486,9 @@ impl Journal {
             if !error.is_retriable_full() {
                 self.failure.get_or_init(|| error.clone());
             } else if entries.len() == 1 {
-                // The file stops growing, so that a deletion can use the other one's space. A longer write may have left
-                // complete frames here, which the next write must replace.
+                // Stop growing this file, so that a deletion can be journaled in the other file's space. Do so only
+                // after a single frame: a failed write of several may have left complete frames, which the next write
+                // must overwrite.
                 writer.bytes_max = self.file_bytes;
             }
         }
@@ -524,7 +529,8 @@ impl Journal {
         covered.segments.clear();
         covered.logs.clear();
         state.current = next;
-        // Each file that waits for its sync keeps a handle.
+        // Do not spread the syncs over time if file handles are scarce, because each file stays open until it is
+        // synced.
         let spread = if self.disk.handles_are_scarce() { 0 } else { state.syncs_left() };
         state.pacing.begin_file(self.file_bytes, spread);
         writer.bytes_max = state.pacing.bytes_max();
@@ -540,7 +546,7 @@ impl Journal {
     }
 
     /// Durably clears a file's header before its frames are overwritten, because replaying only some of them could be
-    /// wrong. By then the other file holds the known offsets.
+    /// wrong. The logs' durable offsets are synced in the other journal file first.
     fn invalidate(&self, writer: &Writer, next: Half) -> Result<(), DiskError> {
         let old = self.opened_file(writer, next)?;
         if old.length()? == 0 {
@@ -595,7 +601,7 @@ impl Journal {
         }
     }
 
-    /// Applies written frames to the known offsets.
+    /// Updates the logs' durable offsets from the written frames.
     fn apply_entries(&self, entries: &[(Entry<'_>, DeferredSyncs<'_>)]) {
         let mut state = self.state.lock();
         for (entry, _) in entries {
@@ -603,7 +609,7 @@ impl Journal {
         }
     }
 
-    /// The first bytes of a file: its header and the known offsets of all logs.
+    /// The first bytes of a journal file: its header and the durable offsets of all logs.
     fn preamble(&self, writer: &Writer) -> Vec<u8> {
         let seed = writer.seed;
         let mut out = header(writer.generation, seed);
@@ -646,7 +652,7 @@ fn sync_dirs(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<(), DiskError> {
     Ok(())
 }
 
-/// Applies an event to a log's known offsets.
+/// Applies an event to a log's durable offsets.
 fn apply_event(
     known: &mut BTreeMap<Key, DurableOffsets>,
     identity: &Arc<LogIdentity>,

@@ -1,4 +1,4 @@
-//! Spreads the syncs that free one file of the journal over the commits to the other.
+//! Paces the segment syncs that must finish before the inactive journal file can be reused.
 //!
 //! A journal file may cover thousands of segments. If they are all synced at once, commits wait behind them, and under
 //! a high load the next file is full before they finish. So they are synced one by one between commits, and the current
@@ -8,15 +8,15 @@
 const GROWTH_MAX: u64 = 8;
 /// A file's size limit grows by its usual size for each group of this many pending syncs. Fewer syncs are not spread.
 const SYNCS_PER_GROWTH: u64 = 128;
-/// While there is room, one sync runs after this many writes.
+/// Unless syncs are overdue, one sync runs per this many journal writes.
 const WRITES_PER_SYNC: u32 = 4;
 
-/// The progress of the current file, and of the syncs for the other one.
+/// Tracks the write position in the current journal file, and the syncs that the inactive file needs before reuse.
 #[derive(Debug, Default)]
 pub(super) struct Pacing {
     /// The syncs that were needed when the current file was begun. 0 if they are not spread.
     syncs: u64,
-    /// The bytes that the current file may have while syncs are left.
+    /// The size limit of the current journal file while syncs remain.
     bytes_max: u64,
     position: u64,
     /// The number of writes since the last task began.
@@ -47,7 +47,8 @@ impl Pacing {
         self.writes = self.writes.saturating_add(1);
     }
 
-    /// Whether a task has to begin now. It calls [`end_task`](Self::end_task) at its end.
+    /// Whether the caller must start a background sync task now. The task calls [`end_task`](Self::end_task) when it
+    /// finishes.
     pub fn begin_task(&mut self, left: usize) -> bool {
         let is_due = self.writes >= WRITES_PER_SYNC || self.overdue(left) > 0;
         let begins = self.is_spread() && left > 0 && is_due && !self.has_task;
@@ -61,8 +62,8 @@ impl Pacing {
         self.has_task = false;
     }
 
-    /// How many of the syncs that are left should have ended by now. At a steady pace, all end while an eighth of the
-    /// file's room is still free.
+    /// How many of the `left` remaining syncs are behind schedule. The schedule is linear, and ends when the current
+    /// file reaches 7/8 of its size limit.
     pub fn overdue(&self, left: usize) -> usize {
         let deadline = self.bytes_max - self.bytes_max / 8;
         let room = deadline.saturating_sub(self.position);

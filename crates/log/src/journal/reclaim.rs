@@ -23,13 +23,13 @@ impl Journal {
         }
     }
 
-    /// Does all syncs that the other file needs.
+    /// Runs all syncs that the inactive journal file needs before reuse.
     pub(super) fn reclaim(&self) -> Result<(), DiskError> {
         let other = self.state.lock().current.other();
         self.sync_covered(other)
     }
 
-    /// Runs at least one of the other file's syncs, and all that are overdue.
+    /// Runs the overdue syncs for the inactive journal file, and at least one sync.
     pub(super) fn reclaim_step(&self) -> Result<(), DiskError> {
         let _one_at_a_time = self.reclaiming.lock();
         let mut least = 1;
@@ -50,7 +50,8 @@ impl Journal {
         let _one_at_a_time = self.reclaiming.lock();
         let latest = self.state.lock().additions;
         loop {
-            // A clean stop may have synced the rest meanwhile, with one call for all.
+            // Collect the list again for each batch, because a clean shutdown may have synced the whole file system
+            // meanwhile.
             let due = self.state.lock().pending_syncs(half, latest, usize::MAX);
             if due.files.is_empty() && due.dirs.is_empty() {
                 return Ok(());
@@ -67,7 +68,7 @@ impl Journal {
 }
 
 impl JournalState {
-    /// The syncs that the other file needs before its next use.
+    /// The number of syncs that the inactive journal file needs before reuse.
     pub(super) fn syncs_left(&self) -> usize {
         let CoveredFiles { files, dirs, .. } = self.covered.get(self.current.other());
         files.len() + dirs.len()

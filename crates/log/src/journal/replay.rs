@@ -28,7 +28,7 @@ use std::sync::Arc;
 /// The number of bytes copied at a time.
 const COPIED_BYTES: usize = 256 * 1024;
 
-/// The work of a replay.
+/// The statistics of a journal replay.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReplaySummary {
     /// Frames that were read.
@@ -101,7 +101,7 @@ impl ReplayState {
             }
             LogEvent::Truncated { base, position, .. } => {
                 segments.truncate(base, position);
-                // The first frames of a file repeat a truncation without its segment.
+                // A file's preamble repeats earlier truncations with the base `i64::MAX`, which names no segment.
                 if base != i64::MAX {
                     segments.last_truncated = Some(base);
                 }
@@ -136,7 +136,7 @@ struct RestoredFiles {
     restored_bytes: u64,
 }
 
-/// A journal that was read. Nothing has changed yet.
+/// A journal that has been read but not yet replayed into the logs.
 pub(crate) struct Replay {
     files: Halves<Option<Arc<dyn DiskFile>>>,
     state: ReplayState,
@@ -160,7 +160,7 @@ impl Replay {
         self.state.damaged.iter().map(|half| half.file_name())
     }
 
-    /// The known offsets of each log, and whether the journal holds records of it.
+    /// The durable offsets of each log, and whether the journal holds any of its records.
     pub fn into_durable_offsets(self) -> BTreeMap<Key, (DurableOffsets, bool)> {
         let ReplayState { durable_offsets: known, segments, .. } = self.state;
         let has_records = |key: &Key| {
@@ -204,7 +204,7 @@ impl Replay {
         }
         journal.state = Mutex::new(state);
         journal.writer = Mutex::new(writer);
-        // Restart even if nothing was restored, because valid frames may follow a torn one.
+        // Reset the journal even if nothing was restored, because valid frames may follow a torn one.
         if journal.writer.get_mut().generation > 0 || !story.damaged.is_empty() {
             journal.reset_files()?;
         }
@@ -213,7 +213,8 @@ impl Replay {
 }
 
 impl Journal {
-    /// For a clean shutdown: syncs all files that the journal covers, and keeps only the known offsets in the journal.
+    /// For a clean shutdown: syncs all files that the journal covers, and keeps only the logs' durable offsets in the
+    /// journal.
     ///
     /// # Errors
     /// When a file cannot be synced or written.
@@ -224,12 +225,12 @@ impl Journal {
             return Ok(());
         }
         self.reset_files()?;
-        // Otherwise the next start would search the bytes of an earlier use for marks.
+        // Truncate the file, so that the next startup need not search its stale bytes for sync marks.
         let writer = self.writer.lock();
         self.opened_file(&writer, writer.current)?.set_length(writer.position)
     }
 
-    /// Starts a new file with the known offsets, and empties the other one.
+    /// Starts a new journal file with the logs' durable offsets, and empties the other file.
     fn reset_files(&self) -> Result<(), DiskError> {
         let mut writer = self.writer.lock();
         self.check_not_failed()?;
@@ -372,7 +373,7 @@ fn restore(
         };
         let mut length = file.length()?;
         for extent in extents {
-            // The bytes before it were synced, so they are there unless the segment was removed.
+            // The bytes before this extent were synced, so they exist unless the segment was removed.
             if extent.position > length {
                 break;
             }

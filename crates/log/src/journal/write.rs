@@ -7,13 +7,14 @@ use headwater_types::buggify;
 
 /// Space is preallocated in steps of this size, to limit fragmentation.
 const RESERVED_BYTES: u64 = 4 << 20;
-/// A file that grows gets as many zeros ahead of its frames as it has bytes, within these bounds. Most syncs then find its
-/// length and its blocks unchanged.
+/// A growing journal file is zero-filled ahead of its frames by its current size, clamped to these bounds. Most syncs
+/// then need not update the file's length or block allocation.
 const ZEROS_BYTES_MIN: u64 = 64 * 1024;
 const ZEROS_BYTES_MAX: u64 = 1 << 20;
 
 impl Journal {
-    /// Writes `opening`, or a mark if one is due, and then a frame for each entry.
+    /// Writes a frame for each entry. The frames follow `opening` in a new file, or a sync mark if the previous write
+    /// was synced.
     pub(super) fn write_frames(
         &self,
         writer: &mut Writer,
@@ -53,7 +54,8 @@ impl Journal {
             // A direct write would first have to wait until the unsynced bytes in the page cache are written.
             let is_direct = sync == SyncMode::Now && writer.is_synced;
             match writer.blocks.append(&*file, &pieces, writer.position, is_direct) {
-                // Perhaps only the zeros lacked room. Complete frames would be replayed, so they must not count as failed.
+                // The frames may have fitted, and only their zero padding failed. Retry without padding, because
+                // complete frames would be replayed and so must not be reported as failed.
                 Err(error) if error.is_retriable_full() => file.write_at(&pieces, writer.position),
                 written => written,
             }
@@ -67,7 +69,7 @@ impl Journal {
             }
             return Err(error);
         }
-        // Zeros would double the writes of a file that grows beyond its usual size, just when the disk is busy.
+        // Do not zero-fill beyond the usual file size, because that would double the writes just when the disk is busy.
         let lacks_zeros = end > writer.zeroed && end < self.file_bytes;
         if lacks_zeros && entries.iter().any(|(entry, _)| !entry.data.is_empty()) {
             let ahead = end.clamp(ZEROS_BYTES_MIN, ZEROS_BYTES_MAX);

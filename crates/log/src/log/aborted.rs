@@ -71,7 +71,8 @@ impl Log {
         Ok(aborted)
     }
 
-    /// Gives `take` the blocks of a closed segment that a range needs. Returns [`TxnSummary::last_stable`].
+    /// Calls `take` with each block of a closed segment's transaction index that `range` needs. Returns
+    /// [`TxnSummary::last_stable`].
     fn search_closed(
         &self,
         base: i64,
@@ -104,7 +105,8 @@ impl Log {
         Ok(summary.last_stable)
     }
 
-    /// A block of a closed segment's index. `None` if it is gone or does not fit its checksum.
+    /// Reads a block of a closed segment's transaction index. `None` if the file is missing or the block fails its
+    /// checksum.
     fn read_block(
         &self,
         base: i64,
@@ -138,8 +140,8 @@ impl Log {
         Ok(Cow::Borrowed(&segment.aborted.cache(entries).1))
     }
 
-    /// The bytes of a segment's index. `None` if they do not fit its checksum. The indexes of Apache Kafka and of earlier
-    /// releases have none, and are trusted.
+    /// Reads a segment's transaction index. `None` if it fails its checksum. Indexes from Apache Kafka and earlier
+    /// releases have no checksum, and are trusted.
     pub(super) fn read_txn_index(&self, base: i64) -> Result<Option<Bytes>, DiskError> {
         let read = |kind| read_whole(&*self.disk, &self.path(base, kind), INDEX_BYTES_MAX);
         let index = read(FileKind::TxnIndex)?.unwrap_or_default();

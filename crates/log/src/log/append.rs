@@ -117,7 +117,7 @@ impl Log {
         })
     }
 
-    /// Whether the log remembers a producer. One that it does not know may begin with any sequence.
+    /// Whether the log has state for a producer. An unknown producer may start at any sequence number.
     pub fn knows_producer(&self, producer: ProducerId) -> bool {
         self.producers.get(producer.0).is_some()
     }

@@ -168,8 +168,8 @@ impl LogValidator<'_> {
         Ok(checked)
     }
 
-    /// How many bytes of records are kept in memory, to be compressed with another codec. An
-    /// uncompressed batch is as large as its records, so `max.message.bytes` bounds those.
+    /// The most decompressed bytes to buffer when converting a batch to `codec`. If the result is uncompressed, it is
+    /// as large as its records, so `max.message.bytes` applies.
     fn kept_bytes_max(&self, codec: Codec) -> usize {
         let records_bytes = (self.config.max_message_bytes as usize).saturating_sub(HEAD_BYTES);
         match codec {
@@ -178,7 +178,8 @@ impl LogValidator<'_> {
         }
     }
 
-    /// Counts the records' bytes, without keeping them, to name the size that the batch would have.
+    /// Builds the error for a batch that is too large once decompressed. Scans the records, without buffering them, to
+    /// report that size.
     fn too_large_uncompressed(&self, batch: &ValidBatch) -> AppendError {
         match batch.scan(DECOMPRESSED_BYTES_MAX, |_| ()) {
             Ok(summary) => AppendError::BatchTooLarge {
@@ -308,7 +309,8 @@ impl<'a> RecordCheck<'a> {
         }
     }
 
-    /// The largest timestamp, if the bounds of the batch show that all records are good.
+    /// Validates all records at once from the batch's timestamp range and key flag, and returns the largest timestamp.
+    /// `None` if each record must be checked.
     fn check_by_bounds(&self, batch: &ValidBatch) -> Option<i64> {
         let ((times, have_keys), (earliest, latest)) = (batch.plain_bounds()?, self.allowed_times);
         let is_good = earliest <= *times.start() && *times.end() <= latest;

@@ -1,4 +1,5 @@
-//! Reads and checksums data for the first time without the log's lock.
+//! Verifies the checksums of cold data without the log's lock. Data is cold if it was not verified since the log was
+//! opened.
 //!
 //! A read checks each chunk that was not checked since the log was opened (see [`verified`](super::verified)), and
 //! producers would wait for the disk meanwhile. So a broker first asks for the cold chunks of a read, checks them on
@@ -15,7 +16,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// A segment with fewer unchecked bytes costs about one read of the disk, and the reader checks it itself.
+/// If a segment has fewer unverified bytes than this, the reader verifies them inline, because that costs only about
+/// one disk read.
 const COLD_BYTES_MIN: u64 = 128 * 1024;
 
 /// A part of a segment that was not checked since the log was opened.
@@ -23,13 +25,14 @@ const COLD_BYTES_MIN: u64 = 128 * 1024;
 pub struct ColdChunk {
     file: Arc<dyn DiskFile>,
     segment: i64,
-    /// The bytes of the segment.
+    /// The segment's size in bytes.
     size: u64,
     /// The positions at which the chunk's batches start.
     part: Range<u64>,
     /// The byte range whose batches have valid checksums. It begins at a batch before the chunk.
     checksummed: Range<u64>,
-    /// The log, and how often its segments had changed.
+    /// The log, and its count of removals and truncations when the chunk was created. They show whether the chunk is
+    /// stale.
     origin: (Arc<super::LogIdentity>, u64),
 }
 
@@ -79,7 +82,8 @@ impl Log {
         })
     }
 
-    /// Ends the check of a chunk. If segments have changed meanwhile, the chunk stays cold.
+    /// Completes the verification of a chunk. If segments were removed or truncated since the chunk was created, it
+    /// stays unverified.
     ///
     /// # Errors
     /// When a file cannot be read.

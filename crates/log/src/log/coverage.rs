@@ -8,11 +8,11 @@
 //! - Each line `FROM TO` allows one gap between segments. Only Apache Kafka's compaction and a repair leave such gaps, so
 //!   most of these files are empty.
 //!
-//! Apache Kafka and earlier releases ignore the file. After their retention, the checkpoint of the log's start or the first entry
-//! of its epochs names the new first segment, and that counts too.
+//! Apache Kafka and earlier releases ignore the file, so their retention does not rename it. A later first segment is
+//! therefore also accepted if the checkpointed log start offset or the first leader epoch entry confirms it.
 //!
-//! A log without the file is taken as it is, and gets one. The metadata log has none, because its snapshots and its commit
-//! index say which entries it must have.
+//! If the file is missing, the existing segments are trusted and the file is created. The metadata log has no such
+//! file, because its snapshots and its commit index say which entries it must have.
 
 use super::Log;
 use super::damage::RecordedDamage;
@@ -30,7 +30,7 @@ use std::path::{Path, PathBuf};
 /// The prefix of the file's name, which includes the format version.
 const PREFIX: &str = "headwater-segments-v1-";
 
-/// The content of the file.
+/// The offsets that a log's segments must cover, as stored in the coverage file `headwater-segments-v1-OFFSET`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Coverage {
     /// The first segment begins here or earlier.
@@ -146,7 +146,7 @@ impl Log {
         self.coverage.as_ref().map(|coverage| coverage.allows(segment, &gap))
     }
 
-    /// Brings the file in line with the segments of a log that was just opened.
+    /// Updates the coverage file, which records the first segment and the allowed gaps, to match a newly opened log.
     pub(super) fn reconcile_coverage(&mut self) -> Result<(), DiskError> {
         let first = self.segments().next();
         let Some((first, _)) = first else { return self.remove_coverage() };
@@ -173,7 +173,7 @@ impl Log {
         Ok(Some(gaps))
     }
 
-    /// Records the active segment as the first one, if it is the only segment.
+    /// If the active segment is the only one, records it in the coverage file as the first segment.
     pub(super) fn cover_only_segment(&mut self) -> Result<(), DiskError> {
         match self.active.as_ref().filter(|_| self.sealed.is_empty()).map(|only| only.base) {
             Some(base) if self.coverage.is_some() => self.cover_from(base),
@@ -192,7 +192,7 @@ impl Log {
         Ok(())
     }
 
-    /// Allows the removal of the segments before `first`, once the directory is synced.
+    /// Records `first` as the expected first segment. Earlier segments may be removed once the directory is synced.
     pub(super) fn cover_from(&mut self, first: i64) -> Result<(), DiskError> {
         if let Some(coverage) = self.coverage.as_mut().filter(|known| known.first != first) {
             coverage.move_to(&*self.disk, &self.dir, first)?;
@@ -201,7 +201,8 @@ impl Log {
         Ok(())
     }
 
-    /// Lets a log without segments restart at any offset, once the directory is synced.
+    /// Deletes the file that records the expected first segment. Once the directory is synced, an empty log may restart
+    /// at any offset.
     pub(super) fn remove_coverage(&mut self) -> Result<(), DiskError> {
         if let Some(coverage) = self.coverage.take() {
             self.disk.run(&DiskTask::Unlink(path(&self.dir, coverage.first)))?;

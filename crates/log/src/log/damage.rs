@@ -37,8 +37,8 @@ pub(super) const DAMAGE_FILE: &str = "headwater-damage";
 const DAMAGE_FILE_BYTES_MAX: u64 = 64 * 1024;
 /// Begins a line about damage in a segment that was removed.
 const REMOVED: &str = "removed: ";
-/// A line of the damage file. Compaction and retention leave gaps too, so without it lost segments could be mistaken
-/// for removed ones.
+/// The line in the damage file which records that the journal lost frames. Without it, lost segments could be mistaken
+/// for gaps from compaction or retention.
 const LOST_FRAMES: &str = "the journal has lost frames, so a gap counts as damage\n";
 
 /// Records in a log's directory that the journal could not restore all of the log. The caller syncs the file and the

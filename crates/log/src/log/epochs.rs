@@ -19,8 +19,9 @@ use crate::error::{OpenError, ReadError};
 use headwater_types::{LeaderEpoch, Offset};
 
 impl Log {
-    /// Forgets an epoch without records that the partition has never had, and returns whether there was one. The file of epochs
-    /// is damaged then, or comes from another cluster. `newest` must come from current metadata.
+    /// Drops a last leader epoch that has no records and exceeds the partition's `newest` epoch, and returns whether it
+    /// did. Such an epoch means that the checkpoint is damaged or from another cluster. `newest` must come from current
+    /// metadata.
     pub fn forget_empty_epoch_above(&mut self, newest: LeaderEpoch) -> bool {
         let forgets =
             self.epochs.latest() > Some(newest) && self.epochs.truncate_from_end(self.log_end);
@@ -91,7 +92,7 @@ impl Log {
         self.epochs = epochs;
     }
 
-    /// Brings the epochs in line with the log's batches. `stored` are those of the file.
+    /// Corrects the leader epoch cache to match the log's batches. `stored` holds the entries of the checkpoint file.
     pub(super) fn reconcile_epochs(&mut self, stored: Option<EpochCache>) -> Result<(), OpenError> {
         // The file may start after the log start, if it was written after a deletion of records that a crash then
         // undid.
@@ -103,7 +104,7 @@ impl Log {
         }
         self.epochs_dirty |= self.epochs.truncate_after_end(self.log_end);
         self.epochs_dirty |= self.epochs.truncate_from_start(self.log_start);
-        // A later read reports a file that cannot be read.
+        // Ignore I/O errors here, because a later read reports them.
         if self.damage().is_none() && !self.epochs_match_batches().unwrap_or(true) {
             let by_file = std::mem::take(&mut self.epochs);
             self.rebuild_epochs(i64::MAX);
@@ -123,8 +124,8 @@ impl Log {
         Ok(())
     }
 
-    /// Writes the epochs that so far only the batches record. Otherwise later damage to a batch would lose its epoch
-    /// too, and an idle log would never write them.
+    /// Rewrites the leader epoch checkpoint if it lacks epochs found in the batches. Otherwise an idle log would never
+    /// checkpoint them, and later damage to a batch would lose its epoch too.
     fn complete_epochs_file(&mut self, mut stored: EpochCache) -> Result<(), DiskError> {
         stored.truncate_after_end(self.log_end);
         stored.truncate_from_start(self.log_start);

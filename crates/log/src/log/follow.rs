@@ -33,7 +33,7 @@ impl Log {
         let placed = self.validate_fetched(batches, epoch)?;
         let start = self.log_start;
         if let Some(first) = placed.first().filter(|first| first.head.base < self.log_end.0) {
-            // Only an empty log is given such a batch.
+            // Validation accepts a batch that starts before the log end only if the log is empty.
             let restarted = self.restart_at(Offset(first.head.base), now_ms);
             restarted.map_err(|error| match error {
                 OpenError::Disk(error) if self.stays_online_after(&error) => {

@@ -31,8 +31,9 @@ impl Log {
         self.fail_if_unsynced(synced)
     }
 
-    /// Whether the indexes need a sync of their own before a snapshot at the log's end. If the recovery point is earlier, the
-    /// sync that moves it covers them. If such a snapshot exists, they were synced for it.
+    /// Whether the indexes must be synced before a snapshot is written at the log end. Not if the recovery point is
+    /// before the end, because the sync that advances it includes them. Nor if that snapshot already exists, because
+    /// they were synced before it.
     pub(super) fn needs_indexes_first(&self) -> Result<bool, DiskError> {
         Ok(self.active.as_ref().is_some_and(|active| active.size > 0)
             && self.recovery_point_reaches_end()
@@ -89,7 +90,7 @@ impl Log {
         }
     }
 
-    /// Writes over the old checksum, so that a crash leaves one of the two.
+    /// Overwrites the checksum in place, so that a crash leaves either the old or the new one.
     fn write_txn_checksum(&mut self, base: i64, checksum: &[u8]) -> Result<(), DiskError> {
         let file = self.disk.open(&self.path(base, FileKind::TxnChecksum), OpenMode::Create)?;
         file.write_at(&[checksum], 0)?;

@@ -28,7 +28,7 @@ pub struct KeptRecords {
 }
 
 impl KeptRecords {
-    /// The shell command that shows them.
+    /// The shell command that prints the copied records.
     pub fn dump_command(&self) -> String {
         let quoted = self.file.to_string_lossy().replace('\'', r"'\''");
         format!("headwater log dump '{quoted}' --records")
@@ -42,7 +42,7 @@ impl Log {
     /// days.
     ///
     /// # Errors
-    /// No batch can be read or has room, or the copy cannot be written.
+    /// No batch can be read or fits on the disk, or the copy cannot be written.
     pub fn keep_aside(&self, from: Offset, now_ms: i64) -> Result<KeptRecords, ReadError> {
         let dir = self.dir.with_file_name(truncated_name(&self.identity, from, now_ms));
         self.copy_records_to(&dir, from).inspect_err(|error| {

@@ -67,7 +67,7 @@ impl Log {
     /// The next offset at which a search for a timestamp would meet [cold data](Self::cold_chunk). `None` also if the files
     /// cannot be read, because the search then reports that.
     ///
-    /// The first search of a log looks into every closed segment in front of the one that it wants. `i64::MAX` stands for
+    /// A log's first timestamp search reads from every closed segment before the matching one. `i64::MAX` stands for
     /// [the largest timestamp](Self::max_timestamp).
     pub fn cold_offset_for_timestamp(&self, timestamp_ms: i64) -> Option<Offset> {
         let is_cold = |offset: &Offset| self.cold_chunk(*offset, 1).is_some();
@@ -119,8 +119,8 @@ impl Log {
         Ok(largest)
     }
 
-    /// The timestamp of a segment's last batch if the time index skipped that batch, or -1. No other skipped batch is
-    /// much newer.
+    /// The timestamp of a segment's last batch if the time index skipped that batch, or -1. Earlier skipped batches are
+    /// not read, because they are not much newer.
     fn unindexed_timestamp(&self, base: i64) -> Result<i64, ReadError> {
         let last = Offset(self.segment_end(base).0.saturating_sub(1));
         let unindexed =

@@ -19,8 +19,9 @@ impl Log {
         if let Some(latest) = self.epochs.latest().filter(|latest| *latest > epoch) {
             return Err(LeadError::OlderEpoch { epoch, latest });
         }
-        // The epoch of deleted records begins at the end too, and looks like one without records. It stays, because
-        // followers ask for it and it shows that the log has had records. The source may not know it.
+        // If all records were deleted, their epoch starts at the log end and looks empty. Keep it, because followers
+        // request its end offset and it shows that the log once had records. The source cluster may not know this
+        // epoch.
         let is_all_deleted = self.log_start > Offset(0) && self.log_start.as_end() == self.log_end;
         if !is_all_deleted {
             self.epochs_dirty |= self.epochs.truncate_from_end(self.log_end);
@@ -52,7 +53,7 @@ impl Log {
         Ok(only && self.damage().is_none())
     }
 
-    /// The producers whose transaction was open at the stop, and still is.
+    /// The producers whose transaction was open when mirroring stopped, and is still open.
     pub fn mirrored_transactions(&self, stop_epoch: LeaderEpoch) -> Vec<ActiveProducer> {
         self.producers.open_before(self.stop_offset(stop_epoch).0)
     }

@@ -149,7 +149,8 @@ pub struct Log {
     under_swap_name: Vec<i64>,
     /// Everything before it was compacted.
     cleaned_to: Offset,
-    /// `None` as long as the log does not know which segments it must have.
+    /// The expected first segment and the allowed offset gaps, used to detect lost segments. `None` while they are
+    /// unknown.
     coverage: Option<Coverage>,
     quarantine: Quarantine,
     cursors: Cursors,
@@ -282,7 +283,7 @@ impl Log {
         }
     }
 
-    /// Lets the log share its bound on cached batches with others.
+    /// Makes the log's tail cache use a memory budget that is shared with other logs.
     pub(crate) fn share_tail_budget(&mut self, budget: &Arc<TailBudget>) {
         self.tail_budget = Arc::clone(budget);
         if let Some(active) = &mut self.active {

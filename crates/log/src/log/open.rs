@@ -134,7 +134,8 @@ impl Log {
         checkpointed.known_end = checkpointed.known_end.max(lost_end.unwrap_or_default());
         if self.quarantine.has_lost_frames {
             self.replace_first_lost_in_journal(&mut inventory, checkpointed, now_ms)?;
-            // A compaction does not sync a segment that it leaves as it is. So a gap there may be a loss too.
+            // Compaction does not sync a segment that it leaves unchanged, so a gap after the recovery point may be
+            // data loss even in the compacted range.
             self.cleaned_to = self.cleaned_to.min(checkpointed.recovery_point.next());
         }
         match kind {
@@ -145,7 +146,7 @@ impl Log {
         }
         self.apply_log_start(checkpointed.log_start, now_ms)?;
         if self.cleaned_to.0 > self.log_end.0 {
-            // The records that were compacted last are missing, so nothing is known of the rest.
+            // The cleaner checkpoint is beyond the log end and cannot be trusted, so treat the whole log as dirty.
             self.cleaned_to = Offset(0);
         }
         self.reconcile_epochs(stored_epochs)?;
@@ -208,8 +209,9 @@ impl Log {
             {
                 Err(OpenError::Damaged { file: path, problem })
             }
-            // The directory's creation was interrupted, perhaps before a previous run that never opened it. Write the
-            // id durably, because a torn id is taken to be the checkpointed topic's id.
+            // A crash interrupted the directory's creation, possibly before an earlier broker run that never opened
+            // this log. Write the topic id durably, because a directory with a torn id is assumed to belong to the
+            // checkpointed topic.
             (Some(Err(_)) | None, _) => {
                 let text = metadata_text(self.identity.topic_id);
                 Ok(write_whole_durably(&*self.disk, &path, text.as_bytes())?)
@@ -331,7 +333,8 @@ impl Log {
         // entry.
         let end = self.find_clean_end(base, from, size, |head| active.update_timestamps(head))?;
         let Some(end) = end else { return Ok(None) };
-        // For the same reason an index may be torn, or still have entries from before a truncation.
+        // If the log was never recovered after an earlier crash, an index may also be torn, or have entries from before
+        // a truncation.
         let is_stale = aborted.last().is_some_and(|entry| !end.covers(entry.last))
             || times.last().is_some_and(|entry| {
                 !end.covers(Offset(base.saturating_add(entry.relative.into())))

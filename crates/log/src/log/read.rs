@@ -147,7 +147,7 @@ impl Log {
         Some(FileSlice { file: self.log_file(base).ok()?, position: 0, length })
     }
 
-    /// Whether the tail shows that the range ends in a batch of records. Then no file is read.
+    /// Whether the tail cache shows that the range ends in a data batch, which avoids reading a file.
     fn ends_in_record(&self, range: &Range<Offset>) -> bool {
         let Some(active) = &self.active else { return false };
         let last =
@@ -285,7 +285,8 @@ impl Log {
         }
         let find_end = || self.find_end(segment, &first, upper, limit.max_bytes);
         let (end, next) = match find_end() {
-            // A wrong index entry was the cause, and the index is rebuilt by now. A failing disk fails again.
+            // Retry once, because the cause may be a wrong index entry, and the failed attempt has rebuilt the index. A
+            // real disk error will recur.
             Err(ReadError::Disk(_)) => find_end()?,
             found => found?,
         };
@@ -394,7 +395,8 @@ impl Log {
             return Ok(end);
         }
         let mut from = first.end();
-        // A search in the index of a closed segment reads its file many times, so a few headers cost less.
+        // Use the index only for long reads. Searching a closed segment's index takes many file reads, so scanning a
+        // few headers is cheaper.
         if end_max - from > WINDOW_LOOKUP as u64 {
             // The last indexed position within both limits.
             let mut known = self.boundary_before(segment, end_max)?;
@@ -405,7 +407,7 @@ impl Log {
             from = from.max(known);
         }
         let file = self.log_file(segment)?;
-        // Batches of one log tend to be of one size.
+        // Choose the read size from the first batch, because a log's batches tend to have similar sizes.
         let window = if first.head.size >= WINDOW_LOOKUP { WINDOW_HEADER } else { WINDOW_LOOKUP };
         let mut scanner = Scanner::new(&*file, from, size, window);
         while let Some(batch) = self.next_verified_batch(segment, &mut scanner)? {

@@ -45,9 +45,9 @@ struct Limits {
     recovery_point: EndOffset,
     /// Everything before it was durable, so a bad batch there is damage.
     known_end: EndOffset,
-    /// The producers are known up to here.
+    /// The producer state is loaded up to this offset. Later batches must be replayed.
     replay_from: i64,
-    /// The epoch of the earlier batches comes from the file, which has no checksum.
+    /// The leader epoch before the scan's start comes from the epoch checkpoint, which has no checksum.
     epoch_by_file: bool,
     /// The base offset of the next segment.
     next_segment: Option<i64>,
@@ -55,7 +55,7 @@ struct Limits {
 
 /// The state of a recovery scan through one segment.
 struct ScanState {
-    /// Where it began, in bytes.
+    /// The byte position at which the scan began.
     from: u64,
     /// The latest epoch.
     epoch: i32,
@@ -146,7 +146,7 @@ impl Log {
             }
             let mut active =
                 begun.unwrap_or_else(|| ActiveSegment::new(base, now_ms, &self.tail_budget));
-            // Later entries come from the batches.
+            // Keep only the aborted transactions before `replay_from`, because the scan rebuilds the later ones.
             active.aborted.retain(|entry| entry.last.0 < replay_from);
             active.written.aborted = active.aborted.len();
             let next_segment = bases.peek().copied();
@@ -168,7 +168,8 @@ impl Log {
                 }
             }
         }
-        // If all durable records were deleted, an earlier start may have begun to remove their segments.
+        // A log that ends before its durable end is damaged, unless all durable records were deleted. In that case an
+        // earlier startup may have begun to remove their segments.
         if self.log_end < known_end && log_start.0 <= known_end.0 {
             self.stop_at_damage(inventory, bases, &epochs, known_end, None);
             return Ok(());
@@ -227,8 +228,8 @@ impl Log {
             let end = self.segment_end(base);
             let is_needed = self.log_start < end.next();
             if is_needed && (all || size == 0) && !self.ends_at(base, size, end)? {
-                // The cause is damage, a wrong index, or a gap from compaction. Scan the batches to find out, and
-                // rebuild the index, because both count as verified afterwards.
+                // The cause is damage, a wrong index, or a gap from compaction. Scan the batches to find out. Also
+                // rebuild the index, because it is trusted once the segment is verified.
                 self.verify_segment(base)?;
                 self.rebuild_offset_index(base)?;
             }
@@ -452,7 +453,8 @@ impl Log {
         Ok(Some(behind.position))
     }
 
-    /// Takes the epochs that began in a damaged range from their file. After a power cut the file may lack the newest ones.
+    /// Restores the leader epochs that began in a damaged range from the epoch checkpoint. After a power loss the
+    /// checkpoint may lack the newest epochs.
     fn assign_stored_epochs(&mut self, stored: &EpochCache, damaged: Range<i64>) {
         for entry in stored.entries().iter().filter(|entry| damaged.contains(&entry.start)) {
             if self.epochs.latest().is_none_or(|latest| latest.0 < entry.epoch) {
@@ -510,7 +512,7 @@ impl Log {
         Ok(from.max(end))
     }
 
-    /// The lines of a snapshot. `None` if it is damaged.
+    /// Reads the entries of a producer snapshot. `None` if it is damaged.
     pub(super) fn read_snapshot(&self, at: i64) -> Result<Option<Vec<SnapshotLine>>, DiskError> {
         let path = self.path(at, FileKind::Snapshot);
         let bytes = read_whole(&*self.disk, &path, SNAPSHOT_BYTES_MAX)?.unwrap_or_default();
@@ -603,7 +605,8 @@ pub(crate) fn rewrite_range(file: &dyn DiskFile, from: u64, to: u64) -> Result<(
     Ok(())
 }
 
-/// Writes a small file over itself, so that its next sync makes it durable. A power cut could tear a new file in its place.
+/// Rewrites a small file with its own content, so that its next sync makes it durable. Replacing it instead could leave
+/// a torn file after a power loss.
 pub(crate) fn rewrite_in_place(
     disk: &dyn Disk,
     path: &Path,

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 /// The most producers that are tracked. Further ones are not protected.
 const PRODUCERS_MAX: usize = 10_000;
 
-/// By producer: its epoch, and the sequence that has to come first.
+/// For each producer id, the epoch and first sequence number of its earliest rejected batch.
 #[derive(Debug, Default)]
 pub(super) struct RefusedSequences {
     first: BTreeMap<i64, (i16, i32)>,
@@ -34,7 +34,7 @@ impl RefusedSequences {
         }
     }
 
-    /// The sequence that has to come before a batch, if one was refused.
+    /// The first sequence number of a rejected batch that the producer must resend before this batch, if any.
     pub fn missing_before(&self, head: &ParsedHeader) -> Option<i32> {
         let (epoch, sequence) = *self.first.get(&head.producer)?;
         (epoch == head.producer_epoch && sequence < head.base_sequence).then_some(sequence)

@@ -18,9 +18,9 @@ use headwater_types::EndOffset;
 /// A segment restored from its indexes, up to the batch where the recovery scan starts.
 #[derive(Debug)]
 pub(super) struct RecoveryStart {
-    /// Ends where the walk begins.
+    /// The segment's state up to the position where the scan starts.
     pub active: ActiveSegment,
-    /// First offset of the batch there.
+    /// The base offset of the first batch to scan.
     pub start: i64,
 }
 

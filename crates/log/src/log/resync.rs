@@ -13,7 +13,8 @@ use super::scan::{Scanner, Step, WINDOW_LOOKUP};
 use crate::disk::{DiskError, DiskFile};
 use std::ops::Range;
 
-/// A chain of this many headers is accepted without a landmark, in case the index is lost.
+/// A chain of this many valid headers is accepted even if it reaches no indexed position, because the index may be
+/// lost.
 const CHAIN_MAX: usize = 1000;
 /// The number of bytes searched at a time.
 const SEARCH_BYTES: usize = 256 * 1024;
@@ -53,8 +54,8 @@ impl Search<'_> {
         ResyncPoint { position: self.size, offset: self.offsets.end }
     }
 
-    /// The first batch with possible offsets from a position on, if a chain of headers leads from there
-    /// to a landmark.
+    /// The first batch with plausible offsets at or after `from`, if consecutive headers lead from there to an indexed
+    /// position or the segment's end.
     fn follow_chain(&self, from: u64) -> Result<Option<ResyncPoint>, DiskError> {
         let mut scanner = Scanner::new(self.file, from, self.size, WINDOW_LOOKUP);
         let mut first = None;

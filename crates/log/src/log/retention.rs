@@ -349,8 +349,9 @@ impl Log {
 
     fn rename_segment_deleted(&mut self, base: i64, due_ms: i64) -> Result<(), DiskError> {
         self.rename_deleted(base, [FileKind::Log].into_iter(), due_ms)?;
-        // If the records came back without this index, aborted ones would count as committed. A lack of file handles
-        // only skips the sync, because the removal cannot be undone.
+        // Make the segment's removal durable before removing its transaction index. If a crash restored the segment
+        // without the index, aborted records would look committed. If file handles run out, skip the sync, because the
+        // removal cannot be undone.
         if self.has_file(base, FileKind::TxnIndex).unwrap_or(true)
             && let Err(error) = self.disk.run(&DiskTask::SyncFolder(self.dir.clone()))
             && error.is_sync_failure()

@@ -138,8 +138,8 @@ impl Log {
         self.end_close(plan, result)
     }
 
-    /// Lets many logs share the sync of their indexes, which [`begin_close`](Self::begin_close) would do for each alone. The
-    /// plan must run and go to [`end_close`](Self::end_close) before the log is used again.
+    /// Writes the indexes ahead of [`begin_close`](Self::begin_close), so that many logs can sync them together. The
+    /// caller must run the plan and pass it to [`end_close`](Self::end_close) before using the log again.
     ///
     /// # Errors
     /// When a file cannot be written.
@@ -181,7 +181,7 @@ impl Log {
         Ok(plan)
     }
 
-    /// The second half: takes the result of the sync, and returns what to checkpoint.
+    /// Completes `begin_close` with the result of its sync, and returns the offsets to checkpoint.
     ///
     /// # Errors
     /// When the sync failed.

@@ -75,7 +75,7 @@ impl<'a> Scanner<'a> {
         // Bodies of large batches need not be read to find the next header.
         let window = if self.last_size >= WINDOW_LOOKUP { WINDOW_HEADER } else { self.window };
         let header = self.bytes_at(position, HEAD_BYTES, window)?;
-        // The old formats' headers are shorter than what we asked for.
+        // Try to parse even a short read, because the old formats have shorter headers.
         let Some(head) = ParsedHeader::parse(header) else {
             return broken(if left < HEAD_BYTES as u64 {
                 "the file ends within a batch's header"

@@ -43,7 +43,7 @@ pub(crate) struct ActiveSegment {
     pub times: TimeIndex,
     /// How many entries of each index are already in its file.
     pub written: IndexEntryCounts,
-    /// Once the segment is in use, entries are only added.
+    /// The transactions aborted in this segment. Append-only once the segment is in use.
     pub aborted: Vec<AbortedTransaction>,
     /// A summary of `aborted`, which readers update on demand.
     pub aborted_summary: Mutex<TxnSummary>,
@@ -171,7 +171,8 @@ impl ActiveSegment {
             && !self.are_indexes_full(config)
         {
             let relative = self.relative(head.last);
-            // Earlier versions wrote one entry for several batches, and a recovery walks them one by one.
+            // Avoid a duplicate index entry. Earlier versions wrote one entry for several batches, so during recovery
+            // the last entry may already cover this batch.
             let known = self.offsets.last().map(|last| last.relative);
             if let (Some(relative), Ok(position)) = (relative, u32::try_from(self.size))
                 && known.is_none_or(|known| known < relative)

@@ -144,7 +144,8 @@ impl Log {
         if self.checkpoint_is_due() {
             self.write_checkpoint();
         }
-        // A recovery takes the epochs before the recovery point from their file.
+        // Write the leader epoch checkpoint first, because recovery relies on it for the epochs before the recovery
+        // point.
         let epochs_written = self.write_epochs().is_ok();
         let is_adopted = self.adopt_unsynced_changes().is_ok();
         // Bypass the journal after a segment removal, because an unsynced removal delays the next one.

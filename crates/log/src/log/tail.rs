@@ -16,8 +16,8 @@ pub(crate) const COPIED_BYTES_MAX: usize = 16 * 1024;
 const BATCHES_MAX: usize = 128;
 /// The most batch bytes that one log caches.
 const HELD_BYTES_MAX: usize = 64 * 1024;
-/// The first block of a log; later ones double until [`BLOCK_BYTES_MAX`]. It is small, because a broker may have
-/// thousands of logs that get a record now and then.
+/// The size of a log's first cache block. Later blocks double up to [`BLOCK_BYTES_MAX`]. It is small, because a broker
+/// may have thousands of rarely written logs.
 const BLOCK_BYTES_MIN: usize = 128;
 const BLOCK_BYTES_MAX: usize = 32 * 1024;
 

@@ -54,7 +54,7 @@ impl SegmentReader {
 impl io::Read for SegmentReader {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         while self.piece.is_empty() && !self.file.is_at_end() {
-            // The file reuses its buffer only if nothing refers to it.
+            // Drop the previous chunk first, because the reader can reuse its buffer only if nothing refers to it.
             self.piece = Bytes::new();
             let piece = self.file.read(0).map_err(io::Error::other)?;
             if piece.is_empty() {
@@ -127,7 +127,7 @@ impl Log {
         };
         let sound = self.intact_until(from)?;
         self.intact_until(sound.next())?;
-        // Reads yield to the syncs of producers, unless further segments wait already.
+        // Throttle the reads in favour of producers' syncs, unless more closed segments are waiting for upload.
         let throttle = IoThrottle::default();
         if self.sealed.contains_key(&end.0) {
             throttle.disable();
@@ -149,8 +149,8 @@ impl Log {
         self.producers.snapshot_of_idle(start).map(Bytes::from)
     }
 
-    /// Like [`truncate_fully_and_start_at`](Self::truncate_fully_and_start_at), and the log then knows the producers of a
-    /// snapshot at `start`. No crash leaves the new start without them.
+    /// Like [`truncate_fully_and_start_at`](Self::truncate_fully_and_start_at), but also loads the producer state from
+    /// a snapshot taken at `start`. A crash never leaves the new log start without that state.
     ///
     /// # Errors
     /// As for `truncate_fully_and_start_at`, or the snapshot is damaged.
@@ -171,7 +171,8 @@ impl Log {
         if started.is_ok() {
             self.producers = ProducerStateManager::from_snapshot(&lines);
         } else if self.active.is_none() {
-            // A later start at another offset must not load it. If this fails, the next opening removes it.
+            // Remove the snapshot, so that it is not loaded if the log later restarts at another offset. If this fails,
+            // opening the log removes it.
             let _ = self.disk.run(&DiskTask::Unlink(path));
         }
         started

@@ -30,7 +30,8 @@ impl Log {
         let (mut members, mut outcome) = (Vec::new(), Ok(()));
         for (log, end) in logs {
             match log.plan_truncation(end, now_ms) {
-                // A log without files gets its epochs with its first records.
+                // Nothing to write: the epochs are unchanged, or the log has no files yet and its first append writes
+                // them.
                 Ok(None) if !log.epochs_dirty || log.active.is_none() => {}
                 Ok(cut) => members.push((log, cut)),
                 Err(error) => outcome = outcome.and(Err(error)),
@@ -92,7 +93,8 @@ fn truncate_together(members: &mut [LogTruncation<'_>], now_ms: i64) -> Result<(
     for (log, _) in members.iter_mut().filter(|(log, _)| log.failure.is_none()) {
         match log.write_epochs() {
             Err(error) if !error.is_retriable_full() => drop(log.fail(error)),
-            // Without its epochs a sync does not move the recovery point, so a recovery finds them in the batches.
+            // Sync even if the disk was too full for the epoch checkpoint. The recovery point then does not advance, so
+            // recovery rebuilds the epochs from the batches.
             _ => syncing.extend(log.begin_last_sync().map(|plan| (log, plan))),
         }
     }

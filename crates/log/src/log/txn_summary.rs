@@ -16,7 +16,7 @@ pub(super) const BLOCK_ENTRIES: usize = 120;
 pub(crate) struct TxnSummary {
     blocks: Vec<Block>,
     entries_count: usize,
-    /// No transaction that a later segment aborts begins before it.
+    /// No transaction that is aborted in a later segment starts before this offset.
     pub last_stable: EndOffset,
 }
 

@@ -181,7 +181,7 @@ impl SyncPlan {
         self.end
     }
 
-    /// Its bytes of records, if they are few enough for the journal.
+    /// The size of the plan's records, if they are small enough to journal.
     #[doc(hidden)]
     pub fn journaled_bytes(&self) -> Option<usize> {
         Some(self.journal_plan.as_ref()?.extents.as_ref()?.iter().map(|extent| extent.bytes).sum())
@@ -232,7 +232,7 @@ pub struct TimestampedOffset {
     pub leader_epoch: headwater_types::LeaderEpoch,
 }
 
-/// A producer that the log remembers: a line of DescribeProducers.
+/// A producer's state, as an entry of a DescribeProducers response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ActiveProducer {
     /// The producer id.

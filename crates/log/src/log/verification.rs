@@ -1,8 +1,8 @@
 //! Prevents hanging transactions on the leader (KIP-890).
 //!
-//! Before a producer's first batch of a transaction, the leader asks the coordinator whether the partition belongs to it.
-//! The transaction may end while the answer is on its way. If its marker raises the epoch, the batch is refused as stale.
-//! Otherwise the [`Verification`] shows that a marker has come since.
+//! Before a producer's first batch of a transaction, the leader asks the coordinator whether the partition belongs to
+//! that transaction. The transaction may end while the response is in flight. If its marker bumps the producer epoch,
+//! the batch is rejected as stale. Otherwise the [`Verification`] shows that a marker was appended after the request.
 
 use super::Log;
 use super::types::{AppendOptions, Appended, Origin};
@@ -26,7 +26,7 @@ pub struct TransactionEnd {
     pub epoch: ProducerEpoch,
     /// The outcome, and the coordinator's epoch.
     pub marker: EndTransactionMarker,
-    /// Whether that epoch is above the transaction's (`transaction.version` 2).
+    /// Whether the marker bumps the producer epoch (`transaction.version` 2).
     pub raises_epoch: bool,
 }
 
@@ -56,8 +56,9 @@ impl Log {
     ) -> Result<(), AppendError> {
         let (producer, epoch) = (batch.producer_id, batch.producer_epoch);
         let ended_at = self.producers.get(producer.0).map_or(-1, |known| known.last_marker_offset);
-        // A log that was reopened since has forgotten its markers' offsets. Only the end of a move between log
-        // directories reopens it.
+        // The verification is stale if a marker was appended after it began. A reopened log has lost its markers'
+        // offsets, so any append before the reopening counts too. Only a completed move between log directories reopens
+        // a log.
         let holds =
             |since: Verification| ended_at < since.log_end.0 && self.end_at_open <= since.log_end;
         if self.begin_verification(producer, epoch).is_none() || verified.is_some_and(holds) {

@@ -47,7 +47,7 @@ pub(super) const CHUNK_BYTES: u64 = 1 << 20;
 pub(crate) struct VerifiedRanges {
     /// Batches that start here or later were checked before they were written.
     appended_from: u64,
-    /// Batches that start before this were checked one after the other.
+    /// All batches that start before this position are verified.
     prefix: AtomicU64,
     /// A bit for each chunk before `appended_from`.
     chunks: OnceLock<Box<[AtomicU64]>>,
@@ -134,7 +134,7 @@ pub(crate) struct Corruption {
 }
 
 impl Corruption {
-    /// A flaw at `position` in a segment, where `offset` was expected.
+    /// A corruption at `position` in a segment, where `offset` was expected.
     pub fn new(position: u64, offset: i64, problem: impl Into<String>) -> Self {
         let at = VerifyCursor { position, ..VerifyCursor::start(offset) };
         Self { at, problem: problem.into(), is_epoch_cache_conflict: false }
@@ -272,7 +272,7 @@ impl Log {
         Ok(first)
     }
 
-    /// Where a segment's intact data resumes after a flaw.
+    /// Where a segment's intact data resumes after a corruption.
     fn find_resync_point(
         &self,
         segment: i64,
@@ -282,7 +282,7 @@ impl Log {
         let (from, limit) = (corruption.at.position, self.offsets_limit(segment));
         let mut behind = ResyncPoint { position: size, offset: limit };
         if from < size {
-            // If the index cannot be read, search without landmarks.
+            // If the index cannot be read, search without known batch positions.
             let entries = self.entries_within(segment, &(from + 1..size)).unwrap_or_default();
             let batch_starts = entries.iter().map(|entry| u64::from(entry.position)).collect();
             let file = self.log_file(segment)?;
@@ -294,7 +294,7 @@ impl Log {
         Ok(if is_last && behind.position >= size { ResyncPoint::NONE } else { behind })
     }
 
-    /// Checks the batches that start between `unverified_before` and `until`.
+    /// Verifies the batches that start between `from` and `until`.
     pub(super) fn verify_range(
         &self,
         segment: i64,

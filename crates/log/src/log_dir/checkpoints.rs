@@ -198,7 +198,7 @@ pub(crate) struct CheckpointFiles {
 }
 
 impl CheckpointFiles {
-    /// Durably writes them.
+    /// Durably writes the checkpoint files.
     pub fn write(&self, disk: &dyn Disk, log_dir: &Path) -> Result<(), DiskError> {
         for (name, text) in &self.texts {
             write_whole_durably(disk, &log_dir.join(name), text.as_bytes())?;

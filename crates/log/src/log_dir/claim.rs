@@ -136,7 +136,8 @@ pub(super) fn find_partitions(
         }
         let dir = path.join(entry.name);
         let topic_id = read_topic_id(disk, &dir);
-        // The partition may get another log directory now, and these files would block a later move to this one.
+        // Remove the half-created directory. The partition may now be assigned to another log directory, and the
+        // leftover files would block a later move back here.
         if matches!(topic_id, Ok(None)) && has_only_initial_files(disk, &dir) {
             disk.run(&DiskTask::RemoveFolder(dir))?;
             continue;

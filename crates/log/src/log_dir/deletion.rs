@@ -10,8 +10,9 @@ use crate::log::LogIdentity;
 use headwater_types::{PartitionIndex, TopicId, TopicPartition, Uuid};
 use std::path::Path;
 
-/// The distance between the ids in the names of a partition's strays: the range divided by the golden ratio. No small multiple
-/// of it is near 0. That matters, because a name with the topic's true id would say that its log was given up.
+/// The amount added to the id in a stray's name when that name is taken: 2^128 divided by the golden ratio. No small
+/// multiple of it is near 0, so stepping from a slightly corrupted id never reaches the real topic id. A stray with the
+/// real id would mean that the log was set aside on purpose.
 const STRAY_ID_STEP: u128 = 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835;
 
 /// How long the copies of [`Log::keep_aside`](crate::Log::keep_aside) stay.

@@ -34,7 +34,7 @@ impl LogDir {
     /// append. `unique` was never used before for this partition.
     ///
     /// # Errors
-    /// When something in the way cannot be moved aside.
+    /// A directory that already has the partition's name cannot be moved aside.
     pub fn create_future(
         &self,
         identity: &LogIdentity,
@@ -111,7 +111,7 @@ impl LogDir {
             high_watermark,
             cleaned_to: closed.cleaned_to,
         };
-        // This log directory may have given up the same partition earlier.
+        // Clear any record that this partition was removed from here earlier, or its checkpoint would be skipped.
         self.state.lock().removed.remove(&(identity.topic_id, identity.partition));
         // Do not take the `CheckpointGuard` lock, because its holder may be waiting for this log.
         self.store_checkpoints(&[(identity.clone(), checkpoint)])?;

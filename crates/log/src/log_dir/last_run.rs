@@ -1,8 +1,8 @@
 //! `.headwater-run` identifies the last broker run that used this log directory, so that a stale copy of the directory
 //! is detected.
 //!
-//! The line has the run's incarnation id and the epoch of the previous registration. A run writes it before it
-//! registers, so the cluster knows one of the two no matter when the broker crashes.
+//! The file holds the broker's incarnation id and the broker epoch of its previous registration. The broker writes it
+//! before registering, so the controller knows one of the two no matter when the broker crashes.
 
 use super::{LogDir, LogDirError, SMALL_FILE_BYTES_MAX};
 use crate::disk::{DiskTask, read_whole, write_whole_durably};
@@ -11,7 +11,7 @@ use headwater_types::Uuid;
 const FILE: &str = ".headwater-run";
 
 impl LogDir {
-    /// Whether [`LogDir::begin_run`] has ever noted a run here.
+    /// Whether [`LogDir::begin_run`] has ever recorded a broker incarnation in this directory.
     ///
     /// # Errors
     /// The file cannot be read.
@@ -19,9 +19,9 @@ impl LogDir {
         Ok(read_whole(&*self.disk, &self.path.join(FILE), SMALL_FILE_BYTES_MAX)?.is_some())
     }
 
-    /// Records a run that is about to register. `known` is the incarnation id and the epoch of the last registration,
-    /// if it lists this log directory. If the directory has missed that run, it is stale: it [begins
-    /// anew](Self::begins_anew) and the result is true.
+    /// Records a broker incarnation that is about to register. `known` is the incarnation id and the epoch of the last
+    /// registration, if it lists this log directory. If that incarnation did not use the directory, it is a stale copy:
+    /// it is marked as a replacement (see `is_replacement`) and the result is true.
     ///
     /// # Errors
     /// A file cannot be read or written.

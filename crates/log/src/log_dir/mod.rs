@@ -544,7 +544,7 @@ pub(crate) fn read_topic_id(disk: &dyn Disk, dir: &Path) -> Result<Option<TopicI
     read_topic_id_or(disk, dir, None)
 }
 
-/// Like `read_topic_id`, but returns `write_placeholder` for a corrupt id. A missing file still gives `None`, because operators
+/// Like `read_topic_id`, but returns `stand_in` for a corrupt id. A missing file still gives `None`, because operators
 /// remove it to hand the data to a new topic.
 fn read_topic_id_or(
     disk: &dyn Disk,

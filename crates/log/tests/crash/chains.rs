@@ -18,9 +18,9 @@ const CRASHES_MAX: usize = 10;
 /// The most steps between a start and a crash.
 const STEPS_MAX: usize = 12;
 
-/// Runs the chain of a seed. If `is_shown`, it prints each change of the disk.
+/// Runs the sequence of crashes for a seed. If `is_shown`, prints each disk change.
 pub fn run(seed: u64, is_shown: bool) -> Result<(), String> {
-    // Without it, a log writes a checkpoint only after many megabytes.
+    // Enable fault injection, because otherwise a log writes a checkpoint only after many megabytes.
     buggify::arm(seed);
     let outcome = std::panic::catch_unwind(|| run_workload(Random::new(seed), is_shown));
     buggify::disarm();

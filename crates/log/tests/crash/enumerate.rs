@@ -20,17 +20,17 @@ use std::sync::Arc;
 /// Limits on the number of crash states to try.
 #[derive(Clone, Copy, Debug)]
 pub struct SearchLimits {
-    /// Up to this many combinations at one moment, all are tried.
+    /// If a trace step has at most this many combinations of lost and kept effects, all are tried.
     pub whole_max: usize,
     /// The number of random combinations if there are more.
     pub sampled: usize,
     /// Up to this many pending effects, every subset is tried.
     pub in_flight_max: u32,
-    /// One in this many new states gets the deep check.
+    /// One in this many new states gets the deep check, which also crashes during recovery and appends after it.
     pub deep_once_in: usize,
-    /// The deep check crashes the recovery at one in this many of its moments.
+    /// The deep check simulates a crash at one in this many steps of the recovery.
     pub inside_once_in: usize,
-    /// Only one in this many moments is checked.
+    /// Crashes are simulated at only one in this many trace steps.
     pub moment_once_in: usize,
 }
 
@@ -55,7 +55,7 @@ pub struct Failure {
     pub problem: String,
 }
 
-/// One run's crashes.
+/// Enumerates the crash states of one recorded workload.
 pub struct Enumeration<'a> {
     run: &'a Run,
     effort: SearchLimits,
@@ -386,7 +386,7 @@ fn same(first: &FoundLogDir, second: &FoundLogDir, when: &str) -> Result<(), Str
     same_but_identity(first, second, when)
 }
 
-/// Like [`has_same_bytes`], for a log directory that may not have had its id yet.
+/// Like `same`, but ignores the directory id, which may not have been assigned yet.
 fn same_but_identity(first: &FoundLogDir, second: &FoundLogDir, when: &str) -> Result<(), String> {
     for (identity, first) in &first.logs {
         let second = second.logs.get(identity);

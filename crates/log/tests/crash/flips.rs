@@ -25,7 +25,7 @@ pub enum Effect {
     Harmless,
     /// An error, at the start or when something is read.
     Noticed,
-    /// It is served, and its reader finds that the checksum is wrong.
+    /// The corrupt batch is served, and the consumer's checksum check catches it.
     ReaderNotices,
     /// The log's tail is truncated, as if it had never been synced.
     Shorter,
@@ -50,9 +50,9 @@ pub enum Effect {
 /// Flips and their effects.
 #[derive(Debug, Default)]
 pub struct Outcome {
-    /// By kind of file, and where in it.
+    /// The number of flips, by location (file kind and field) and effect.
     pub table: BTreeMap<(String, Effect), u64>,
-    /// An example of each.
+    /// One example for each entry of `table`.
     pub examples: BTreeMap<(String, Effect), String>,
 }
 
@@ -253,7 +253,8 @@ fn kind(path: &Path, position: usize, disk: &MemoryDisk) -> String {
 }
 
 fn effect(expected: &View, seen: &View) -> Effect {
-    // Batches before the log start are not foreign, because they were appended earlier.
+    // Look for batches that were never appended. Ignore those before the expected log start, which were appended and
+    // then deleted.
     let foreign = seen
         .batches
         .iter()

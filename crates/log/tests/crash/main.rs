@@ -159,7 +159,8 @@ fn flips(seed: u64, count: u64) -> bool {
 /// Samples all checks repeatedly until one fails. Returns true if none failed.
 fn run_until_failure(limit: Duration, only: Option<&str>) -> bool {
     let began = Instant::now();
-    // Only chains take the rare branches, such as whole-block writes on a disk in memory.
+    // Only crash chains enable the fault injection that reaches rare branches, such as whole-block writes on an
+    // in-memory disk.
     if only == Some("chains") {
         let mut firsts = (0..).step_by(100).take_while(|_| began.elapsed() < limit);
         return firsts.all(|first| chains(first, 100));
@@ -223,7 +224,7 @@ fn crashes(options: &Options) -> bool {
     report(&chosen, &tallies, began.elapsed())
 }
 
-/// How much of a protocol is tried.
+/// How long to test a workload.
 #[derive(Clone, Copy)]
 enum Amount {
     /// Starts new runs until this time has passed.
@@ -288,7 +289,7 @@ const HUNT: SearchLimits = SearchLimits {
     moment_once_in: 2,
 };
 
-/// A few seconds without optimisation.
+/// The default limits, which take a few seconds in a debug build.
 const ORDINARY: SearchLimits = SearchLimits {
     whole_max: 16,
     sampled: 4,

@@ -105,7 +105,7 @@ pub fn compare(model: &Model, found: &FoundLogDir) -> Result<(), String> {
     if model.cluster_id.is_some() && model.cluster_id != found.cluster_id {
         return Err(format!("the cluster's id became {:?}", found.cluster_id));
     }
-    // The controller would trust such a replica to have lost nothing.
+    // A crash must not look like a clean shutdown, because the controller would assume that the replica lost nothing.
     if model.is_running && found.was_stopped_cleanly {
         return Err("a crash passes for a clean stop".into());
     }

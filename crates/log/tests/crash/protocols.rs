@@ -6,7 +6,7 @@ use crate::world::{Run, World, identity};
 use headwater_log::{Disk, DiskTask, LogConfig, LogIdentity, MemoryDisk};
 use std::path::Path;
 
-/// A kind of run.
+/// A named, seeded workload.
 pub struct Protocol {
     pub name: &'static str,
     pub about: &'static str,

@@ -13,15 +13,16 @@ use headwater_types::{EndOffset, LeaderEpoch, Offset, PartitionIndex, Uuid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The expected state at one moment.
+/// The expected state at one point of the disk trace.
 #[derive(Clone, Debug)]
 pub struct Mark {
     pub model: Model,
-    /// This mark guarantees more than the previous one, so crash states that passed before may now fail.
+    /// Whether this expectation is stricter than the previous one, so that crash states that passed before may now
+    /// fail.
     pub stricter: bool,
 }
 
-/// The recording of a run.
+/// A recorded workload: its disk trace and the expected states along it.
 pub struct Run {
     pub trace: Trace,
     pub marks: Vec<Mark>,
@@ -218,7 +219,8 @@ impl World {
         self.log_dir = None;
     }
 
-    /// Returns to an earlier mark, with `disk` as the state at that moment. A new recording begins there.
+    /// Restores the expected state with index `mark`, with `disk` as the disk at that point. Starts a new recording
+    /// there.
     pub fn rewind(&mut self, disk: MemoryDisk, mark: usize) {
         self.kill();
         while self.disk.take_submitted().is_some() {}
@@ -453,7 +455,7 @@ impl World {
         let Some(log) = self.logs.get_mut(identity) else { return };
         let config = LogConfig {
             cleanup_compact: true,
-            // The state of producers is compared with their batches, so markers stay.
+            // Keep transaction markers forever, because the test derives the expected producer state from the batches.
             delete_retention_ms: i64::MAX as u64,
             ..(*self.config).clone()
         };
@@ -494,7 +496,7 @@ impl World {
         let now_ms = self.now_ms;
         let log = self.logs.get_mut(identity).expect("it was there");
         let mut taken = log.take_cleaned(cleaning, now_ms);
-        // The swap needs two syncs in between.
+        // The swap takes two more `take_cleaned` calls, each after a step that syncs.
         for _ in 0..2 {
             if matches!(taken, Ok(Taken::More)) {
                 cleaning.step(map, 1, now_ms).expect("the log is told of failures");

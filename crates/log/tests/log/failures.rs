@@ -138,7 +138,7 @@ fn no_failed_operation_loses_acknowledged_records() {
     }
 }
 
-/// Decides the fate of each pending effect from a seed.
+/// Uses a seed to decide whether a crash keeps, loses or tears each unsynced change.
 fn by_seed(seed: u64) -> impl FnMut(&PendingEffect) -> Fate {
     let mut random = SplitMix64::new(seed);
     move |_| match random.draw() % 8 {
@@ -214,11 +214,11 @@ fn a_segment_is_started_even_if_preallocation_fails() {
     let space = disk.space(std::path::Path::new("/")).unwrap();
     let used = space.total_bytes - space.usable_bytes;
     disk.plan_failures(|plan| plan.capacity_bytes = Some(used + 1_000));
-    // It needs a new segment, for which there is no room.
+    // This batch needs a new segment, and the disk is too full for it.
     let refused = append(&mut log, &records(10, 150)).unwrap_err();
     assert!(matches!(refused, AppendError::Full(_)), "{refused}");
     disk.plan_failures(|plan| plan.capacity_bytes = None);
-    // This one would fit into the old segment.
+    // These small batches would still fit into the old segment.
     for _ in 0..20 {
         append(&mut log, &records(1, 10)).unwrap();
     }

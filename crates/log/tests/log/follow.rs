@@ -64,7 +64,7 @@ fn a_log_without_files_writes_its_epoch_with_its_first_record() {
     assert_eq!(epoch_end(&log, 2), Some((2, 1)));
 }
 
-/// Otherwise a follower and its leader would repeat the same exchange forever.
+/// If the empty epoch were kept, the follower would ask its leader about it and truncate in an endless loop.
 #[test]
 fn truncation_forgets_an_epoch_that_had_no_records() {
     for to in [3, 9] {
@@ -73,7 +73,7 @@ fn truncation_forgets_an_epoch_that_had_no_records() {
         log.begin_leadership(LeaderEpoch(5)).unwrap();
         log.truncate_to(EndOffset(to), T0).unwrap();
         assert_eq!((log.log_end(), log.latest_epoch()), (EndOffset(3), Some(LeaderEpoch(1))));
-        // The next leader has records of an epoch in between.
+        // The next leader has records of epoch 4, which is below the dropped epoch 5.
         log.append_fetched(vec![placed(3, 4)], LeaderEpoch(6), T0).unwrap();
         sync(&mut log, &disk);
         let log = open_on(&disk.crash(|_| Fate::Lost), small(), OpenKind::UNKNOWN).unwrap();

@@ -1,4 +1,4 @@
-//! Rare leftovers of crashes. The chains of `cargo xtask crash` search for more.
+//! Rare file states that crashes leave behind. `cargo xtask crash` searches for more with sequences of crashes.
 
 use crate::common::*;
 use headwater_log::*;

@@ -319,7 +319,8 @@ fn a_power_cut_after_a_recovery_tears_neither_the_topic_id_nor_a_rebuilt_index()
     }
 }
 
-/// A checkpoint leaves such an index, and a clean stop does not complete it if the log was not opened after a crash.
+/// A checkpoint writes the time index without its closing entry. A clean shutdown does not add it if the log was not
+/// opened after a crash.
 #[test]
 fn a_time_index_without_its_closing_entry_hides_no_record() {
     let (disk, mut log) = new_log(small());

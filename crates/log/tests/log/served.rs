@@ -206,7 +206,7 @@ fn damage(disk: &MemoryDisk, segment: i64, next: i64, way: &DamageKind) -> usize
     before.iter().zip(&bytes).take_while(|(before, after)| before == after).count()
 }
 
-/// Appends a record in the last epoch of a [`subject`]. Gives its offset.
+/// Appends a record in the last leader epoch of a `Fixture`, and returns its offset.
 fn append_one(log: &mut Log) -> i64 {
     let (batches, options) = (vec![records(1, 1).valid()], AppendOptions::default());
     log.append_as_leader(batches, LeaderEpoch(2), T0, options).unwrap().first.0

@@ -38,7 +38,8 @@ use headwater_types::{BrokerId, ErrorCode, ProducerId, TopicPartition};
 pub enum Command {
     /// Sets the cluster id and the initial features. It is the first command of the quorum's first leader.
     ///
-    /// It also carries the commands that are newer than this enum. Pass it on unchanged.
+    /// This variant also carries extension commands, which were added after this enum was released. Forward it
+    /// unchanged.
     InitializeCluster(InitializeCluster),
     /// Registers a broker's incarnation.
     RegisterBroker(RegisterBroker),

@@ -7,11 +7,12 @@ use std::fmt;
 /// Any command. New commands are added to [`Extension`], because [`Command`] cannot get variants.
 #[derive(Clone, Debug, PartialEq)]
 pub enum OpenCommand {
-    /// Each variant means what its name says. Convert a user's command with `From`, because it may carry an extension.
+    /// A command that does not wrap an extension. Convert a user's command with `From`, which unwraps any extension.
     Plain(Command),
     /// A command of `headwater.version` 3 or later.
     Extension(Extension),
-    /// A node forwards it unchanged, and the active controller rejects it.
+    /// An extension that this version cannot decode. A node forwards it unchanged, and the active controller rejects
+    /// it.
     Unreadable(UnreadableExtension),
 }
 

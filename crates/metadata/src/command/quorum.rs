@@ -7,7 +7,7 @@ use headwater_types::{BrokerId, DirectoryId, EndOffset, LeaderEpoch};
 pub struct VoterKey {
     /// The node.
     pub node: BrokerId,
-    /// The directory's `directory.id`. It is zero until the node has introduced itself.
+    /// The directory's `directory.id`. It is zero until the node has reported it.
     pub directory: DirectoryId,
 }
 

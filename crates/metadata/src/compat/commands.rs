@@ -1,4 +1,4 @@
-//! Converts between the open commands and replies and the released `Command` and `CommandReply`.
+//! Converts `OpenCommand` and `OpenReply` to and from the released `Command` and `CommandReply`.
 //!
 //! The released enums have no variant for an extension. They carry it in an envelope: its bytes in base64, in place of
 //! the cluster id. The released codec copies those bytes without reading them, so it keeps the fields of a newer version.

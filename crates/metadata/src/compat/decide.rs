@@ -1,4 +1,4 @@
-//! The released form of `decide_open`.
+//! The released public wrapper around `decide_open`.
 
 use crate::command::{Command, CommandError, CommandReply};
 use crate::decide::DecideContext;
@@ -6,7 +6,7 @@ use crate::decide::dispatch::{OpenDecision, decide_open};
 use crate::image::{Image, ImageBuilder};
 use crate::record::MetadataRecord;
 
-/// The result of deciding a command.
+/// The result of validating a command against the metadata image.
 #[derive(Clone, Debug)]
 pub struct Decision {
     /// The records to commit as one entry of the metadata log. Empty if nothing changes.
@@ -18,7 +18,7 @@ pub struct Decision {
     pub after: ImageBuilder,
 }
 
-/// Decides a command.
+/// Validates a command against `image`, and returns its records and its reply.
 ///
 /// # Errors
 ///

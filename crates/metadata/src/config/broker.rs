@@ -34,9 +34,9 @@ typed_config! {
         max_request_partitions: usize = "max.request.partition.size.limit";
         /// The maximum size of a request frame.
         socket_request_max_bytes: usize = "socket.request.max.bytes";
-        /// `None` leaves it to the system.
+        /// `None` uses the OS default.
         socket_send_buffer_bytes: Option<usize> = "socket.send.buffer.bytes", socket_buffer;
-        /// `None` leaves it to the system.
+        /// `None` uses the OS default.
         socket_receive_buffer_bytes: Option<usize> = "socket.receive.buffer.bytes", socket_buffer;
         /// 1024 if it is not set.
         socket_listen_backlog_size: i32 = "socket.listen.backlog.size",
@@ -132,7 +132,7 @@ typed_config! {
         leader_replication_throttled_rate: Option<u64> = "leader.replication.throttled.rate", if_set;
         /// In bytes a second; `None` for no limit.
         follower_replication_throttled_rate: Option<u64> = "follower.replication.throttled.rate", if_set;
-        /// Whether it sends consumers to a replica in their rack.
+        /// Whether the leader directs consumers to a replica in their own rack.
         selects_replica_by_rack: bool = "replica.selector.class",
             |from, name| from.text(name).map(str::trim) == Some(RACK_AWARE_SELECTOR);
         /// The maximum wait of a follower's fetch; never negative.
@@ -147,7 +147,7 @@ typed_config! {
         replica_socket_timeout_set_ms: Option<u64> = "replica.socket.timeout.ms", if_set;
         /// `None` if it is not set.
         socket_connection_setup_timeout_set_ms: Option<u64> = "socket.connection.setup.timeout.ms", if_set;
-        /// `None` leaves it to the system.
+        /// `None` uses the OS default.
         replica_socket_receive_buffer_bytes: Option<usize> = "replica.socket.receive.buffer.bytes", socket_buffer;
         metadata_snapshot_bytes: u64 = "metadata.log.max.record.bytes.between.snapshots";
         /// 0 disables time-based snapshots.

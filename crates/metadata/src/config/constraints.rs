@@ -62,7 +62,8 @@ const BOUNDED: &[(&str, &[&str])] = &[
 pub(super) struct Violations {
     /// The broker cannot start with these.
     pub errors: Vec<ServerConfigError>,
-    /// Only Apache Kafka cannot start with these, because Headwater does not use the settings.
+    /// Violations that would stop Apache Kafka. They are only warnings here, because Headwater does not use the
+    /// settings.
     pub warnings: Vec<LintWarning>,
 }
 

@@ -25,7 +25,7 @@ const SECRET_FILES: [(&str, &str); 5] = [
     ("KAFKA_SSL_KEY_CREDENTIALS", "ssl.key.password"),
 ];
 
-/// Users mount their files into either folder.
+/// Users of Bitnami's image mount their files into one of these directories.
 const BITNAMI_DIRS: [&str; 2] = ["/bitnami/kafka/config", "/opt/bitnami/kafka/config"];
 
 /// With the suffix `_FILE`, each variable names a file that holds the value.

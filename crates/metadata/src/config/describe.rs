@@ -147,7 +147,7 @@ fn describe_broker_config(
     layers: Layers<'_>,
     scope: Scope,
 ) -> DescribedConfig {
-    // A name that the table lacks might well be a plugin's secret.
+    // Hide the value of an unknown config, because it may be a plugin's secret.
     let sensitive = spec.is_none_or(ConfigSpec::sensitive);
     let mut synonyms = broker_synonyms(name, layers);
     if scope == Scope::ClusterDefault {

@@ -27,13 +27,14 @@ fn properties(external: &ExternalSources) -> BTreeMap<&str, &str> {
     pairs.collect()
 }
 
-/// The path of the file. Java also takes a URL, and a second `=`.
+/// The path of the JAAS file. As in Java, it may be a `file:` URL, and may start with an extra `=`.
 pub(super) fn configured_path(external: &ExternalSources) -> Option<String> {
     let path = properties(external).remove("java.security.auth.login.config")?;
     Some(path.trim_start_matches('=').trim_start_matches("file:").to_owned())
 }
 
-/// Reads the file. As in Java, `${NAME}` in it stands for the option `-DNAME`. A listener refuses any other `${NAME}`.
+/// Reads the JAAS file. As in Java, `${NAME}` is replaced with the value of the option `-DNAME`. A listener rejects any
+/// unresolved `${NAME}`.
 pub(super) fn read(path: &str, external: &ExternalSources) -> Result<jaas::File, String> {
     let mut text =
         external.text(path).map_err(|why| format!("java.security.auth.login.config: {why}"))?;

@@ -160,7 +160,8 @@ fn validate_topic_configs(layers: Layers<'_>, overrides: &Overrides) -> Result<(
     Ok(())
 }
 
-/// Refuses a new Iceberg partition spec with wrong syntax. A stored one does not block other changes.
+/// Rejects a changed Iceberg partition spec with invalid syntax. An invalid spec that is already stored does not block
+/// other changes.
 fn check_partition_spec(wanted: &Overrides, existing: &Overrides) -> Result<(), ConfigProblem> {
     let name = "headwater.iceberg.partition.spec";
     let changed = wanted.get(name).filter(|text| existing.get(name) != Some(*text));
@@ -173,7 +174,7 @@ fn topic_spec(name: &str) -> Result<&'static ConfigSpec, ConfigProblem> {
     ConfigTable::get().topic(name).ok_or_else(unknown)
 }
 
-/// Security settings that may only change under a listener's name.
+/// Security settings that can be altered dynamically only with a listener prefix.
 pub(super) const PER_LISTENER_ONLY: &[&str] = &[
     "ssl.key.password",
     "ssl.keystore.certificate.chain",
@@ -187,7 +188,7 @@ pub(super) const PER_LISTENER_ONLY: &[&str] = &[
     "ssl.truststore.type",
 ];
 
-/// Settings that may change for all brokers at once even under a listener's name.
+/// Settings that can be altered cluster-wide even with a listener prefix.
 const CLUSTER_WIDE_LISTENER: &[&str] =
     &["max.connection.creation.rate", "max.connections", "num.network.threads"];
 

@@ -1,7 +1,7 @@
 //! The static config of one broker.
 //!
 //! [`ServerConfigBuilder`] collects the sources. [`ServerConfigBuilder::build`] checks every setting against the table
-//! (see `given`) and returns a fully valid [`ServerConfig`]. This module does not access the disk, network or
+//! (see `merged`) and returns a fully valid [`ServerConfig`]. This module does not access the disk, network or
 //! environment itself: the caller passes in the text.
 
 use super::containers::ContainerVariables;
@@ -80,7 +80,8 @@ pub struct ServerConfig {
     /// The addresses advertised to clients; empty only on a node without the broker role. A host may be empty (this
     /// machine's name) and a port may be 0 (the bound port).
     pub advertised_listeners: Vec<Listener>,
-    /// Listeners of controllers. The first is advertised. All listen, if [`ServerConfig::uses_quorum_network`].
+    /// The controller listeners. The first is advertised. All are bound if [`ServerConfig::uses_quorum_network`] is
+    /// true.
     pub controller_listeners: Vec<Listener>,
     /// `controller.quorum.voters`. On a single node, it is empty or lists only this node.
     pub voters: BTreeMap<BrokerId, VoterAddress>,
@@ -345,7 +346,7 @@ impl ServerConfigBuilder {
         let images = ContainerVariables::take(&mut settings, &self.external);
         let mut config =
             MergedSettings::new(settings.clone()).resolve(self.strict).map_err(|mut errors| {
-                // The file's other settings may not fit the new listeners.
+                // Also report the listeners that overrode those in the file, because they may have caused these errors.
                 let causes =
                     replaced.iter().map(ToString::to_string).map(ServerConfigError::Demand);
                 errors.others.extend(causes);
@@ -367,9 +368,9 @@ impl ServerConfigBuilder {
     }
 }
 
-/// Pairs of a program default and the user setting that cancels it. The default advertised address is useless once its
-/// listener is replaced, `log.dirs` would override the user's `log.dir`, and the program can decide on remote changes
-/// only for its own metrics port.
+/// Pairs of an embedding program's default and the user setting that cancels it. The default advertised address is
+/// useless once its listener is replaced. A default `log.dirs` would override the user's `log.dir`. The default for
+/// `metrics.remote.changes` is meant only for the program's own metrics listener.
 const REPLACED_TOGETHER: &[(&str, &str)] = &[
     ("advertised.listeners", "listeners"),
     ("log.dirs", "log.dir"),

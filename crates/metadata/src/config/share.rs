@@ -43,7 +43,7 @@ impl ShareGroupConfig {
         }
     }
 
-    /// The values of `own` were checked when they were set.
+    /// Applies the group's overrides in `own`, which were validated when they were set.
     fn with(broker: &BrokerConfig, own: &Configs) -> Self {
         let text = |name: &str| own.get(name).map_or("", |text| text.trim());
         let is = |name: &str, word: &str| text(name).eq_ignore_ascii_case(word);

@@ -140,7 +140,7 @@ fn flatten(
     for (key, value) in table {
         let name = if prefix.is_empty() { key.clone() } else { format!("{prefix}.{key}") };
         if let toml::Value::Table(inner) = value {
-            // TOML bounds the depth of its own tables.
+            // This recursion is bounded, because the TOML parser limits the nesting depth.
             flatten(file, &name, inner, out)?;
             continue;
         }

@@ -6,7 +6,7 @@ use super::spec::Value;
 use super::topic::TopicConfig;
 use crate::decide::INTERNAL_TOPICS;
 
-/// A local limit with this value is the same as the total one.
+/// A local retention limit with this value equals the topic's total retention limit.
 const SAME_AS_TOTAL: i64 = -2;
 
 pub(crate) const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
@@ -16,7 +16,7 @@ pub fn is_tiered(configs: &Overrides) -> bool {
     configs.get(REMOTE_STORAGE_ENABLE).is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
 }
 
-/// Checks a topic's new overrides. Each of them has passed its own check.
+/// Validates a topic's new overrides together. Each one has already been validated on its own.
 pub(super) fn check(
     layers: Layers<'_>,
     topic: &str,
@@ -49,7 +49,7 @@ pub(super) fn check(
             return refuse("Tiered storage needs remote.log.storage.url on every node.");
         }
     }
-    // Coordinators load these from the local log.
+    // Coordinators load the internal topics from the local log.
     if INTERNAL_TOPICS.contains(&topic) {
         return refuse("An internal topic cannot use tiered storage.");
     }

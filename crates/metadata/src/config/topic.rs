@@ -91,7 +91,7 @@ pub enum Mirroring {
     ReadOnly,
     /// Mirroring has stopped, and the topic now accepts writes.
     Stopped {
-        /// The first epoch of those writes.
+        /// The leader epoch at which the topic began to accept writes.
         epoch: LeaderEpoch,
         /// Both clusters may have assigned the producer ids below this one.
         early_ids_end: i64,
@@ -99,7 +99,7 @@ pub enum Mirroring {
 }
 
 typed_config! {
-    /// Every config of one topic, as it is in force. Times in ms, sizes in bytes.
+    /// The effective configs of one topic. Times are in ms, and sizes in bytes.
     #[derive(Clone, Debug, PartialEq)]
     #[non_exhaustive]
     pub struct TopicConfig from Finder<'_> {
@@ -158,7 +158,7 @@ typed_config! {
         /// This is not a real config. The node sets it from the image, so that it changes together with the configs.
         #[doc(hidden)]
         mirroring: Mirroring = "mirroring", not_mirrored;
-        /// This is not a real config either. The topic is tiered if the node has set it.
+        /// This is not a real config. The node sets it if the topic is tiered.
         #[doc(hidden)]
         tier: Option<Arc<TierTopic>> = "tier", |_, _| None;
     }

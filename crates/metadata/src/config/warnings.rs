@@ -27,14 +27,14 @@ pub enum Warning {
         /// Where it was given.
         place: SourceLocation,
     },
-    /// It will take effect in a later version.
+    /// The setting will take effect in a later version.
     NotYet {
         /// The name.
         name: String,
         /// Where it was given.
         place: SourceLocation,
     },
-    /// Kafka 4 no longer has it.
+    /// Kafka 4 no longer has the setting.
     Removed {
         /// The name.
         name: String,
@@ -43,7 +43,7 @@ pub enum Warning {
         /// The suggested fix.
         instead: &'static str,
     },
-    /// A node whose settings name no quorum does not listen for controllers.
+    /// A controller listener is not opened, because the node's settings name no quorum.
     ControllerListener {
         /// The listener.
         listener: String,

@@ -262,8 +262,8 @@ fn handle_deactivated(
     )
 }
 
-/// A broker starts without having been fenced. It leads its partitions in a new epoch, because its logs may end
-/// earlier than readers have seen.
+/// Handles a broker that restarts without having been fenced. It leads its partitions in a new leader epoch, because
+/// its logs may have lost records that readers have already seen.
 fn restart(
     out: &mut Emitter,
     broker: BrokerId,

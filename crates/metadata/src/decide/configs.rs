@@ -381,12 +381,13 @@ pub(super) struct ElectionRules {
 }
 
 impl ElectionRules {
-    /// Each is the topic's own config, else the cluster's, else the controller's setting.
+    /// Reads each rule from the topic's config, else from the cluster default, else from the controller's static
+    /// config.
     pub(super) fn of(image: &Image, topic: &TopicImage, context: &DecideContext<'_>) -> Self {
         Self::of_configs(image, &topic.configs, context)
     }
 
-    /// The same for a topic that does not exist yet.
+    /// Like `of`, for a topic that does not exist yet.
     pub(super) fn of_configs(
         image: &Image,
         configs: &Configs,

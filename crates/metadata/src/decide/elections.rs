@@ -21,7 +21,7 @@ pub(super) fn elect(
         }
         None => all_partitions(out.image()),
     };
-    // Each partition costs one record at most.
+    // The record limit is not needed, because each partition emits at most one record.
     out.lift_limit();
     let mut results = Vec::new();
     for partition in partitions {

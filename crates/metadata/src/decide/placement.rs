@@ -30,7 +30,8 @@ struct Candidate {
     leaders: usize,
     /// The number of follower replicas placed on it, by preferred leader.
     followers_by_leader: BTreeMap<BrokerId, usize>,
-    /// How many of those are second in the replica list, and so take over from the leader.
+    /// The number of replicas on this broker that are second in the replica list, by preferred leader. The second
+    /// replica takes over if the leader stops.
     successors_by_leader: BTreeMap<BrokerId, usize>,
 }
 
@@ -75,7 +76,7 @@ impl Placer {
         }
         let start = usize::from(u16::from_be_bytes([seed[0], seed[1]])).checked_rem(brokers.len());
         brokers.rotate_left(start.unwrap_or(0));
-        // In a fixed order all small topics with the same leader would have the same followers.
+        // Shuffle the brokers, because otherwise all small topics with the same leader would have the same followers.
         let mut random = u128::from_le_bytes(seed);
         for index in 1..brokers.len() {
             random = random.wrapping_mul(SHUFFLE_MULTIPLIER);

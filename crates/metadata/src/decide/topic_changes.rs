@@ -92,7 +92,8 @@ pub(super) fn plan_new_partitions(
             more.name, more.count
         ));
     }
-    // Kafka allows this, but reads the partition count at startup. Most groups then lose their state, at once or later.
+    // Kafka allows adding partitions to an internal topic, but reads the partition count at startup. Most groups then
+    // lose their state, at once or later.
     if INTERNAL_TOPICS.contains(&&*more.name) {
         return refuse(format!(
             "The number of partitions of {} cannot be changed: its records would not be found \

@@ -23,7 +23,8 @@ pub(super) struct Transition<'a> {
     pub(super) old: &'a PartitionImage,
     /// The formerly in-sync replicas before the change.
     old_former_isr: &'a [BrokerId],
-    /// The state so far. [`Transition::finish`] decides the leader, the eligible replicas and the epochs.
+    /// The new state, as it is being built. [`Transition::finish`] decides the leader, the eligible replicas and the
+    /// epochs.
     pub(super) new: PartitionImage,
     /// The topic's rules.
     pub(super) rules: ElectionRules,
@@ -166,7 +167,7 @@ impl<'a> Transition<'a> {
                 self.new.isr = vec![leader];
             }
         } else if let Some(leader) = self.unclean_leader() {
-            // The other replicas will truncate all records that this one lacks.
+            // The other replicas will truncate all records that the new leader lacks.
             self.new.leader = Some(leader);
             self.new.isr = vec![leader];
             self.new.elr.clear();
@@ -229,7 +230,7 @@ pub(super) fn change_partitions(
     })
 }
 
-/// The same for the partitions of one topic.
+/// Like `change_partitions`, for the partitions of one topic.
 pub(super) fn change_topic(
     out: &mut Emitter,
     context: &DecideContext<'_>,

@@ -41,7 +41,7 @@ impl Record {
         })
     }
 
-    /// The value of the config that carries it. It may hold a secret.
+    /// The value of the config record that wraps this record. It may hold a secret.
     pub fn stored_value(&self) -> String {
         BASE64.encode(encode(self))
     }

@@ -88,15 +88,15 @@ pub struct Mirror {
     pub settings: MirrorSettings,
     /// The state that applies to new topics, ACLs and quotas. Each topic also has its own state.
     pub state: MirrorState,
-    /// Whether an ACL at the source is to deny writes to the topics that are stopping.
+    /// Whether the mirror should add an ACL to the source cluster that denies writes to the topics that are stopping.
     pub fences_source: bool,
 }
 
-/// A topic that is or was mirrored. The entry outlives the stop and the mirror.
+/// A topic that is or was mirrored. The entry remains after mirroring stops, and after the mirror is deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MirrorTopic {
     pub name: String,
-    /// It is `source_id`, unless that is zero or was used here before.
+    /// The local topic id. It equals `source_id`, unless that is zero or this cluster has used it before.
     pub id: TopicId,
     /// Empty once the mirror is deleted.
     pub mirror: String,
@@ -106,9 +106,9 @@ pub struct MirrorTopic {
     pub state: MirrorState,
     /// The reasons why partitions are not copied any more.
     pub failures: BTreeMap<PartitionIndex, String>,
-    /// The first epoch of local writes, in all partitions. [`LeaderEpoch::NONE`] before the stop.
+    /// The first leader epoch of local writes, in all partitions. [`LeaderEpoch::NONE`] until mirroring stops.
     pub stop_epoch: LeaderEpoch,
-    /// The sum of the source's end offsets at the stop, or -1.
+    /// The sum of the source's end offsets when mirroring stopped, or -1.
     pub end_sum: i64,
 }
 
@@ -161,7 +161,7 @@ pub enum MirrorChange {
     },
     /// Creates copies, adds their missing partitions, and replaces those that are recovering.
     AddTopics(Vec<SourceTopic>),
-    /// Raises the leader epoch of all partitions of each topic to at least this one.
+    /// Raises the leader epoch of all partitions of each topic to at least the given epoch.
     RaiseEpochs(Vec<(TopicId, LeaderEpoch)>),
     Fail(Vec<(TopicPartition, String)>),
     /// Makes topics writable, all or none. Each comes with its [`MirrorTopic::end_sum`]. Without force they must be stopping

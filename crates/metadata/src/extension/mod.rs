@@ -27,7 +27,7 @@ use headwater_types::{TopicId, Uuid};
 
 /// Any record, without its envelope. New records are added to [`Record`].
 pub(crate) enum OpenKind<'a> {
-    /// It carries no extension, so each variant means what its name says.
+    /// A record that does not wrap an extension. A `Config` variant here is a real config.
     Plain(&'a Kind),
     Extension(Record),
 }
@@ -82,7 +82,7 @@ impl Extension {
     }
 }
 
-/// The answer to an [`Extension`]. It must hold no secret, because the `Debug` of `CommandReply` prints its bytes.
+/// The reply to an [`Extension`]. It must hold no secret, because the `Debug` of `CommandReply` prints its bytes.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Reply {
@@ -121,7 +121,7 @@ pub(crate) enum Record {
     Token(DelegationToken),
     RemoveToken(String),
     Mirror(Mirror),
-    /// Also removes its marks.
+    /// Removes a mirror, and its list of copied ACLs and quotas.
     RemoveMirror(String),
     MirrorTopic(MirrorTopic),
     RemoveMirrorTopic(String),

@@ -101,7 +101,7 @@ impl ImageBuilder {
         self.image
     }
 
-    /// The finished image, and how it differs from `base`, the one that this began with.
+    /// The finished image, and how it differs from `base`, the builder's starting image.
     pub fn finish_with_delta(self, base: &Image, position: Position) -> (Image, Delta) {
         let changes = self.changes.clone();
         let image = self.finish(position);
@@ -126,8 +126,8 @@ impl ImageBuilder {
                 }
                 self.image.extensions.apply(record);
             }
-            // Skip the record, because the controller rejects such an image and reports its level. An error here would
-            // look like damage.
+            // The metadata is from a newer version. Skip the unreadable record, because the controller then rejects the
+            // image and reports its `headwater.version`. An error here would look like corruption.
             Err(_) if self.image.feature_level(version::FEATURE) > version::SUPPORTED.max_level => {
             }
             Err(_) => return Err(ApplyError::UnknownKind),
@@ -220,7 +220,8 @@ impl ImageBuilder {
     }
 
     fn remove_topic(&mut self, id: TopicId) {
-        // A snapshot names deleted topics without creating them first.
+        // Record the deletion even if the topic is unknown, because a snapshot lists deleted topics without creating
+        // them first.
         self.image.deleted_topics.insert(id);
         let Some(topic) = self.image.topics.get(&id).map(Arc::clone) else { return };
         self.changes.topics.insert(id);

@@ -8,9 +8,10 @@ use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Mirrors {
     pub all: RedBlackTreeMapSync<String, Mirror>,
-    /// By name. The entry of a deleted topic stays as long as its mirror, which then does not copy it again.
+    /// By topic name. A deleted topic's entry stays as long as its mirror exists, so that the mirror does not copy the
+    /// topic again.
     pub topics: RedBlackTreeMapSync<String, MirrorTopic>,
-    /// By mirror. No set is empty.
+    /// The keys of the ACLs and quotas that each mirror has copied. No set is empty.
     marks: RedBlackTreeMapSync<String, RedBlackTreeSetSync<String>>,
     pub early_producer_ids_end: i64,
 }
@@ -74,7 +75,7 @@ impl Image {
         self.mirror_topic(&self.topic(id)?.name)
     }
 
-    /// The entry under a name, even if its topic was deleted after the stop.
+    /// The entry for a topic name, even if the topic was deleted after mirroring stopped.
     pub fn mirror_entry(&self, name: &str) -> Option<&MirrorTopic> {
         self.extensions.mirrors.topics.get(name)
     }
@@ -99,7 +100,8 @@ impl Image {
         keys.into_iter().flat_map(|keys| keys.iter()).map(String::as_str)
     }
 
-    /// Producer ids below it were handed out before the first mirror, so a source may have used them too.
+    /// Producer ids below this value were assigned before the first mirror was created, so a source cluster may have
+    /// used them too.
     pub fn early_producer_ids_end(&self) -> i64 {
         self.extensions.mirrors.early_producer_ids_end
     }

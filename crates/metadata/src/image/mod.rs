@@ -116,7 +116,7 @@ impl Image {
         self.members.get(&node)
     }
 
-    /// The members of the metadata quorum by node id. A node that has always been alone has none.
+    /// The members of the metadata quorum by node id. Empty if the cluster has only ever had one node.
     pub fn members(&self) -> impl Iterator<Item = &MemberImage> {
         self.members.values()
     }

@@ -21,7 +21,7 @@ pub(super) fn handle(
     request: AlterReplicaLogDirsRequest,
 ) -> HandlerResult<AlterReplicaLogDirsResponse> {
     let allowed = call.allows_on_cluster(Operation::Alter);
-    // A replica that is named twice gets one result, and its last entry wins.
+    // A replica that the request names twice gets one result, and its last entry wins.
     let mut topics: BTreeMap<Str, BTreeMap<i32, ErrorCode>> = BTreeMap::new();
     let requested = request.dirs.iter().flat_map(|dir| &dir.topics);
     let refusal = refusal_of_size(requested.map(|topic| topic.partitions.len()).sum());

@@ -19,8 +19,8 @@ pub(super) const VERSIONS: (i16, i16) =
 const NAMES_SOFTWARE_FROM: i16 = 3;
 /// First version whose clients cope with features that start at level 0 (KAFKA-17011).
 const LEVEL_ZERO_FROM: i16 = 4;
-/// Only software whose name begins with this is offered the API Mirror. kafka-python's `api_versions()` fails on an
-/// unknown key.
+/// Only clients whose software name begins with this are offered the Mirror API, because kafka-python's
+/// `api_versions()` fails on an unknown API key.
 const OWN_SOFTWARE: &str = "headwater";
 
 /// A version that this broker does not know is answered in the layout of version 0, with an error

@@ -55,7 +55,7 @@ pub(super) fn check_allowed(
     if call.allows(operation, resource) { Ok(()) } else { Err((code, Some(text))) }
 }
 
-/// One resource of a request that alters configs, whichever of the two APIs it came by.
+/// One resource of an AlterConfigs or IncrementalAlterConfigs request.
 pub(super) struct AlteredResource {
     pub resource_type: i8,
     pub name: Str,
@@ -135,8 +135,8 @@ fn to_metadata(call: &Call<'_>, altered: &AlteredResource) -> Result<ResourceCha
     Ok(ResourceChanges { resource, changes })
 }
 
-/// The broker checks the prefix, because it can change at runtime and the controller's validation sees only the startup
-/// settings.
+/// Checks the prefix of a dead-letter topic's name. The broker does this, because the prefix can change at runtime and
+/// the controller's validation sees only the startup settings.
 fn check_dead_letter_prefix(call: &Call<'_>, changes: &[ConfigChange]) -> Result<(), Refusal> {
     let name = "errors.deadletterqueue.topic.name";
     let prefix = call.view.settings.dead_letter_topic_prefix.as_str();

@@ -1,4 +1,4 @@
-//! ConsumerGroupDescribe: groups whose coordinator assigns (KIP-848), with their members.
+//! ConsumerGroupDescribe: describes consumer groups of the KIP-848 protocol, with their members.
 
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Call, HandlerResult};

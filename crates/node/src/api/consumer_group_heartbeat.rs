@@ -1,5 +1,4 @@
-//! ConsumerGroupHeartbeat: a member joins, stays in or leaves a group whose coordinator assigns
-//! (KIP-848).
+//! ConsumerGroupHeartbeat: a member joins, stays in or leaves a consumer group of the KIP-848 protocol.
 
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Call, HandlerResult};

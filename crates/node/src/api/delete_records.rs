@@ -145,7 +145,7 @@ fn accepted(outcomes: &Outcomes) -> impl Iterator<Item = &(Arc<Partition>, Offse
     outcomes.iter().flat_map(|(_, partitions)| partitions).flat_map(|(_, outcome)| outcome)
 }
 
-/// Makes the new starts durable on this broker.
+/// Makes the new log start offsets durable on this broker.
 fn checkpoint_log_starts(
     call: &mut Call<'_>,
     outcomes: Outcomes,

@@ -53,8 +53,8 @@ pub(super) fn handle(
     AwaitCommand::park(deadline_ms, move |call, wake| waiting.finish(call, wake))
 }
 
-/// Decides the topics that need no controller. The others go into the command, and their indexes in the results are
-/// returned too.
+/// Builds the results that need no controller, and a command for the remaining topics. Also returns the indexes of
+/// those remaining topics in the results.
 fn preprocess(
     call: &mut Call<'_>,
     topics: Vec<RequestedTopic>,
@@ -148,7 +148,7 @@ fn may_delete_id(call: &Call<'_>, id: TopicId) -> bool {
 
 fn may_delete_by_name(call: &Call<'_>, name: &str, known: bool) -> Result<(), Refusal> {
     let may = |operation| call.allows_on_topic(operation, name);
-    // DELETE implies DESCRIBE, but another ACL may deny that.
+    // DELETE implies DESCRIBE, but another ACL may deny DESCRIBE.
     if call.has_cluster_permission(Operation::Delete)
         || (may(Operation::Delete) && may(Operation::Describe))
     {

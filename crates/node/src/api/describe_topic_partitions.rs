@@ -80,7 +80,7 @@ struct Page {
 }
 
 impl Page {
-    /// Adds a topic from a partition on; false when the page is full.
+    /// Adds a topic's partitions, starting at `from`. Returns false when the page is full.
     fn add(&mut self, call: &Call<'_>, topic: &TopicImage, from: i32) -> bool {
         if self.is_full_before(&topic.name) {
             return false;

@@ -130,7 +130,7 @@ fn initial_results(call: &Call<'_>, requested: &TopicPartitions) -> ReplicaElect
     }
 }
 
-/// Those of the named partitions that exist, in their order.
+/// The requested partitions that exist, in request order.
 fn existing_partitions(call: &Call<'_>, requested: &TopicPartitions) -> Vec<TopicPartition> {
     let Some(topic) = call.view.image.topic_named(&requested.topic) else { return Vec::new() };
     let indexes = requested.partitions.iter().copied().map(PartitionIndex);

@@ -20,7 +20,8 @@ use headwater_types::{ErrorCode, ProducerEpoch, ProducerId, Ticket};
 /// How long the controller may take to allocate a block of ids, in ms.
 const BLOCK_WAIT_MS: i64 = 15_000;
 
-/// How long a request waits for a block that another request has asked for, in ms. That request may be gone.
+/// How long a request waits for a block of ids that another request has asked for, in ms. The wait is short, because
+/// the other request may have been dropped.
 const OTHERS_BLOCK_WAIT_MS: i64 = 1_000;
 
 /// First version that knows PRODUCER_FENCED.

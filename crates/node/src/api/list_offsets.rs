@@ -107,7 +107,8 @@ pub(super) fn handle(
     when_open(call, unopened, move |call| respond_after_warming(call, request))
 }
 
-/// Lets tasks check the cold data that searches by timestamp will read, because a search holds the partition's lock.
+/// Before a search by timestamp, has background tasks check the cold data (not read since the log was opened) that it
+/// needs, because the search itself holds the partition's lock.
 fn respond_after_warming(
     call: &mut Call<'_>,
     request: ListOffsetsRequest,
@@ -258,8 +259,8 @@ fn look_up(
         Isolation::HighWatermark => view.offsets.high_watermark,
         Isolation::LogEnd => view.offsets.log_end,
     };
-    // On a mirrored partition, report the log's epoch. With our higher leader epoch, a consumer would treat the
-    // source's next batches as older than its position.
+    // On a mirrored partition, report the log's latest epoch. Given this broker's higher leader epoch, a consumer would
+    // treat the source cluster's next batches as older than its position.
     let epoch = match view.is_read_only {
         true => view.log.latest_epoch().unwrap_or(LeaderEpoch::NONE),
         false => view.epoch,
@@ -282,7 +283,8 @@ fn look_up(
         OffsetSpec::EarliestPendingUpload => {
             view.manifest()?.map(|manifest| at(manifest.end().next().max(view.offsets.log_start)))
         }
-        // As in Kafka, return nothing if that record is not visible yet, rather than the largest visible timestamp.
+        // As in Kafka, return nothing if the record with the largest timestamp is not visible yet. Do not fall back to
+        // the largest visible timestamp.
         OffsetSpec::MaxTimestamp => view
             .max_timestamp(ticket)?
             .filter(|at| visible_end.covers(at.offset))

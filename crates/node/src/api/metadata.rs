@@ -161,7 +161,7 @@ fn requested_topic(
             Some(topic) if call.allows(Operation::Describe, Resource::Topic(&topic.name)) => {
                 described_topic(call, request, topic)
             }
-            // As in Kafka, the name is a secret and the id is not.
+            // As in Kafka, hide the topic's name from an unauthorized client, but not its id.
             Some(_) => {
                 MetadataResponseTopic { name: None, ..refused(ErrorCode::TopicAuthorizationFailed) }
             }

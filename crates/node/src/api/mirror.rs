@@ -1,6 +1,7 @@
 //! Mirror: Headwater's own API, which creates, describes and stops mirrors of other clusters.
 //!
-//! The request may hold secrets, so no error quotes a setting. The shell reads the source, see `mirror_state.rs`.
+//! The request may hold secrets, so no error quotes a setting. The shell queries the source cluster: see
+//! `mirror_state.rs`.
 
 use super::support::{
     CLUSTER_NOT_ALLOWED, early_refusal, extension_outcome, refusal_of, refusal_of_size,
@@ -110,7 +111,7 @@ fn submit(
     })
 }
 
-/// A request that waits for the shell to read the source.
+/// A request that waits for the shell to query the source cluster.
 struct PendingProbe {
     action: i8,
     name: String,
@@ -279,7 +280,8 @@ fn led_partition(
     })
 }
 
-/// This is not audited, because services send it at every start, even for topics that they have no permission for.
+/// The permission checks here are not audited, because services send this request at every start, even for topics that
+/// they have no permission for.
 fn describe_topics(call: &Call<'_>, names: &[Str]) -> Vec<DescribedMirror> {
     let image = &call.view.image;
     let mut names: BTreeSet<&str> = names.iter().map(|name| &**name).collect();

@@ -85,7 +85,7 @@ pub(super) fn handle(
         for response in responses.into_iter().filter_map(response_of!(OffsetFetch)) {
             for mut group in response.groups {
                 if group.error_code == ErrorCode::None.code() {
-                    // Omit a deleted topic in versions that identify topics by id, because it has none.
+                    // In versions that identify topics by id, omit a deleted topic, because it no longer has an id.
                     let is_told = |id: TopicId| call.api_version < BY_ID_FROM || !id.is_zero();
                     group.topics.retain(|topic| {
                         is_told(topic.topic_id)

@@ -105,11 +105,12 @@ fn find(
     if requested > own && partition.may_be_stale_leader(call.now) {
         return Err(ErrorCode::NotLeaderOrFollower);
     }
-    // Damage or a missing manifest may hide the epoch. Return a retriable error, so that the consumer does not rewind.
+    // A damaged log or a missing tiered storage manifest may hide the epoch. Return a retriable error, so that the
+    // consumer does not rewind.
     end.ok_or(ErrorCode::KafkaStorageError)
 }
 
-/// The largest epoch up to the asked one, and where it ends.
+/// The largest epoch up to the requested one, and its end offset.
 fn end_offset_for(view: &LogView<'_>, requested: LeaderEpoch) -> (LeaderEpoch, EndOffset) {
     if requested == view.epoch {
         return (requested, view.offsets.log_end);
@@ -118,7 +119,7 @@ fn end_offset_for(view: &LogView<'_>, requested: LeaderEpoch) -> (LeaderEpoch, E
         return UNKNOWN;
     }
     match view.log.latest_epoch() {
-        // The consumer got this epoch from a mirror's source, where it may have begun without records.
+        // The consumer learned this epoch from the mirror's source cluster, where the epoch may have no records.
         latest if view.is_read_only && Some(requested) > latest => {
             (requested, view.offsets.log_end)
         }

@@ -1,9 +1,9 @@
 //! Lets a request wait for this broker's own sync, if its response depends on the high watermark.
 //!
 //! A producer with acks=1 gets its response when its records are written, before they are synced. With a single
-//! replica, Apache Kafka advances the high watermark at the same moment. So a client that then asks for the end offset,
-//! or deletes all records, may expect those records to be included. With `durability=fsync` they are committed one sync
-//! later, so a request in between waits for that sync.
+//! replica, Apache Kafka advances the high watermark at the same time. So a client that then asks for the end offset,
+//! or deletes all records, may expect those records to be included. With `durability=fsync` they are committed only
+//! after the next sync, so a request that arrives earlier waits for that sync.
 
 use crate::call::{Call, HandlerResult};
 use crate::partition::Partition;

@@ -34,7 +34,7 @@ pub(super) fn handle(
     match begin(call, ticket, &request) {
         Ok(mut waiting) => match waiting.advance(call) {
             Some(response) => HandlerResult::Now(response),
-            // Each write has its own deadline.
+            // No deadline is needed, because each share state write has its own.
             None => HandlerResult::Later { parked: Box::new(waiting), deadline_ms: None },
         },
         Err((error, error_message)) => HandlerResult::Now(ShareAcknowledgeResponse {

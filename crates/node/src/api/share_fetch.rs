@@ -29,7 +29,7 @@ use std::sync::Arc;
 const WAIT_MAX_MS: i64 = 86_400_000;
 /// The acquire mode in which `MaxRecords` is strict (KIP-1206). The other one is 0.
 const RECORD_LIMIT: i8 = 1;
-/// How many times one fetch may open a partition's entry, which can be dropped while the fetch waits.
+/// How many times one fetch may open a share partition's `Entry`. The broker can drop an entry while the fetch waits.
 const ENTRIES_MAX: u8 = 3;
 
 pub(super) fn handle(
@@ -98,8 +98,8 @@ fn begin(
         .partitions
         .step_session(&session, sessions_max)
         .map_err(|error| (error, None))?;
-    // Each slot must wait for a state write (its mark) before it acquires. Create the slots first, so that the
-    // acknowledgements' writes count.
+    // Each slot must wait for a share state write (`required_write`) before it acquires records. Create the slots
+    // first, so that the writes for the acknowledgements satisfy that requirement.
     let added: BTreeSet<_> = step.added.iter().collect();
     let wanted = step.partitions.iter().filter(|_| !step.is_final);
     let slots = wanted.map(|id| Slot::new(call, &step.group, *id, added.contains(id))).collect();
@@ -250,8 +250,8 @@ impl Fetch {
                         break;
                     }
                 }
-                // Later partitions must not overtake this one, or a partition with a slower coordinator would never be
-                // served.
+                // Do not acquire from later partitions while this partition waits for its state write, or a partition
+                // with a slower coordinator would never be served.
                 Err(NoRecords::Unconfirmed) => return false,
                 Err(outcome) => is_soon |= outcome == NoRecords::AwaitingState,
             }
@@ -386,8 +386,8 @@ impl Slot {
         Ok(())
     }
 
-    /// Runs `step` with the entry and the mark. Replaces a dropped entry, starts opening the log if needed, and stores
-    /// any error in the slot.
+    /// Runs `step` with the slot's `entry` and `required_write`. Replaces a dropped entry, starts opening the log if
+    /// needed, and stores any error in the slot.
     fn with_entry<T>(
         &mut self,
         call: &mut Call<'_>,

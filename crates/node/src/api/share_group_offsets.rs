@@ -31,7 +31,7 @@ use headwater_types::{ErrorCode, PartitionIndex, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Groups, topics and partitions that one request may cover.
+/// The maximum number of groups, topics and partitions in one request.
 const ITEMS_MAX: usize = 100_000;
 
 const TOO_MANY: Str = Str::from_static("A request may cover 100,000 topics and partitions.");
@@ -148,7 +148,8 @@ fn refused_group(group_id: Str, error: ErrorCode, error_message: Option<Str>) ->
     Group { group_id, error_code: error.code(), error_message, ..Default::default() }
 }
 
-/// Asks the share coordinators, and then the leaders of the partitions that have a state.
+/// Fills in the start offsets and lags. Queries the share coordinators, and then the leaders of the partitions that
+/// have share state.
 fn add_offsets(
     call: &mut Call<'_>,
     mut groups: Vec<Group>,
@@ -190,7 +191,7 @@ fn each_partition(groups: &mut [Group], mut visit: impl FnMut(ShareKey, &mut Par
     }
 }
 
-/// Without the leader's answer the lag stays -1.
+/// Without the partition leader's response, the lag stays -1.
 fn fill(response: &mut Partition, state: Option<&StateResult>, progress: Option<&ShareProgress>) {
     match state {
         None | Some(Ok(None)) => {}

@@ -20,10 +20,10 @@ use headwater_protocol::messages::streams_group_records::TopicInfo;
 use headwater_protocol::wire::Str;
 use headwater_types::ErrorCode;
 
-/// How long a heartbeat waits for the controller, in ms. The next one asks again.
+/// How long a heartbeat waits for the controller to create topics, in ms. The next heartbeat retries.
 const CREATION_WAIT_MS: i64 = 2_000;
 
-/// Topics that one heartbeat creates.
+/// The maximum number of topics that one heartbeat creates.
 const CREATED_TOPICS_MAX: usize = 500;
 
 /// The maximum heartbeat interval right after a member's topics were created, in ms.
@@ -91,7 +91,8 @@ fn create_missing(
         explain(&mut response, &format!("Unauthorized to CREATE on topics {}", topic.name));
         return HandlerResult::Now(response);
     }
-    // The controller refuses a whole command that has too many records. Later heartbeats create the other topics.
+    // The controller rejects a whole command that has too many records. Later heartbeats create the topics that do not
+    // fit.
     let mut records = 0;
     let fitting = missing_topics.iter().take(CREATED_TOPICS_MAX).take_while(|topic| {
         let is_first = records == 0;
@@ -118,7 +119,7 @@ fn create_missing(
                     .iter()
                     .zip(each)
                     .filter_map(|(topic, one)| Some((topic, one.err()?)));
-                // Another member's heartbeat may have been faster.
+                // Another member's heartbeat may have created the topic first.
                 failed
                     .find(|(_, error)| error.code != ErrorCode::TopicAlreadyExists)
                     .map(|(topic, error)| format!("{} ({error})", topic.name))

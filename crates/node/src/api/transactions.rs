@@ -17,7 +17,7 @@ use headwater_types::ErrorCode;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Lists the ids that this broker coordinates.
+/// Lists the transactional ids that this broker coordinates.
 pub(super) fn list(
     call: &mut Call<'_>,
     request: ListTransactionsRequest,
@@ -36,7 +36,8 @@ pub(super) fn list(
         unknown_state_filters: Filter::unknown_states(&request),
         ..Default::default()
     };
-    // A leader asks for the ids of the producers that block its partitions, and has only CLUSTER_ACTION.
+    // A partition leader looks up the transactional ids of the producers that block its partitions. It has only the
+    // CLUSTER_ACTION permission.
     let is_broker = !request.producer_id_filters.is_empty()
         && call.has_cluster_permission(Operation::ClusterAction);
     let hosted = call.node.transactions.coordinator.all();
@@ -46,7 +47,8 @@ pub(super) fn list(
             let listed = match response.outcome {
                 Ok(Told::Listed(listed)) => listed,
                 Ok(_) => continue,
-                // The partition has just moved, or its log is damaged. A list without its ids would look complete.
+                // A partition of the transaction log has just moved, or is damaged. Fail the request, because a list
+                // without that partition's ids would look complete.
                 Err(ErrorCode::NotCoordinator) => {
                     return refuse(ErrorCode::CoordinatorNotAvailable);
                 }

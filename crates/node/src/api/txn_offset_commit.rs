@@ -26,7 +26,7 @@ use headwater_types::ErrorCode;
 const LOADING_FROM: i16 = 2;
 /// First version that knows TRANSACTION_ABORTABLE.
 const ABORTABLE_FROM: i16 = 4;
-/// First version that adds the partition of the offsets topic itself (KIP-890).
+/// First version in which the broker implicitly adds the offsets topic's partition to the transaction (KIP-890).
 const TRANSACTION_V2_FROM: i16 = 5;
 
 pub(super) fn handle(

@@ -28,7 +28,7 @@ const COMMIT_WAIT_MS: i64 = 5_000;
 /// meanwhile.
 const MARKERS_MAX: usize = 100_000;
 
-/// A marker in a log, or the reason why there is none.
+/// An appended marker, or the error that prevented the append.
 type MarkerAppend = Result<(Arc<Partition>, PendingAppend), ErrorCode>;
 
 pub(super) fn handle(

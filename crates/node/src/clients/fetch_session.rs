@@ -72,7 +72,7 @@ struct CachedPartition {
 
 #[derive(Debug)]
 struct Session {
-    /// Another principal can neither see the session's topics nor end it.
+    /// The session's owner. No other principal can see the session's topics or close it.
     principal: Box<str>,
     /// The epoch that the next request must have.
     next_epoch: i32,
@@ -315,7 +315,8 @@ impl State {
         self.sessions.values().map(|session| session.partitions.len()).sum()
     }
 
-    /// Evicts a session that is worth less than a new one with `partitions` partitions, if there is one.
+    /// Tries to make room for a new session with `partitions` partitions, by evicting an idle session or an old one
+    /// with fewer partitions.
     fn evict(&mut self, partitions: usize, now_ms: u64) -> bool {
         let is_long = |since_ms| now_ms.saturating_sub(since_ms) > IDLE_BEFORE_EVICTION_MS;
         let sessions = || self.sessions.iter();
@@ -495,7 +496,7 @@ mod tests {
         let sessions = FetchSessions::new(1, 1);
         let small = created(&sessions, vec![partition_fetch(0, 0)], 0);
         let later_ms = IDLE_BEFORE_EVICTION_MS + 1;
-        // It is old, and in use.
+        // The small session is old, but still in use.
         assert!(sessions.begin(request(small, 1), Vec::new(), &[], later_ms).is_ok());
         let same_size = sessions.begin(request(0, 0), vec![partition_fetch(1, 0)], &[], later_ms);
         assert!(matches!(same_size, Ok(SessionPlan::Full { .. })));

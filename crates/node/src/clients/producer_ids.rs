@@ -71,7 +71,7 @@ impl ProducerIds {
         std::mem::take(&mut state.waiting)
     }
 
-    /// Drops the block if it begins below `end`, because the source of a mirror may have the same ids.
+    /// Drops the block if it begins below `end`, because a mirror's source cluster may have used the same producer ids.
     pub fn drop_block_below(&self, end: i64) {
         let mut state = self.state.lock();
         if state.block.start < end {

@@ -8,7 +8,7 @@
 //! - If the rejected batch was the producer's first, it appends the second, because an unknown producer may begin with
 //!   any sequence.
 //!
-//! A log has a rule of its own for a full disk, because it is used without a node too.
+//! The log crate handles this separately for a full disk, because a log can also be used without a node.
 
 use headwater_protocol::records::BatchHeader;
 use headwater_types::{ErrorCode, Now, ProducerId, TopicPartition};
@@ -20,10 +20,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// real.
 const LATER_BATCHES_MAX: u8 = 4;
 
-/// How long a rejection explains a sequence gap, in ms. A request may wait 15 s for a log to be opened.
+/// How long after a rejection the broker attributes a sequence gap to it, in ms. A request may wait 15 s for a log to
+/// be opened.
 const KEPT_MS: u64 = 20_000;
 
-/// The maximum number of remembered rejections. Further ones do not explain a sequence gap.
+/// The maximum number of remembered rejections. Further rejections are not recorded, so the sequence gaps that they
+/// cause are treated as real.
 const REFUSALS_MAX: usize = 100_000;
 
 /// The last rejection for each producer and partition.
@@ -38,8 +40,8 @@ struct Refusal {
     error: ErrorCode,
     at_ms: u64,
     later_batches_left: u8,
-    /// The lowest sequence of the rejected batches that may be their producer's first in the log: those with sequence
-    /// 0, and transactional ones, because a failed verification rejects them while the log accepts others.
+    /// The lowest sequence among the rejected batches that may be their producer's first in the log. These are batches
+    /// with sequence 0, and transactional batches, which can fail verification while the log accepts other batches.
     first_sequence: Option<i32>,
 }
 

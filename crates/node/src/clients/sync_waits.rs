@@ -16,18 +16,18 @@ const WINDOW_MS: u64 = 5_000;
 const REQUESTS_MIN: u32 = 50;
 /// The percentage of a window that the producer must have spent waiting.
 const WAITED_PERCENT_MIN: u64 = 50;
-/// How long a producer is reported after its last such window.
+/// How long a producer stays reported after the last window that it mostly spent waiting.
 const REPORTED_MS: u64 = 60_000;
 /// The maximum number of producers that a broker reports.
 const REPORTED_MAX: usize = 20;
 
-/// The waits of one connection's requests that were alone in flight.
+/// Measures how long a connection's requests wait for syncs while no other request is in flight.
 ///
 /// Most waits are shorter than the clock's resolution. Their sum is still accurate, because each is randomly rounded up
 /// or down.
 #[derive(Debug, Default)]
 pub(crate) struct SyncWaits {
-    /// When the only request began to wait, and its size in bytes.
+    /// When the only request in flight began to wait, and its size in bytes.
     waiting: Option<(u64, usize)>,
     window: Option<WaitWindow>,
 }

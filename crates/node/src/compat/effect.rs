@@ -53,7 +53,7 @@ pub enum Effect {
     },
     /// Call [`Node::run_timer`](crate::Node::run_timer).
     Schedule {
-        /// The work.
+        /// The timer to run.
         due: Timer,
         /// The time on the monotonic clock. `None` or a past time means at once.
         at_ms: Option<u64>,

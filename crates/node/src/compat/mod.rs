@@ -1,6 +1,7 @@
-//! Released types that cannot gain variants, and their conversions from and to the node's own types.
+//! Public types from earlier releases, which cannot gain variants, and their conversions from and to the node's
+//! internal types.
 //!
-//! The node and our shells do not use them. A request to another broker that has no released form becomes a
+//! The node and our shells do not use these types. If they cannot express a request to another broker, it becomes a
 //! [`Timer::FailRequest`](crate::Timer::FailRequest), so its sender gets an error.
 
 mod effect;

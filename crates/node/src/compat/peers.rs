@@ -1,4 +1,4 @@
-//! The released form of requests to other brokers.
+//! The released public types for requests to other brokers.
 
 use crate::node::Node;
 use crate::outbox::Outbox;
@@ -89,7 +89,7 @@ impl Node {
 }
 
 impl PeerConnection {
-    /// The released form of a connection, if it has one.
+    /// Converts the internal connection type. `None` if this public enum has no variant for it.
     #[doc(hidden)]
     pub fn from_internal(connection: peers::PeerConnection) -> Option<Self> {
         match connection {
@@ -104,7 +104,7 @@ impl PeerConnection {
 }
 
 impl Ask {
-    /// Returns the id of a request that has no released form as the error.
+    /// Converts an internal request. Fails with the request's id if the released public types cannot express it.
     pub(super) fn from_internal(request: OutboundRequest) -> Result<Box<Self>, RequestId> {
         let OutboundRequest { id, timeout_ms, response_bytes_max, body } = request;
         let request = match body {

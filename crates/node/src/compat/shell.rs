@@ -64,7 +64,7 @@ impl<S: Shell> shell::Shell for Adapter<'_, S> {
 }
 
 impl Node {
-    /// The controller has answered a command, or the answer was lost.
+    /// Handles the controller's response to a command, or the loss of that response.
     pub fn decided(
         &self,
         requester: Requester,

@@ -1,4 +1,5 @@
-//! The released reasons to resume a request. A newer reason travels inside [`Wake::Job`], which holds any type.
+//! The released public enum of reasons to resume a parked request. A reason that was added later is wrapped in
+//! [`Wake::Job`], which holds any type.
 
 use crate::context::ConnectionId;
 use crate::node::Node;
@@ -19,7 +20,7 @@ pub enum Wake {
     Command(Result<CommandReply, CommandError>),
     /// A job that it had handed to the I/O threads is done.
     Job(JobOutcome),
-    /// The groups of a partition of the offsets topic have answered.
+    /// The group coordinator of an offsets topic partition has responded.
     Group(Box<(i32, headwater_group::Response)>),
     /// The coordinator of a transactional id has answered.
     Transaction(Box<headwater_transaction::Response>),
@@ -46,7 +47,7 @@ impl Wake {
         }
     }
 
-    /// The node's own form of this reason.
+    /// Converts to the node's internal `Wake`.
     #[doc(hidden)]
     pub fn into_internal(self) -> outbox::Wake {
         match self {

@@ -1,8 +1,8 @@
 //! The state machine of one partition that this broker leads, and its writes to the log.
 //!
 //! The machine's lock is held while its records are appended, so that the log has them in the order in which they were
-//! decided. It is taken before the partition's own lock, never after. The metadata is also read under it, because a
-//! machine that was notified of a change must not see the earlier state.
+//! decided. That lock is taken before the partition's lock, never after. The metadata is also read under the machine's
+//! lock, because a machine that was notified of a change must not see the earlier state.
 
 use super::loading::{self, LoadError};
 use super::{CoordinatorKind, Mailbox};
@@ -215,7 +215,7 @@ impl<K: CoordinatorKind> HostedMachine<K> {
     /// Begins the verification of a transaction that is to write to this partition.
     ///
     /// # Errors
-    /// The code for a client of this coordinator.
+    /// Returns the error code to send to the coordinator's client.
     pub fn begin_verification(
         &self,
         producer: Producer,
@@ -230,7 +230,7 @@ impl<K: CoordinatorKind> HostedMachine<K> {
     /// Appends a marker, and notifies the machine.
     ///
     /// # Errors
-    /// Nothing was appended. The code is that of a Produce.
+    /// Nothing was appended. The error code is the one that a Produce would get.
     pub fn end_transaction(
         &self,
         end: TransactionEnd,
@@ -393,8 +393,8 @@ impl<K: CoordinatorKind> HostedMachine<K> {
         replies
     }
 
-    /// Delivers the effects and returns the responses whose records are committed. If others remain, `poll` runs
-    /// again at the next commit.
+    /// Delivers the effects and returns the responses whose records are committed. If more are still waiting, `poll`
+    /// runs again at the next commit.
     fn complete_committed(
         &self,
         shard: &mut Shard<K>,
@@ -501,8 +501,8 @@ impl<K: CoordinatorKind> HostedMachine<K> {
     }
 }
 
-/// The responses whose records are committed up to `end`. There is no open log for a moment while a move between log
-/// directories finishes, and after it until the first record.
+/// The responses whose records are committed up to `end`. Returns none while the log is not open, which happens as a
+/// move between log directories finishes, and afterwards until the first record.
 fn committed_responses<K: CoordinatorKind>(
     shard: &mut Shard<K>,
     end: Result<EndOffset, PartitionError>,

@@ -1,5 +1,5 @@
-//! Reads a partition of an internal topic from its start to its end, a piece at a time, so that the
-//! partition's lock is never held for long.
+//! Reads a partition of an internal topic from its start to its end, one chunk at a time, so that the partition's lock
+//! is never held for long.
 
 use super::CoordinatorKind;
 use crate::outbox::Outbox;

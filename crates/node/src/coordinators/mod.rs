@@ -36,7 +36,7 @@ pub(crate) trait CoordinatorKind:
     /// The topic that holds its records.
     const TOPIC: &'static str;
 
-    /// If set, deferred responses are queued for [`Coordinator::take_responses`] and this work is scheduled. Otherwise
+    /// If set, deferred responses are queued for [`Coordinator::take_responses`] and this timer is scheduled. Otherwise
     /// they go to parked requests.
     const RESPONSE_TIMER: Option<Timer> = None;
 
@@ -46,7 +46,7 @@ pub(crate) trait CoordinatorKind:
     /// The error for a partition that is not loaded because its log cannot be read.
     const UNREADABLE_ERROR: ErrorCode = ErrorCode::NotCoordinator;
 
-    /// The work item that runs `poll` for a partition's machine.
+    /// The timer that runs `poll` for a partition's machine.
     fn timer(partition: i32) -> Timer;
 
     /// Wraps a response for delivery to a parked request.
@@ -64,7 +64,7 @@ pub(crate) trait CoordinatorKind:
     fn deliver(node: &Node, from: &HostedMachine<Self>, event: Self::Event, out: &mut Outbox);
 }
 
-/// See [`CoordinatorKind::RESPONSE_TIMER`]. Its lock is taken last.
+/// The queue of deferred responses: see [`CoordinatorKind::RESPONSE_TIMER`]. Its lock is taken after all others.
 type Mailbox<K> = Arc<Mutex<Replies<<K as Machine>::Response>>>;
 
 /// The machines of one kind on this broker.
@@ -100,7 +100,7 @@ impl<K: CoordinatorKind> Coordinator<K> {
 
     /// Does the work that is due for one partition.
     pub fn poll(&self, node: &Node, partition: i32, now: Now, out: &mut Outbox) {
-        // Another broker may lead it by now.
+        // Another broker may lead the partition by now.
         if let Some(hosted) = self.hosted.load().get(&partition) {
             hosted.poll(node, now, out);
         }
@@ -120,7 +120,7 @@ impl<K: CoordinatorKind> Coordinator<K> {
         }
     }
 
-    /// Whether its topic has changed.
+    /// Whether the coordinator's internal topic has changed.
     pub fn is_affected_by(delta: &Delta) -> bool {
         let is_ours = |topic: &Arc<TopicImage>| &*topic.name == K::TOPIC;
         let changed = delta.topics_changed.iter().map(|change| &change.new);

@@ -158,7 +158,8 @@ fn dispatch<T: 'static>(
     transaction: Option<TransactionContext>,
     finish: impl FnOnce(&mut Call<'_>, Vec<Response>) -> HandlerResult<T> + Send + 'static,
 ) -> HandlerResult<T> {
-    // Another broker may be the coordinator by now. Our members would keep reading the same partitions as its members.
+    // With stale metadata, another broker may be the coordinator by now. Members that this broker kept serving would
+    // read the same partitions as the new coordinator's members.
     if call.node.is_metadata_stuck() {
         return HandlerResult::Close;
     }

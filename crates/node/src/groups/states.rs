@@ -1,4 +1,4 @@
-//! Carries the changes of share groups to the share coordinators, and their results back.
+//! Sends share groups' state changes to the share coordinators, and returns the results to the group coordinator.
 
 use crate::coordinators::HostedMachine;
 use crate::node::Node;
@@ -15,24 +15,25 @@ use std::sync::Arc;
 
 const NOT_CHANGED: &str = "the state of a share partition cannot be initialised, reset or deleted";
 
-/// A change whose steps are in flight.
+/// A share state change whose per-partition operations (steps) are in flight.
 struct PendingChange {
-    /// The partition of the offsets topic, and its leader epoch. The machine of a later epoch restarts the numbering of
-    /// changes.
+    /// The offsets topic partition that made the change, and its leader epoch. The epoch is needed because `number`
+    /// restarts in each one.
     from: (i32, LeaderEpoch),
     number: u64,
     /// The number of steps that have not ended, and the failures so far.
     results: Mutex<(usize, Failures)>,
 }
 
-/// Submits all steps. The machine gets one notification when the last has ended.
+/// Submits the change's operation for each share partition. The group coordinator gets one notification when the last
+/// has ended.
 pub(super) fn change(
     node: &Node,
     from: &HostedMachine<GroupCoordinator>,
     change: StateChange,
     out: &mut Outbox,
 ) {
-    // Without its log the coordinator sends nothing, and the machine's timer ends the change.
+    // If the coordinator's log is unavailable, send nothing. The state machine's timer then ends the change.
     let Ok(end) = from.partition().committed_end(from.epoch()) else { return };
     let topic = from.partition().id().topic;
     let fence = Some(Fence { topic, leader_epoch: from.epoch().0, end: end.0 });

@@ -18,7 +18,8 @@ const GROUPS_MAX: usize = 10_000;
 /// The maximum number of logs that one scrape opens, so that the next scrape can report their lag.
 const OPENED_MAX: usize = 1_000;
 
-/// Up to this lag the broker checks whether the offsets hold any record. Older ones may not be in memory.
+/// Up to this lag, the broker checks whether the unread offsets hold any record. Offsets further back may not be in
+/// memory.
 const CHECKED_OFFSETS_MAX: i64 = 2_000;
 
 /// One group.

@@ -118,22 +118,24 @@ impl Node {
         let config = LazyCell::new(|| topic_config(&self.server, image, self.me, topic));
         for (index, partition_image) in topic.partitions() {
             let key = TopicPartition { topic: topic.id, partition: index };
-            // An empty log must not replace a missing one. Older metadata may have named another log directory for it.
+            // If the only copy of the log is missing, do not replace it with an empty one. Also drop a partition that
+            // older metadata placed in another log directory.
             if (!context.was_registered || !partitions.contains_key(&key))
                 && self.misses_only_copy(topic, index)
             {
                 partitions.remove_mut(&key);
                 continue;
             }
-            // Stale metadata may select an abandoned copy, and the newer one would be set aside.
+            // Several log directories hold a copy, so wait for current metadata. Stale metadata could select the
+            // abandoned copy, and the newer one would be set aside.
             if !self.is_registered(image)
                 && self.storage.log_dirs.found(key).nth(1).is_some()
                 && partition_image.has_only_copy_on(self.me)
             {
                 continue;
             }
-            // A replica that was assigned away while the broker was down is loaded so that it can be discarded.
-            // Recovered metadata proves nothing, because it may be older than the replica.
+            // Load a replica that was reassigned while the broker was down, so that it can be discarded. Do not do so
+            // after a quorum recovery, because the recovered metadata may be older than the replica.
             let is_left_over = context.has_just_registered
                 && partition_image.leader_epoch.0 < RECOVERY_EPOCH_JUMP
                 && self.was_found_at_startup(key);
@@ -177,7 +179,7 @@ impl Node {
 
     /// Takes replicas out of the view that were assigned away and have no files any more.
     pub(crate) fn remove_partitions(&self, partitions: &[&Arc<Partition>]) {
-        // If an image is being applied, the next tick does it.
+        // If an image is being applied, leave the removal to the next tick.
         let Some(_guard) = self.applying.try_lock().filter(|_| !partitions.is_empty()) else {
             return;
         };

@@ -75,7 +75,7 @@ fn close_log_dir(
     }
     match clean_shutdown {
         Some(CleanShutdown { broker_epoch }) => checkpoint_guard.close_clean(&logs, broker_epoch),
-        // A log directory that has no log yet must still look new: see `start::check_folders`.
+        // A log directory that has no log yet must still look new: see `start::check_log_dirs`.
         None if logs.is_empty() => Ok(()),
         None => checkpoint_guard.write(&logs),
     }
@@ -101,7 +101,7 @@ fn close_together(
             // File handles may have run out. The other partitions free theirs after the sync, so retry in the next
             // group.
             Err(error) if error.is_full() && !begun.is_empty() => break,
-            // The next step tries again, and frees handles as it goes.
+            // `CloseStep::Rest` retries this log, and frees file handles as it goes.
             Err(error) if step == CloseStep::Indexes && error.is_retriable_full() => {}
             Err(error) => outcome = outcome.and(Err(error)),
         }

@@ -48,7 +48,7 @@ impl CompactionState {
         CompactionId(self.started_count)
     }
 
-    /// The partition has a new log, perhaps on another disk, so earlier failures say nothing about it.
+    /// Resets the failure state, because the partition has a new log, perhaps on another disk.
     pub fn log_replaced(&mut self) {
         let Self {
             started_count: turns,
@@ -73,8 +73,8 @@ impl CompactionState {
         self.backoff_until_ms = now.monotonic_ms.saturating_add(self.backoff_ms);
     }
 
-    /// Reduces an old request of an operator to what can be compacted now. So it does not wait for a
-    /// transaction that does not end, nor for `min.compaction.lag.ms`, and other logs have their turn.
+    /// Limits an operator's long-pending compaction request to what can be compacted now. The request then waits
+    /// neither for a hanging transaction nor for `min.compaction.lag.ms`, and other logs get compacted too.
     fn limit_old_request(&mut self, cleanable: &Cleanable, now: Now) {
         let waits_ms = now.monotonic_ms.saturating_sub(self.requested_ms);
         if waits_ms > REQUEST_RETRY_MS_MAX {
@@ -86,8 +86,8 @@ impl CompactionState {
 }
 
 impl State {
-    /// The log, if it may be compacted now. It may not during a move, because the copy may have the older value of a
-    /// key and would then never get the tombstone that deletes it.
+    /// The log, if it may be compacted now. It may not during a move between log directories, because the future
+    /// replica may have a key's older value and would never get the tombstone that deletes it.
     fn log_to_compact(&mut self) -> Option<&mut OpenLog> {
         let may_change =
             self.moving().is_none() && self.discard.is_none() && self.config.cleanup_policy.compact;
@@ -112,7 +112,8 @@ impl State {
         }
     }
 
-    /// `None` also if its files cannot be read. The next reader gets that error.
+    /// The cleanable part of the log. `None` if the log may not be compacted now, or its files cannot be read. The next
+    /// reader gets that read error.
     fn cleanable(&mut self, now: Now) -> Option<Cleanable> {
         let serving = self.log_to_compact()?;
         let high_watermark = serving.high_watermark();
@@ -130,7 +131,7 @@ impl Partition {
             return None;
         }
         let serving = state.log_to_compact()?;
-        // It would stay dirty, and be chosen before the others for ever.
+        // A failed or damaged log would stay dirty, so the cleaner would forever choose it before other logs.
         if serving.log.failure().is_some() || serving.log.damage().is_some() {
             return None;
         }
@@ -141,7 +142,7 @@ impl Partition {
         Some(Candidate { cleanable, dirty_ratio_min, is_requested: is_wanted })
     }
 
-    /// Whether a compaction is still wanted.
+    /// Whether this compaction is still the partition's current task.
     pub(crate) fn is_cleaned_by(&self, compaction_id: CompactionId) -> bool {
         self.state.lock().is_compacted_by(compaction_id)
     }
@@ -177,7 +178,7 @@ impl Partition {
         {
             let mut state = self.state.lock();
             let Some(serving) = state.log_to_compact() else { return };
-            // If that fails, the segments before the last one can be compacted all the same.
+            // If the roll fails, the segments before the active one can still be compacted.
             let _ = serving.log.roll(now.wall_ms);
             let end = serving.log.log_end();
             self.queue_sync_if_dirty(serving);
@@ -282,7 +283,7 @@ impl Partition {
             && let Phase::Serving(serving) = &state.phase
             && serving.log.check_around(*offset).is_ok()
         {
-            // The repair begins now, because the scrubber may need days to get there.
+            // Report the damage so that the repair begins now. The scrubber may need days to reach this offset.
             self.report_damage(&serving.log);
         }
         match error {
@@ -310,7 +311,7 @@ impl Partition {
         }
     }
 
-    /// A cleaner has ended in the middle of a compaction.
+    /// Handles a cleaner that has stopped in the middle of a compaction.
     pub(crate) fn abort_cleaning(&self, compaction_id: CompactionId, by_a_bug: bool) {
         let mut state = self.state.lock();
         state.end_compaction(compaction_id);

@@ -61,7 +61,7 @@ pub struct PartitionStatus {
     pub is_offline: bool,
     /// Whether its log is damaged. Records before the damage are still served.
     pub is_damaged: bool,
-    /// The ends of its log, once it was opened.
+    /// Its log's start and end offsets, once the log was opened.
     pub ends: Option<LogOffsets>,
     /// Bytes of its segments, once it was opened.
     pub size_bytes: Option<u64>,

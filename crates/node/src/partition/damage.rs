@@ -1,4 +1,5 @@
-//! Looks for damage in a partition's log, reports it, and keeps it from misleading producers.
+//! Looks for damage in a partition's log, reports it, and keeps it from corrupting the checks of producers' sequence
+//! numbers.
 
 use super::phase::Phase;
 use super::{Partition, PartitionError, State};
@@ -16,8 +17,9 @@ impl Partition {
         Some(step)
     }
 
-    /// Runs an append, unless the next leader should check its sequence numbers instead. A damaged log may have lost a
-    /// producer's last batch. It would then reject the next batch, or store a duplicate.
+    /// Runs an append. If the batches have sequence numbers and this log is damaged, leaves them to the replica that is
+    /// about to take over. A damaged log may have lost a producer's last batch, and would then reject the next batch or
+    /// store a duplicate.
     pub(super) fn guard_sequences(
         &self,
         state: &mut State,

@@ -54,7 +54,7 @@ impl Partition {
         serving.durable_start < serving.log.log_start()
     }
 
-    /// A checkpoint with this log start is durable.
+    /// Records that a checkpoint with this log start offset is durable.
     pub(crate) fn mark_start_durable(&self, start: Offset) {
         if let Phase::Serving(serving) = &mut self.state.lock().phase {
             serving.durable_start = start.min(serving.log.log_start());

@@ -141,8 +141,8 @@ impl State {
             Phase::Serving(serving) => lacks_records || serving.log.damage().is_some(),
             _ => self.is_unusable,
         };
-        // A follower that producers need stays until another replica has joined. A leader does not, because no replica
-        // can copy a damaged log.
+        // Delay the repair of a follower that `min.insync.replicas` needs, until another replica has joined the ISR. Do
+        // not delay that of a leader, because no replica can copy a damaged log.
         let is_needed = || {
             isr.contains(&me)
                 && *leader != Some(me)

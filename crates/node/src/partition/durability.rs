@@ -13,14 +13,14 @@ use std::sync::Arc;
 /// A replica's state with respect to the list of unsynced topics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum UnsyncedListing {
-    /// The replica needs no entry.
+    /// The replica does not need its topic on the list.
     #[default]
     Unneeded,
-    /// The replica syncs its records while it waits for the entry.
+    /// The replica syncs its records until its topic is on the list.
     Requested,
     /// Unsynced records may be committed.
     Listed,
-    /// The entry must stay until the log is synced up to here.
+    /// The topic must stay on the list until the log is synced up to this offset.
     Ending(EndOffset),
 }
 

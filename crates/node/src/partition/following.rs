@@ -14,7 +14,7 @@ use headwater_replication::{
 use headwater_types::{BrokerId, EndOffset, LeaderEpoch, Now};
 use std::sync::Arc;
 
-/// Another thread uses the partition.
+/// Another thread holds the partition's lock.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Busy;
 
@@ -115,8 +115,9 @@ impl Partition {
         }
     }
 
-    /// The entry for the next fetch. `None` if this broker follows no leader, or the log is not open yet. In that case
-    /// this starts opening the log, which schedules [`Timer::Replication`](crate::Timer::Replication) at its end.
+    /// The partition's entry for the next fetch. `None` if this broker follows no leader, or the log is not open yet.
+    /// In the latter case this starts opening the log, and [`Timer::Replication`](crate::Timer::Replication) is
+    /// scheduled once it is open.
     ///
     /// # Errors
     /// Another thread holds the partition's lock, perhaps on a slow disk. Other partitions must not wait for it.
@@ -126,7 +127,8 @@ impl Partition {
         out: &mut Outbox,
     ) -> Result<Option<NextFetch>, Busy> {
         let mut state = self.state.try_lock().ok_or(Busy)?;
-        // A replica in a failed log directory would count as in sync until the next record.
+        // A replica in a failed log directory must stop fetching, or it would count as in sync until the next record is
+        // produced.
         if state.followed_leader(self.me).is_none()
             || state.discard.is_some()
             || self.log_dir.load().has_failed()
@@ -185,8 +187,8 @@ impl Partition {
         let log = &mut serving.log;
         let end_of = |epoch| epoch_end(log, epoch);
         let before = follower.clone();
-        // A leader that lacks committed records removes this replica from the ISR. That must not make the replica
-        // truncate.
+        // A leader that lacks committed records eventually removes this replica from the ISR. The replica must still
+        // count as complete then, or it would truncate those records.
         let is_complete = *distrusted == Some(fetch.epoch)
             || image.isr.contains(&self.me)
             || image.elr.contains(&self.me);

@@ -1,15 +1,15 @@
 //! Lets most ticks skip an unused partition.
 //!
-//! A visit loads the partition's state from memory, and that is most of the work of an idle broker. An idle partition
-//! is still visited at every fourth tick. So work that no request triggers, such as a repair, begins up to three ticks
-//! later.
+//! Checking a partition at a tick loads its state from memory, and that is most of the work of an idle broker. An idle
+//! partition is still checked at every fourth tick. So work that no request triggers, such as a repair, begins up to
+//! three ticks later.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 
-/// How many ticks visit a partition after a use.
+/// For how many ticks after its last use a partition is checked at every tick.
 const BUSY_TICKS: u8 = 10;
 
-/// Idle partitions are visited once in this many ticks.
+/// Idle partitions are checked once in this many ticks.
 pub(crate) const TICKS_PER_IDLE_VISIT: u64 = 4;
 
 /// The ticks until a partition is idle.

@@ -19,7 +19,8 @@ use headwater_replication::{
 use headwater_types::{BrokerId, LeaderEpoch, Now, Offset};
 use std::sync::Arc;
 
-/// How late a follower's next fetch may be, in ms. Until then its last one shows that the follower does not lead.
+/// How late a follower's next fetch may be, in ms. Until then, its last fetch counts as evidence that it has not become
+/// the leader.
 const FETCH_DELAY_MAX_MS: u64 = 500;
 
 /// The space that is left in the response to a follower.
@@ -28,7 +29,7 @@ pub(crate) struct ResponseCapacity {
     pub bytes: usize,
     /// Whether the response has no records yet. Then it takes one batch of any size (KIP-74).
     pub is_empty: bool,
-    /// The part of it that throttled replicas may take. `None` if there is no limit.
+    /// The part of `bytes` that throttled replicas may use. `None` if there is no limit.
     pub throttled_bytes: Option<usize>,
 }
 
@@ -149,8 +150,8 @@ impl Partition {
             self.handle_disk_error(image, error);
         }
         if matches!(update, Ok(ReplicaUpdate::Read { .. }) | Err(_)) {
-            // Record the fetch time now: an idle partition's last ISR review was seconds ago, and the next one will not
-            // find this session.
+            // Record the fetch time now, because an idle partition's last ISR check was seconds ago, and the partition
+            // leaves this session before the next check.
             if let Some(leader) = phase.serving().ok().and_then(|one| one.role.leader_mut())
                 && leader.epoch() == wanted.fetch.epoch
             {
@@ -171,7 +172,7 @@ impl Partition {
         let leader = check_epoch(serving.role.leader(), wanted.fetch.epoch)?;
         let (offsets, from) = (serving.local_offsets(), wanted.fetch.log.log_end);
         let mut read = offsets.without_records(from.next());
-        // Producers may wait for a follower that has all committed records.
+        // Do not throttle a follower that has all committed records, because producers may be waiting for it.
         let allowance = capacity.throttled_bytes.filter(|_| {
             from < offsets.high_watermark
                 && is_listed(
@@ -240,7 +241,7 @@ impl Partition {
         })
     }
 
-    /// Whether another broker may have led the partition since this one began to.
+    /// Whether another broker may have become the leader since this broker did.
     ///
     /// In that case an offset beyond this log may be committed. The broker must not reject it as out of range, because
     /// a consumer would reset its position and so repeat or skip records.

@@ -33,7 +33,7 @@ pub(crate) struct PendingClose {
 /// A clean stop takes two steps. In each one many logs share a sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CloseStep {
-    /// The indexes that must be durable before their snapshots of producers.
+    /// Writes the indexes, which must be durable before the producer snapshots.
     Indexes,
     /// All other files.
     Rest,
@@ -47,7 +47,7 @@ pub(crate) struct TickOutcome {
     pub is_unsynced: bool,
 }
 
-/// The node's knowledge at a tick.
+/// The node's state that a partition needs at a tick.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TickContext {
     /// Whether the topic is on the list of [`crate::storage::unsynced`].
@@ -147,7 +147,8 @@ impl Partition {
         self.idleness.count_tick()
     }
 
-    /// Asks for a sync if `flush.messages` or `flush.ms` want one. It also looks for an impossible leader epoch.
+    /// Requests a sync if `flush.messages` or `flush.ms` require one. Also checks whether the log has a higher leader
+    /// epoch than the metadata.
     pub(crate) fn tick(
         self: &Arc<Self>,
         tick: TickContext,
@@ -323,8 +324,8 @@ impl Partition {
         matches!(self.state.lock().phase, Phase::Deleted { .. })
     }
 
-    /// Asks for a job that removes the files of a deleted partition. Those of a mirror's copy are kept, because it is
-    /// deleted only to be copied anew, and may have records that the source has lost.
+    /// Queues a job that removes the files of a deleted partition. A mirrored partition's files are kept, because it is
+    /// deleted only to be copied again, and may have records that the source cluster has lost.
     pub(super) fn remove_files(&self, config: &TopicConfig, out: &mut Outbox) {
         if config.mirroring == Mirroring::ReadOnly {
             self.remove_from(
@@ -346,7 +347,7 @@ impl Partition {
         );
     }
 
-    /// No request waits for such a job, so the job itself reports a failure.
+    /// Queues a job that runs `remove`. No request waits for the job, so it reports a failure as an event.
     fn remove_from(
         &self,
         log_dir: Arc<BrokerLogDir>,
@@ -466,8 +467,8 @@ pub(super) fn role_of(
     if leader == Some(me)
         && let Err(LeadError::OlderEpoch { .. }) = begin_leading(image, config, log)
     {
-        // This metadata is old, and newer metadata follows. If the disk had no room, the next sync of the
-        // log writes the epoch.
+        // The log has a newer epoch, so this metadata is stale and an update will follow. A full disk is no reason not
+        // to lead, because the log's next sync writes the epoch.
         leader = None;
     }
     let start = LeaderStart {

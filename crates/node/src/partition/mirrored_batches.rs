@@ -11,7 +11,8 @@ use headwater_types::{EndOffset, LeaderEpoch, Offset};
 /// The maximum decompressed size of a message in format 0 or 1, in bytes.
 const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 
-/// Where such a message has its attributes. Codec and timestamp type have the same bits as in a batch.
+/// The position of the attributes in a message of format 0 or 1. Codec and timestamp type have the same bits as in a
+/// batch.
 const OLD_ATTRIBUTES_AT: usize = 17;
 
 /// The maximum offset range of one append. A segment can index no more.
@@ -66,7 +67,7 @@ fn convert(message: &ReceivedBatch) -> Result<Option<ValidBatch>, BatchError> {
 
 /// The batches to append to a log. Each error is a sentence for the operator.
 pub(super) struct ContiguousBatches {
-    /// Each is one append.
+    /// The batches, grouped into one set for each append.
     pub sets: Vec<Vec<ValidBatch>>,
     /// Whether compaction has removed records at the source.
     pub has_gaps: bool,
@@ -110,8 +111,8 @@ impl ContiguousBatches {
         Ok(())
     }
 
-    /// Adds placeholders up to `end`. They have the epoch of the batch before them, because the source may still begin any
-    /// later one.
+    /// Adds empty placeholder batches up to `end`. They get the epoch of the batch before them, because the source may
+    /// still begin any later epoch.
     pub fn fill_to(&mut self, end: EndOffset) -> Result<(), String> {
         if end.0.saturating_sub(self.end.0) > GAP_OFFSETS_MAX {
             return Err(format!("The source's offsets jump from {} to {end}.", self.end));

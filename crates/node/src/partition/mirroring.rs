@@ -16,8 +16,8 @@ use headwater_protocol::records::{BatchError, EndTransactionMarker};
 use headwater_types::{EndOffset, LeaderEpoch, Now, Offset, TopicPartition};
 use std::sync::Arc;
 
-/// A copy may always lag by this long, in ms. Otherwise a topic with a tiny `delete.retention.ms` could never be
-/// copied.
+/// The lag that a mirror may always have without being assumed to miss tombstones, in ms. Otherwise a topic with a tiny
+/// `delete.retention.ms` could never be copied.
 const TOMBSTONE_WINDOW_MIN_MS: i64 = 60_000;
 
 /// How far the leader has copied a partition.
@@ -25,8 +25,8 @@ const TOMBSTONE_WINDOW_MIN_MS: i64 = 60_000;
 pub struct MirrorPosition {
     /// The epoch in which this broker leads.
     pub leader_epoch: LeaderEpoch,
-    /// The first local offset. If the manifest has the last record in `latest_epoch`, it is the log start that clients
-    /// see instead.
+    /// The local log start offset. If the log's last record is in tiered storage and has `latest_epoch`, this is the
+    /// log start that clients see instead.
     pub log_start: Offset,
     /// The next fetch begins here.
     pub log_end: EndOffset,
@@ -62,7 +62,7 @@ pub enum MirrorError {
     NeedsEpoch(LeaderEpoch),
     /// The problem may be transient.
     Retry(String),
-    /// The copy cannot go on. This is a sentence for the operator.
+    /// Mirroring cannot continue. Holds the message for the operator.
     Failed(String),
 }
 
@@ -210,8 +210,9 @@ impl Partition {
         Ok(())
     }
 
-    /// Prepares the leader of a stopped copy for writes, once in each epoch. It aborts the source's open transactions, which no
-    /// coordinator here would end, and forgets the source's producers whose ids this cluster has given out too.
+    /// Prepares the leader for writes after mirroring has stopped, once in each epoch. It aborts the source's open
+    /// transactions, which no coordinator here would end, and forgets the source's producers whose ids this cluster has
+    /// allocated too.
     ///
     /// # Errors
     /// A marker cannot be written. No write may be taken before a later call succeeds.
@@ -262,7 +263,8 @@ impl State {
         };
         serving.check_restored().ok()?;
         let latest_epoch = serving.log.latest_epoch().unwrap_or(LeaderEpoch::NONE);
-        // An empty log may have an epoch without records, which the source need not know. It must know one with uploaded records.
+        // An empty log may have an epoch without records, which the source cluster need not know. But the source must
+        // know an epoch whose records are in tiered storage, so in that case do not report the log as empty.
         let manifest = serving.tier.as_ref().and_then(|tier| tier.manifest.as_ref());
         let uploaded = manifest.and_then(|one| one.epoch_of(Offset(serving.log.log_end().0 - 1)));
         let offsets = if uploaded == Some(latest_epoch) {

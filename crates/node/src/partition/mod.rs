@@ -1,8 +1,8 @@
 //! One partition held by this broker: its phase, and the requests that wait for it, behind one lock.
 //!
-//! [`phase`] says what a partition can be. The lock is held for the write of one request, never across a
-//! wait or a sync. Compaction and retention sync beside the log. The end of a move takes the log out, and
-//! requests wait for it as for a log that is being opened.
+//! [`phase`] lists a partition's phases. The lock is held for the write of one request, never across a wait or a sync.
+//! Compaction and retention sync without it. The final step of a move between log directories makes the log
+//! unavailable, and requests wait as for a log that is being opened.
 
 mod cleaning;
 mod counters;
@@ -192,7 +192,7 @@ pub struct Partition {
     id: TopicPartition,
     name: Arc<str>,
     me: BrokerId,
-    /// Changes under the lock.
+    /// Changed only while `state` is locked.
     log_dir: ArcSwap<BrokerLogDir>,
     events: Arc<NodeEvents>,
     /// Weak, because the fetchers hold the partitions that they fetch.
@@ -209,8 +209,8 @@ pub struct Partition {
     /// Cached from the configuration, so that a fetch can check it without the lock.
     is_tiered: AtomicBool,
     idleness: Idleness,
-    /// Held while a move ends or a log is discarded, and taken before `state`. The deletion of the topic waits for it, because a
-    /// new topic of that name would get in the way of their renames.
+    /// Held while a move finishes or a log is discarded, and taken before `state`. Topic deletion waits for this lock,
+    /// because a new topic of the same name would conflict with the directory renames of those operations.
     move_end: Mutex<()>,
     /// A metadata update that the next tick applies, because `state` was locked for too long when it arrived.
     deferred: Mutex<Option<Box<Metadata>>>,
@@ -333,7 +333,8 @@ impl Partition {
     pub fn min_in_sync(&self) -> usize {
         let state = self.state.lock();
         let configured = usize::try_from(state.config.min_insync_replicas).unwrap_or(1);
-        // The controller may have been started with a higher minimum. Nothing commits while it keeps replicas eligible.
+        // The controller may have been started with a higher minimum ISR size. Nothing commits while it lists eligible
+        // leader replicas (ELR), so require a larger ISR then.
         let to_commit = if state.image.elr.is_empty() { 0 } else { state.image.isr.len() + 1 };
         state.image.min_in_sync(configured).max(to_commit)
     }
@@ -377,7 +378,7 @@ impl Partition {
         appended
     }
 
-    /// Whether the log is known to have nothing of a producer.
+    /// Whether the log is known to have no state for this producer.
     pub(crate) fn lacks_producer(&self, producer: ProducerId) -> bool {
         match &self.state.lock().phase {
             Phase::Serving(serving) => !serving.log.knows_producer(producer),
@@ -491,7 +492,7 @@ impl Partition {
         (lag.high_watermark < lag.log_end).then_some(lag)
     }
 
-    /// Whether everything before `end` is committed. At the end of a move that is not known for a moment.
+    /// Whether everything before `end` is committed. Returns false while a move between log directories finishes.
     ///
     /// # Errors
     /// The partition went out of service, so the records will not be committed.
@@ -502,7 +503,8 @@ impl Partition {
         }
     }
 
-    /// Whether the records of a pending append are committed. At the end of a move that is not known for a moment.
+    /// Whether the records of a pending append are committed. Returns false while a move between log directories
+    /// finishes.
     ///
     /// # Errors
     /// They will never be committed: the partition went out of service, or another leader has replaced them.
@@ -547,8 +549,8 @@ impl Partition {
         committed_end(&mut self.state.lock().phase, epoch)
     }
 
-    /// Like `committed_end`, and schedules a coordinator's work `timer` for when the high watermark moves, or can no
-    /// longer move.
+    /// Like `committed_end`, and schedules a coordinator's `timer` for when the high watermark moves, or can no longer
+    /// move.
     ///
     /// # Errors
     /// As for `committed_end`. No work is scheduled then, unless the log is being opened.

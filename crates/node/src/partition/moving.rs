@@ -74,7 +74,7 @@ impl Partition {
         Ok(new)
     }
 
-    /// Reads the next piece for the copy.
+    /// Reads the next chunk for the future replica.
     pub(crate) fn next_to_copy(
         &self,
         moving: &Arc<Move>,
@@ -112,7 +112,7 @@ impl Partition {
             }
             match &mut state.phase {
                 Phase::Serving(serving) if serving.sync.is_in_flight() => {
-                    // The sync covers the old log. No other one begins meanwhile.
+                    // Wait for the old log's sync that is in flight, and let no other sync begin meanwhile.
                     serving.sync = SyncState::Paused { is_in_flight: true };
                     return Ok(FinishOutcome::AfterSync);
                 }
@@ -154,8 +154,8 @@ impl Partition {
                 });
             }
             Err(_) => {
-                // A request to move back may have replaced this move. The replica is in that log directory again, so
-                // drop it.
+                // A request to move back may have replaced this move. Drop that request, because the replica is in its
+                // original log directory again.
                 if state.moving().is_some_and(|next| Arc::ptr_eq(next.to(), &from)) {
                     state.task = None;
                 }
@@ -199,7 +199,7 @@ impl Partition {
             Phase::Offline(_) => waiters.wake_all(out),
             _ => waiters.wake_openers(out),
         }
-        // The role may be a new one, which has to learn of the other replicas again.
+        // Wake the followers' fetches, because a new leader role has to learn their positions again.
         waiters.followers.notify(Urgency::Now, out);
         waiters.wake_deleters(out);
         self.notify_fetcher();
@@ -221,7 +221,8 @@ impl Partition {
         let (from, to) = (from.storage(), moving.to().storage());
         let future = match copy.take() {
             Some(future) => future,
-            // The partition stays open, because a leader must remember the followers that it has asked to add.
+            // Keep even an empty log open, because the leader must remember the followers that it has proposed for the
+            // ISR.
             None if serving.log.segments_count() == 0
                 && serving.log.log_end().0 == 0
                 && !to.expects_log(&identity)
@@ -240,8 +241,8 @@ impl Partition {
             .promote_future(future, &serving.log, serving.high_watermark(), now.wall_ms)
             .map_err(|error| SwitchError::NotMoved(error.into()))?;
         if let Err(error) = from.hand_over(&identity, moving.unique_id()) {
-            // If both are there the old one must stay in use, because the metadata names it. If the old one
-            // is gone, though not durably, the new one may be all there is.
+            // If both copies exist, the old one must stay in use, because the metadata names it. If the old copy is
+            // gone, even if not durably, keep the new one, because it may be the only copy.
             let is_here = from.has_log(&identity).unwrap_or(false);
             let goes_back = is_here && to.delete_log(&identity, moving.unique_id()).is_ok();
             let stuck = if goes_back { SwitchError::NotMoved } else { SwitchError::InBothLogDirs };
@@ -258,7 +259,7 @@ impl Partition {
         }
     }
 
-    /// Ends a move, if there is one, and begins the next.
+    /// Ends the current move, if any, and makes `next` the partition's task.
     pub(super) fn end_move(self: &Arc<Self>, state: &mut State, next: Option<Arc<Move>>) {
         state.task = next.map(LongTask::Move);
         if let Phase::Serving(serving) = &mut state.phase {
@@ -314,7 +315,7 @@ impl State {
     }
 }
 
-/// Opens a log without files in another folder.
+/// Opens a log without files in another log directory.
 fn open_empty(to: &LogDir, old: &Log, now: Now) -> Result<Log, MoveError> {
     let mut log = to.open_log(old.identity().clone(), Arc::clone(old.config()), now.wall_ms)?;
     if let Some(epoch) = old.latest_epoch() {

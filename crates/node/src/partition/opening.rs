@@ -93,7 +93,7 @@ impl Partition {
                 }
                 self.serve(log, &state)
             }
-            // Recovery writes a little. The next request tries it again.
+            // Recovery needs a little disk space. The next request retries the opening.
             Err(OpenError::Disk(error)) if error.is_full() => {
                 self.events.record_full(&error, dir.path(), now);
                 Phase::Closed { has_files: true }

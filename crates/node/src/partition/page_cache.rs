@@ -23,7 +23,8 @@ const CHUNK_BYTES: u64 = 4 << 20;
 /// How long a replica counts as consumed after a fetch, in ms. It covers consumers that restart, or run once a day.
 const CONSUMED_MS: u64 = 25 * 3_600_000;
 
-/// Chunks beyond the limit that wait for a running task. Older ones are left to the kernel.
+/// The maximum number of excess chunks that stay queued while an eviction task runs. Older chunks are left to the
+/// kernel.
 const BACKLOG_MAX: usize = 256;
 
 /// The unread chunks of all replicas of a broker.
@@ -39,7 +40,7 @@ struct Queue {
     chunks_max: Option<usize>,
     /// Oldest first.
     chunks: VecDeque<Chunk>,
-    /// Lives as long as the task that evicts.
+    /// Alive while an eviction task runs.
     task: Weak<()>,
 }
 

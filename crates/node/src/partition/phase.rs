@@ -67,7 +67,7 @@ pub(super) struct OpenLog {
     pub role: Role,
     pub sync: SyncState,
     pub full_disk: FullDisk,
-    /// The log starts here or later after a power cut.
+    /// The durable log start offset. After a power cut the log starts here or later.
     pub durable_start: Offset,
     pub removed_markers: RemovedMarkers,
     pub mirrored: MirrorLeaderState,

@@ -1,5 +1,5 @@
-//! Answers clients from both tiers. Nothing here waits for the store: a read comes back empty, and a search says that it is
-//! pending.
+//! Serves reads and offset lookups from the local and the remote tier. Nothing here waits for the store: a read returns
+//! no records, and a lookup returns `Pending`.
 
 use super::phase::{OpenLog, Phase};
 use super::tiering::TierState;
@@ -38,8 +38,8 @@ impl Partition {
             && matches!(&self.state.lock().phase, Phase::Serving(one) if one.is_remote(offset))
     }
 
-    /// Whether a read at `from` has to wait for the remote tier. If so, `ticket` is woken when the download has ended or the
-    /// manifest has come, and [`Partition::stop_waiting`] takes it off the list.
+    /// Whether a read at `from` has to wait for the remote tier. If so, `ticket` is woken when the download has ended
+    /// or the manifest is loaded. [`Partition::stop_waiting`] unregisters the ticket.
     pub(crate) fn wait_for_remote(
         self: &Arc<Self>,
         from: Offset,
@@ -116,7 +116,7 @@ impl OpenLog {
                 producer: one.producer,
                 first: one.first,
                 last: one.last,
-                // The store does not keep it, and no reader needs it.
+                // The store does not keep the last stable offset, and no reader needs it.
                 last_stable: one.first.as_end(),
             }));
         }
@@ -160,8 +160,8 @@ impl TierState {
 }
 
 impl LogView<'_> {
-    /// Runs a search over both tiers. If it is pending, `ticket` is woken when it is worth another try, and
-    /// [`Partition::stop_waiting`] takes it off the list.
+    /// Runs a search over both tiers. If it is pending, `ticket` is woken when the caller should retry.
+    /// [`Partition::stop_waiting`] unregisters the ticket.
     pub(crate) fn search<T>(
         &mut self,
         ticket: Option<Ticket>,
@@ -227,7 +227,7 @@ impl LogView<'_> {
             if let Some(found) = self.find_remote(largest, ticket)? {
                 return Ok(Some(found));
             }
-            // That record is deleted, truncated or local.
+            // The record with that timestamp is deleted, truncated or local, so try the next lower timestamp.
             wanted = *wanted.start()..=largest - 1;
         }
         Ok(local)
@@ -237,7 +237,7 @@ impl LogView<'_> {
     fn remote_part(&self) -> Result<Option<&Arc<Manifest>>, SearchError> {
         let (start, local_start) = (self.known_start()?, self.log.log_start());
         if start > local_start {
-            // The log would find deleted records.
+            // Wait for the local log start to catch up, because a local search would find deleted records.
             return Err(SearchError::Pending);
         }
         Ok(self.tier.and_then(|tier| tier.manifest.as_ref()).filter(|_| start < local_start))

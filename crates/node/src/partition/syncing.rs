@@ -11,17 +11,17 @@ use std::sync::Arc;
 /// An open log's state in the syncs of its log directory.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum SyncState {
-    /// No sync covers it.
+    /// No sync of this log is in flight.
     Idle {
-        /// Whether the log directory has listed it for the next sync.
+        /// Whether the log is queued for its log directory's next sync.
         is_queued: bool,
     },
     /// A sync is in flight, and covers the writes from before it began.
     InFlight {
-        /// Whether the log directory has listed it for the sync after this one.
+        /// Whether the log is queued for the sync after the one in flight.
         is_queued: bool,
     },
-    /// No sync begins, because a move is about to end.
+    /// No sync begins, because a move between log directories is about to finish.
     Paused {
         /// Whether the move waits for the end of a sync that had begun before.
         is_in_flight: bool,
@@ -62,7 +62,7 @@ impl SyncState {
 
 impl Partition {
     /// The partition's plan for the next sync of a log directory. `None` if nothing is dirty, or if the partition has
-    /// moved to another log directory since it was listed.
+    /// moved to another log directory since it was queued.
     pub(crate) fn begin_sync(&self, log_dir: &BrokerLogDir, out: &mut Outbox) -> Option<SyncPlan> {
         let state = &mut *self.state.lock();
         if !self.is_in_log_dir(log_dir) {
@@ -77,7 +77,7 @@ impl Partition {
         }
         let plan = match serving.sync {
             SyncState::Idle { .. } => serving.log.begin_sync(),
-            // The end of the sync, or of the move, lists it again.
+            // The log is queued again when the current sync or move ends.
             SyncState::InFlight { .. } | SyncState::Paused { .. } => None,
         };
         serving.sync.mark_dequeued(plan.is_some());
@@ -126,14 +126,14 @@ impl Partition {
         }
     }
 
-    /// Lists a log for its log directory's next sync if it has unsynced data.
+    /// Queues a log for its log directory's next sync if it has unsynced data.
     pub(super) fn queue_sync_if_dirty(self: &Arc<Self>, serving: &mut OpenLog) {
         if serving.log.is_dirty() {
             self.mark_dirty(serving);
         }
     }
 
-    /// Lists a log for its log directory's next sync, unless it is listed already.
+    /// Queues a log for its log directory's next sync, unless it is queued already.
     pub(super) fn mark_dirty(self: &Arc<Self>, serving: &mut OpenLog) {
         if let SyncState::Idle { is_queued: is_listed }
         | SyncState::InFlight { is_queued: is_listed } = &mut serving.sync

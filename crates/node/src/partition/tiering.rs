@@ -1,7 +1,7 @@
 //! A replica's state in tiered storage. `uploading.rs` serves the leader's uploader, and `remote_reads.rs` serves clients.
 //!
-//! A tiered partition has two start offsets. The log has the local one, and replicas know no other. Clients see the
-//! manifest's. Only the leader has the manifest, once its uploader has run its first step.
+//! A tiered partition has two start offsets. The log and the other replicas use the local start offset, while clients
+//! see the manifest's. Only the leader has the manifest, once its uploader has run its first step.
 
 use super::phase::OpenLog;
 use super::{FollowError, Partition, PartitionError};
@@ -24,7 +24,7 @@ pub(super) struct TierState {
     pub has_uploads: bool,
     /// The last confirmed manifest.
     pub manifest: Option<Arc<Manifest>>,
-    /// The records before it are to be deleted from both tiers.
+    /// The requested log start offset. Earlier records are to be deleted from both tiers.
     pub requested_start: Offset,
 }
 
@@ -41,7 +41,7 @@ impl TierState {
         }
     }
 
-    /// Whether the store has records of which this replica knows nothing.
+    /// Whether the partition has uploaded segments, but this replica has not loaded the manifest.
     pub fn lacks_manifest(&self) -> bool {
         self.has_uploads && self.manifest.is_none()
     }

@@ -11,7 +11,7 @@ use headwater_types::{LeaderEpoch, Now, Offset, ProducerId};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Lets a producer's batch into its transaction: see [`Verification`].
+/// Proof that a producer's batch may be appended in its transaction: see [`Verification`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct VerificationGuard {
     /// The leader epoch of the verification. Another leader may have appended a marker in a later epoch.
@@ -20,7 +20,7 @@ pub(crate) struct VerificationGuard {
 }
 
 impl VerificationGuard {
-    /// Whether the coordinator has to confirm the transaction before the proof may be used.
+    /// Whether the coordinator has to confirm the transaction before this guard may be used.
     pub fn needs_coordinator(self) -> bool {
         self.verification.is_some()
     }
@@ -76,7 +76,8 @@ impl Partition {
     ) -> Result<VerificationGuard, PartitionError> {
         let state = &mut *self.state.lock();
         self.open_if_new(state, now)?;
-        // The log may still know a producer of a mirror's source by this id. An unknown producer is always verified.
+        // The log may still have state under this id for a producer of the mirror's source cluster. So treat the
+        // producer as unknown, which always requires verification.
         let id = if state.unfinished_stop().is_some() { ProducerId::NONE } else { producer.id };
         let serving = state.phase.serving()?;
         let epoch = check_epoch(serving.role.leader(), LeaderEpoch::NONE)?.epoch();

@@ -21,7 +21,7 @@ use std::sync::Arc;
 /// One leadership of a tiered partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TierLeadership {
-    /// Its folder in the store.
+    /// The partition's location in the store.
     pub location: RemoteLocation,
     /// The epoch in which this broker leads.
     pub leader_epoch: LeaderEpoch,
@@ -32,15 +32,16 @@ pub struct TierLeadership {
 pub struct TierStatus {
     /// Whether this broker leads.
     pub is_leader: bool,
-    /// Only a leader has it, from its uploader's first step on.
+    /// The manifest. Only the leader has it, once its uploader has run a step.
     pub manifest: Option<Arc<Manifest>>,
     /// The first local offset.
     pub local_start: Offset,
     /// The size of the local log.
     pub local_bytes: u64,
-    /// The size of the closed segments beyond the manifest, or of all without it. It is 0 while copying is disabled.
+    /// The size of the closed segments that are not in the manifest yet, or of all closed segments without a manifest.
+    /// It is 0 while copying is disabled.
     pub pending_bytes: u64,
-    /// The last change of the oldest of them, by the wall clock.
+    /// The modification time of the oldest segment that awaits upload, by the wall clock.
     pub pending_since_ms: Option<i64>,
 }
 
@@ -50,8 +51,8 @@ impl Partition {
     /// rolls the segment if that is due.
     pub fn tier_leadership(self: &Arc<Self>, now: Now, out: &mut Outbox) -> Option<TierLeadership> {
         let state = &mut *self.state.lock();
-        // Stale metadata may name a leader whose log has lost records since. Claiming the manifest would truncate them
-        // there too.
+        // Stale metadata may name this broker as the leader although its log has lost records since. Taking ownership
+        // of the manifest would then truncate those records in the store too.
         let leads = state.image.leader == Some(self.me) && self.tier_slot.has_caught_up();
         if state.config.tier.is_none() || !leads {
             return None;
@@ -75,7 +76,7 @@ impl Partition {
     /// `leadership` is out of date, or the log cannot be read.
     pub fn tier_local_state(&self, leadership: &TierLeadership) -> Result<LocalState, Error> {
         let mut state = self.state.lock();
-        // After a start each segment is read once for its timestamp. Requests get the lock in between.
+        // After startup, each segment is read once for its timestamp. Yield the lock to requests between segments.
         let closed: Vec<_> = state.leader_log(leadership)?.0.log.closed_segments().collect();
         for segment in &closed {
             state.leader_log(leadership)?.0.log.newest_ms(segment).map_err(local_error)?;
@@ -126,7 +127,7 @@ impl Partition {
         let (aborted, reader) = {
             let state = self.state.lock();
             let log = &state.leader_log(leadership)?.0.log;
-            // The search for aborted transactions may find damage, so the opening comes after it.
+            // Open the segment after the search for aborted transactions, because that search may find damage.
             let opened = (log.aborted_transactions(from..end.next()), log.open_closed(from, end));
             self.report_damage(log);
             opened
@@ -169,7 +170,7 @@ impl Partition {
         {
             leader.records_deleted(start);
             waiters.followers.notify(Urgency::Now, out);
-            // Searches wait while the log has records before the manifest's start.
+            // Wake the timestamp searches, which wait while the log has records before the manifest's start.
             waiters.wake_openers(out);
             self.idleness.record_use();
         }

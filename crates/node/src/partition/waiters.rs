@@ -8,9 +8,9 @@ use headwater_types::{EndOffset, Ticket};
 
 /// The requests that wait for one partition.
 ///
-/// A producer waits for one end offset and is woken once. A reader stays on the list until it removes itself. It is
-/// woken only by the first move since it last registered, so that a busy partition does not pile up wakes for a slow
-/// reader.
+/// A producer waits for one end offset and is woken once. A reader stays on the list until it removes itself. Only the
+/// first high watermark move after each registration wakes it, so that a busy partition does not pile up wake-ups for a
+/// slow reader.
 #[derive(Debug, Default)]
 pub(super) struct Waiters {
     /// Woken once, when a task has opened the log or read cold data, or the manifest has changed.
@@ -19,9 +19,9 @@ pub(super) struct Waiters {
     readers: Vec<Reader>,
     /// Fetches of followers, which an append wakes. They need not wait until it is committed.
     pub followers: Watches,
-    /// Woken once, when the replicas may have deleted more records.
+    /// DeleteRecords requests. Each is woken once, when the replicas may have deleted more records.
     deleters: Vec<Ticket>,
-    /// The work to schedule for this partition's coordinator, if it waits for a commit.
+    /// The timer to schedule for this partition's coordinator, if it waits for a commit.
     coordinator: Option<Timer>,
     /// Whether a marker of a coordinator on this broker waits for its commit.
     has_marker: bool,
@@ -50,7 +50,7 @@ impl Waiters {
         }
     }
 
-    /// Like `add_opener`, for a request that may still be listed.
+    /// Like `add_opener`, for a request that may already be registered.
     pub fn keep_opener(&mut self, ticket: Ticket) {
         if !self.openers.contains(&ticket) {
             self.openers.push(ticket);
@@ -84,8 +84,8 @@ impl Waiters {
         }
     }
 
-    /// Wakes `ticket` at the next move of the high watermark. Each further wake needs another call. A request that
-    /// names the partition several times is listed once. Returns whether it was woken meanwhile, or was not listed.
+    /// Wakes `ticket` once, at the next move of the high watermark. A request that names the partition several times is
+    /// registered once. Returns true if the request was woken since its last call, or was not registered.
     pub fn add_reader(&mut self, ticket: Ticket) -> bool {
         match self.readers.iter_mut().rev().find(|reader| reader.ticket == ticket) {
             Some(reader) => std::mem::take(&mut reader.woken),
@@ -154,7 +154,8 @@ impl Waiters {
         });
     }
 
-    /// The log is back in service after a move. Requests that arrived meanwhile may have found no log.
+    /// Wakes requests when the log is back in service after a move between log directories. Requests that arrived
+    /// during the move may have found no log.
     pub fn wake_after_move(&mut self, before: EndOffset, after: EndOffset, out: &mut Outbox) {
         self.wake_openers(out);
         if after > before {

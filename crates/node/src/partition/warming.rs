@@ -23,13 +23,14 @@ const PROBED_BYTES_MIN: usize = 64 * 1024;
 /// The last read that has missed the page cache, by its offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CacheMiss {
-    /// A second probe would mislead, because the first one makes the kernel load the probed page.
+    /// The data still has to be loaded. Probing the page cache again would mislead, because the first probe makes the
+    /// kernel load the probed page.
     Pending(Offset),
-    /// The read goes ahead now, even if memory is so short that the data is gone again.
+    /// The data was loaded. The read now goes ahead, even if memory is so short that the data was evicted again.
     Loaded(Offset),
 }
 
-/// The state of a partition's task.
+/// The state of the task that preloads a partition's cold data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Warming {
     #[default]
@@ -40,7 +41,7 @@ pub(super) enum Warming {
 }
 
 impl Partition {
-    /// Whether a read has to wait for a task. If so, `ticket` is woken when a task has ended.
+    /// Whether a read has to wait for a task to preload cold data. If so, `ticket` is woken when a task has ended.
     pub(crate) fn wait_for_warm(
         self: &Arc<Self>,
         from: Offset,
@@ -70,7 +71,7 @@ impl Partition {
         cold.is_some_and(|from| self.wait_for_warm(from, 1, ticket, out))
     }
 
-    /// Whether a read has to wait for a task. If so, this starts one unless one is running.
+    /// Whether a read has to wait for a task to preload cold data. If so, this starts one unless one is running.
     pub(super) fn begin_warming(
         self: &Arc<Self>,
         state: &mut State,
@@ -135,7 +136,8 @@ impl State {
             Some(CacheMiss::Loaded(offset)) if offset == from => return false,
             _ => {}
         }
-        // Readers must not replace each other's cache misses, or none might make progress.
+        // Record no new miss while a task runs. If readers overwrote each other's `cache_miss`, none might make
+        // progress.
         let misses = bytes >= PROBED_BYTES_MIN
             && self.warming != Warming::Running
             && self.prefetch_range(from, bytes).is_some_and(|range| range.is_uncached());

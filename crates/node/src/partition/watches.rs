@@ -66,7 +66,7 @@ impl Watches {
         if let Some(urgency) = urgency {
             watch.notify(urgency, out);
         }
-        // A broker may lead many thousand partitions, and each has few followers.
+        // Reserve no spare capacity, because a broker may lead many thousand partitions, and each has few followers.
         self.0.reserve_exact(1);
         self.0.push(watch);
     }
@@ -84,7 +84,7 @@ impl Watches {
             .for_each(|watch| watch.queued = None);
     }
 
-    /// Forgets a session, and all that have ended.
+    /// Removes this session, and all sessions that have ended.
     pub fn remove(&mut self, session: &ReplicaSession) {
         self.0.retain(|watch| !watch.belongs_to(session) && watch.session.strong_count() > 0);
     }

@@ -17,7 +17,7 @@ use headwater_replication::{IsrLimits, IsrResponse};
 use headwater_types::{ErrorCode, Now};
 use parking_lot::Mutex;
 
-/// The longest gap between two reviews for which a follower's silence counts, in ms. After a longer gap this process
+/// The longest gap between two ISR checks for which a follower's silence counts, in ms. After a longer gap this process
 /// may have been paused, with the followers' fetches still unread.
 const CHECK_GAP_MAX_MS: u64 = 3_000;
 
@@ -27,7 +27,7 @@ const JOIN_LAG_MAX_MS: u64 = 2_000;
 /// The timeout for the controller's response, in ms. After it the outcome is unknown, and the leaders retry.
 const RESPONSE_TIMEOUT_MS: u64 = 30_000;
 
-/// When the ISRs were last reviewed, on the monotonic clock.
+/// When the ISRs were last checked, on the monotonic clock.
 #[derive(Default)]
 pub(crate) struct IsrCheckSchedule(Mutex<Times>);
 
@@ -39,7 +39,7 @@ struct Times {
 }
 
 impl IsrCheckSchedule {
-    /// Whether a review may take place now.
+    /// Whether an ISR check may run now.
     fn begin(&self, now_ms: u64) -> bool {
         let times = &mut *self.0.lock();
         let is_within = |at_ms: u64, max_ms: u64| now_ms.saturating_sub(at_ms) <= max_ms;
@@ -50,7 +50,7 @@ impl IsrCheckSchedule {
     }
 }
 
-/// One review of the in-sync sets, while a tick visits the partitions.
+/// One ISR check, which collects proposed changes while a tick visits the partitions.
 pub(crate) struct IsrCheck<'a> {
     image: &'a Image,
     limits: IsrLimits,
@@ -68,7 +68,7 @@ impl IsrCheck<'_> {
 }
 
 impl Node {
-    /// Begins a review, if one is allowed now.
+    /// Begins an ISR check, if one is allowed now.
     pub(crate) fn begin_isr_check<'a>(&self, view: &'a View, now: Now) -> Option<IsrCheck<'a>> {
         let image = &view.image;
         let is_alone = image.brokers().nth(1).is_none();

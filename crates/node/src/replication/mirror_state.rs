@@ -1,4 +1,5 @@
-//! The state that the API `Mirror` shares with the shell's mirror tasks: probes of a source, progress and findings.
+//! The state that the `Mirror` API shares with the shell's mirror tasks: probes (queries) of a source cluster, progress
+//! and diagnostics.
 //!
 //! The node reads no other cluster itself. Nothing here is stored, because the tasks report it again after a restart.
 
@@ -11,10 +12,10 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 
-/// Requests that may wait for a probe at a time.
+/// The maximum number of requests that wait for a probe of a source cluster.
 const PROBES_MAX: usize = 8;
 
-/// A finding about a mirror.
+/// A diagnostic message about a mirror.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MirrorDiagnostic {
     /// One of `headwater_protocol::extension::mirror::finding`.
@@ -47,7 +48,7 @@ pub struct MirrorProbe {
     pub name: String,
     /// All its settings.
     pub settings: MirrorSettings,
-    /// Whether topics and findings are wanted besides the cluster id.
+    /// Whether to return topics and diagnostics besides the cluster id.
     pub is_thorough: bool,
     /// For [`SharedMirrorState::complete_probe`].
     pub ticket: Ticket,
@@ -60,7 +61,7 @@ pub struct MirrorProbeResult {
     pub source_cluster_id: String,
     /// The included topics, each with its number of partitions.
     pub topics: Vec<(String, i32)>,
-    /// The findings.
+    /// The diagnostics that the probe produced.
     pub diagnostics: Vec<MirrorDiagnostic>,
 }
 
@@ -78,7 +79,7 @@ pub struct SharedMirrorState {
     probes: Mutex<Probes>,
     progress: Mutex<BTreeMap<TopicPartition, MirrorProgress>>,
     source_problems: Mutex<BTreeMap<String, String>>,
-    /// The findings of each mirror, with the time of the sync pass that made them.
+    /// The diagnostics of each mirror, with the start time of the sync task's pass that produced them.
     diagnostics: Mutex<BTreeMap<String, (Vec<MirrorDiagnostic>, u64)>>,
 }
 
@@ -140,7 +141,7 @@ impl SharedMirrorState {
         self.progress.lock().get(&partition).copied()
     }
 
-    /// Drops the progress of the partitions that `keep` rejects. `keep` must not use the board.
+    /// Drops the progress of the partitions that `keep` rejects. `keep` must not use this `SharedMirrorState`.
     pub fn retain_progress(&self, mut keep: impl FnMut(TopicPartition) -> bool) {
         self.progress.lock().retain(|&partition, _| keep(partition));
     }
@@ -159,12 +160,13 @@ impl SharedMirrorState {
         self.source_problems.lock().get(mirror).cloned()
     }
 
-    /// Replaces the notes of the sync task. `at_ms` is the monotonic time when that pass began.
+    /// Replaces the diagnostics of the mirror's sync task. `at_ms` is the monotonic time when the pass that produced
+    /// them began.
     pub fn set_diagnostics(&self, mirror: &str, diagnostics: Vec<MirrorDiagnostic>, at_ms: u64) {
         self.diagnostics.lock().insert(mirror.to_owned(), (diagnostics, at_ms));
     }
 
-    /// The notes of the sync task, if this broker runs it.
+    /// The diagnostics of the mirror's sync task, if this broker runs it.
     pub fn diagnostics(&self, mirror: &str) -> Vec<MirrorDiagnostic> {
         self.timed_diagnostics(mirror).map(|(diagnostics, _)| diagnostics).unwrap_or_default()
     }
@@ -174,7 +176,7 @@ impl SharedMirrorState {
         self.diagnostics.lock().get(mirror).cloned()
     }
 
-    /// Drops a mirror's notes when its sync task ends on this broker.
+    /// Drops a mirror's diagnostics when its sync task ends on this broker.
     pub fn clear_diagnostics(&self, mirror: &str) {
         self.diagnostics.lock().remove(mirror);
     }

@@ -29,13 +29,13 @@ pub(crate) enum Urgency {
 /// One follower's session.
 #[derive(Debug)]
 pub(crate) struct ReplicaSession {
-    /// [`NO_SESSION`] if it ends with its one fetch.
+    /// The session id, or [`NO_SESSION`] for a fetch without a session.
     pub id: i32,
     /// The follower, and the fetch that began the session.
     pub run: FollowerRun,
     /// When the last fetch came, on the monotonic clock.
     last_fetch_ms: AtomicU64,
-    /// Partitions take this lock under their own.
+    /// A partition takes this lock while it holds its own lock.
     updates: Mutex<PendingUpdates>,
 }
 
@@ -71,7 +71,7 @@ impl ReplicaSession {
         }
     }
 
-    /// Registers `ticket` to be woken by an urgent update. Returns false if there already is one.
+    /// Registers `ticket` to be woken by an urgent update. Returns false if an urgent update is already queued.
     pub fn park(&self, ticket: Ticket) -> bool {
         let updates = &mut *self.updates.lock();
         updates.parked = (!updates.is_urgent).then_some(ticket);

@@ -1,7 +1,8 @@
 //! A fetch's work on one share partition: it reads the log, and acquires records.
 //!
-//! A fetch acquires only after the success of a state write that began after the fetch arrived. That write's number is
-//! the fetch's *mark*. Otherwise a deposed leader could deliver a record whose acceptance the new leader has confirmed.
+//! A fetch acquires records only after the success of a share state write that began after the fetch arrived.
+//! `required_write` is that write's number. Otherwise a deposed leader could deliver a record whose acceptance the new
+//! leader has confirmed.
 
 use super::Env;
 use super::batches::{BatchRange, ReadSize, is_aborted, walk};
@@ -59,7 +60,7 @@ pub(crate) enum NoRecords {
     Unconfirmed,
     /// The log is not open.
     Unopened,
-    /// The fetch needs a new entry.
+    /// The share partition's `Entry` was dropped, so the fetch must open a new one.
     Dropped,
     Failed(ErrorCode),
 }
@@ -78,12 +79,12 @@ impl From<PartitionError> for NoRecords {
 }
 
 impl Entry {
-    /// Registers a new fetch. Returns its mark: the number of the state write that it must wait for, or 0 for none.
+    /// Registers a new fetch. Returns the number of the state write that it must wait for, or 0 for none.
     pub fn register_fetch(self: &Arc<Self>, env: &mut Env<'_>, is_added: bool) -> u64 {
         let state = &mut *self.lock(env);
         state.used_ms = env.now.monotonic_ms;
         let Some(core) = state.core.as_mut().filter(|_| !state.is_dropped) else {
-            // No mark is needed, because loading ends with a write.
+            // The fetch needs no state write of its own, because loading ends with one.
             if !state.is_dropped {
                 self.begin_load(state, env);
             }
@@ -159,7 +160,7 @@ impl Entry {
             if !demand.is_response_empty || state.position().is_none_or(|(next, _)| next == from) {
                 return Err(NoRecords::AwaitingRecords);
             }
-            // Every record so far was skipped. The queue wakes a fetch to continue reading.
+            // All records that were read were skipped. The queue wakes a fetch to continue reading.
             state.queue.wait(demand.ticket, None);
             Ok(delivery)
         })
@@ -245,7 +246,8 @@ impl Entry {
                 return Err(NoRecords::AwaitingRecords);
             }
             let had = delivery.ranges.len();
-            // If the core leaves an offset before this end unacquired, it has stopped on purpose.
+            // The end of the batches that were offered to the core. If it leaves an earlier offset unacquired, it has
+            // stopped on purpose.
             let mut offered_end = from.as_end();
             let mut is_unread = false;
             match self.read(state, env, from, bytes, is_empty)? {
@@ -341,7 +343,7 @@ fn confirm(
         request_write(state, number);
         NoRecords::Unconfirmed
     } else if is_requested && demand.is_expired {
-        // That write may detect an offset reset, which may make records available.
+        // The pending state write may detect an offset reset, which may make records available.
         NoRecords::AwaitingState
     } else {
         return Err(NoRecords::AwaitingRecords);
@@ -350,8 +352,8 @@ fn confirm(
     Err(outcome)
 }
 
-/// Acquires records of a read at `from`, and adds them to a delivery with their batches. Returns the end of the batches
-/// that the core has seen.
+/// Acquires records from a read at `from`, and adds them and their batches to `delivery`. Returns the end of the
+/// batches that were offered to the core.
 fn acquire_from_read(
     state: &mut State,
     request: &AcquireRequest<'_>,

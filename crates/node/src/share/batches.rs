@@ -85,7 +85,7 @@ pub(super) fn is_aborted(header: &BatchHeader, aborted: &[AbortedTransaction]) -
     header.attributes.is_transactional() && aborted.iter().any(holds)
 }
 
-/// The mean sizes in the last read, by which the next one is sized.
+/// The totals of the last read, which are used to estimate the size of the next read.
 #[derive(Clone, Copy, Default)]
 pub(super) struct ReadSize {
     pub bytes: usize,

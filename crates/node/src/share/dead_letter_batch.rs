@@ -15,7 +15,7 @@ use std::iter::Peekable;
 
 /// Records are not copied from a batch whose decompressed size exceeds this.
 const DECOMPRESSED_BYTES_MAX: usize = 128 << 20;
-/// A download needs a ticket to wake. No request has this one.
+/// A dummy ticket that belongs to no request, because starting a tiered storage download requires a ticket to wake.
 const NO_REQUEST: Ticket = Ticket { worker: WorkerId(0), place: u32::MAX, generation: 0 };
 
 /// The first and the last offset of records.

@@ -83,7 +83,7 @@ impl DeadLetters {
         has_work.then(|| self.until_ms.max(now.monotonic_ms))
     }
 
-    /// Ends a pause, because new metadata may have solved the problem. Returns whether there was one.
+    /// Ends the retry backoff, because new metadata may have solved the problem. Returns whether there was a backoff.
     pub fn retry_soon(&mut self) -> bool {
         matches!(self.stage, Stage::Idle) && std::mem::take(&mut self.until_ms) > 0
     }
@@ -160,7 +160,7 @@ impl Entry {
             Stage::Building => env.node.shares.partitions.watch(&self.key),
             Stage::Appended(log, pending_append, ranges) => {
                 env.node.shares.partitions.watch(&self.key);
-                // `is_append_committed` returns the same error.
+                // Ignore the error here, because `is_append_committed` returns it too.
                 let _ = log.watch_commits(LeaderEpoch::NONE, Timer::Shares);
                 if log.is_append_committed(*pending_append)? {
                     archive(state, ranges);

@@ -26,7 +26,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 const IDLE_MAX_MS: u64 = 60_000;
 /// The pause after a failed write.
 const WRITE_RETRY_MS: u64 = 100;
-/// The write that follows the load. It stores a start that was chosen here, so nothing is delivered before it.
+/// The number of the first state write after loading. It stores any start offset that this leader chose, so no record
+/// is delivered before it succeeds.
 pub(super) const FIRST_WRITE: u64 = 1;
 
 /// A share partition in one leader epoch. Callbacks hold the entry itself, so they never touch its successor.
@@ -37,7 +38,7 @@ pub(crate) struct Entry {
     /// Shared by the group's entries of this topic.
     pub(super) totals: Arc<Mutex<Counts>>,
     pub(super) state: Mutex<State>,
-    /// Whether an image came while the state was locked.
+    /// Whether a metadata image arrived while the state was locked, and has yet to be applied.
     has_deferred_image: AtomicBool,
 }
 
@@ -71,7 +72,8 @@ pub(super) struct Writes {
     pub is_failing: bool,
     last_failed: u64,
     retry_ms: Option<u64>,
-    /// Requests that are woken once, when a write has ended. The number 0 stands for the read.
+    /// Requests to wake once, each with the number of the state write that it waits for. The number 0 stands for the
+    /// initial state read.
     listeners: Vec<(u64, Ticket)>,
 }
 
@@ -219,7 +221,7 @@ impl Entry {
 
     pub(super) fn tick(self: &Arc<Self>, env: &mut Env<'_>) {
         self.change(env, |state, env| {
-            // A fetch gets the same error, and reports it.
+            // Ignore the error here, because a fetch gets it too and reports it.
             let _ = self.refresh(state, env);
             if env.now.monotonic_ms.saturating_sub(state.used_ms) >= IDLE_MAX_MS
                 && state.queue.head().is_none()
@@ -320,7 +322,7 @@ impl Entry {
         }
     }
 
-    /// Wakes a fetch if it can acquire records. Otherwise the next append wakes the first one.
+    /// Wakes a waiting fetch if it can acquire records. Otherwise the next append wakes the first fetch in the queue.
     fn offer(&self, state: &mut State, env: &mut Env<'_>) {
         let Some(head) = state.queue.head() else { return };
         let position = state.position();

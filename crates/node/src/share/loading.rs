@@ -1,4 +1,4 @@
-//! Loads a share partition: reads its state, and chooses a start if the state has none.
+//! Loads a share partition: reads its state, and chooses a start offset if the state has none.
 
 use super::Env;
 use super::acquiring::NoRecords;
@@ -24,10 +24,10 @@ pub(super) struct Load {
 }
 
 enum Phase {
-    /// The next fetch from that time on reads the state.
+    /// The first fetch at or after this time reads the state.
     Due(u64),
     Reading,
-    /// A fetch chooses the start, because that may have to wait for the log.
+    /// The state has no start offset. A fetch chooses one, because choosing may have to wait for the log.
     WithoutStart(ShareState),
     Done,
 }
@@ -120,7 +120,7 @@ impl Entry {
         state.load.phase = Phase::Done;
         let took_ms = env.now.monotonic_ms.saturating_sub(state.load.begun_ms);
         env.node.shares.partitions.stats.lock().record_load(took_ms);
-        // A fetch gets the same error, and reports it.
+        // Ignore the error here, because a fetch gets it too and reports it.
         let _ = self.refresh(state, env);
     }
 

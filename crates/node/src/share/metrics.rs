@@ -7,9 +7,9 @@ use headwater_types::Now;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Notices that wait for the shell. It takes them each second.
+/// The maximum number of queued warnings. The shell takes them each second.
 const NOTICES_MAX: usize = 1_000;
-/// The limit of share partitions gets one log line in this many ms.
+/// The minimum time between two warnings that the share partition limit is reached, in ms.
 const LIMIT_NOTICE_EVERY_MS: u64 = 60_000;
 
 /// A warning about a share partition, for the log.
@@ -40,7 +40,7 @@ impl ShareNotice {
     }
 }
 
-/// The work of share groups on the partitions that this broker leads.
+/// The metrics of share groups on the partitions that this broker leads.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct ShareMetrics {
@@ -52,9 +52,9 @@ pub struct ShareMetrics {
     pub evictions: u64,
     /// Share partitions that were loaded since the start.
     pub loads: u64,
-    /// The longest of those loads.
+    /// The longest time to load a share partition, in ms.
     pub load_ms_max: u64,
-    /// The records of all groups since the start.
+    /// The record counts of all groups since startup.
     pub counts: Counts,
     /// The counts by group and topic, while the group uses the topic.
     pub by_topic: BTreeMap<(Arc<str>, Arc<str>), Counts>,
@@ -137,7 +137,7 @@ impl Node {
         }
     }
 
-    /// The figures of share groups, for the metrics.
+    /// The current metrics of share groups.
     pub fn share_metrics(&self, now: Now) -> ShareMetrics {
         let mut metrics = ShareMetrics::default();
         for entry in self.shares.partitions.all() {

@@ -41,7 +41,7 @@ use sessions::OpenSessions;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Share partitions that one broker serves at a time.
+/// The maximum number of share partitions that one broker serves at a time.
 const SHARE_PARTITIONS_MAX: usize = 100_000;
 
 /// The context in which a step runs.
@@ -95,7 +95,7 @@ impl Shares {
         }
     }
 
-    /// Called each second. It also follows the starts of the logs, and drops idle entries.
+    /// Called each second. Does the due work, refreshes each entry's log offsets, and drops idle entries.
     pub fn tick(&self, node: &Node, now: Now, out: &mut Outbox) {
         self.poll(node, now, out);
         let env = &mut Env { node, now, out };
@@ -124,7 +124,8 @@ impl Shares {
         }
     }
 
-    /// Queues the release of a connection's locks. If true, the caller schedules [`Timer::Shares`].
+    /// Queues the release of a closed connection's record locks. If this returns true, the caller schedules
+    /// [`Timer::Shares`].
     pub fn handle_disconnect(&self, connection: ConnectionKey) -> bool {
         let closed = self.sessions.lock().disconnect(connection);
         let mut scheduled = self.scheduled.lock();

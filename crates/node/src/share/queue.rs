@@ -1,6 +1,7 @@
 //! The fetches that wait for records of one share partition.
 //!
-//! New records wake only the first fetch. It wakes the next one when it leaves or declines them.
+//! New records wake only the first fetch. The next fetch is woken when the first leaves the queue or cannot acquire
+//! those records.
 
 use crate::outbox::Outbox;
 use headwater_types::{EndOffset, Offset, Ticket};
@@ -20,7 +21,7 @@ struct Waiter {
 }
 
 impl Queue {
-    /// Adds a fetch. One that waits already keeps its place.
+    /// Adds a fetch. A fetch that is already waiting keeps its position in the queue.
     pub fn wait(&mut self, ticket: Ticket, declined: Option<Position>) {
         let waiter = Waiter { ticket, declined, is_woken: false };
         match self.0.iter_mut().find(|one| one.ticket == ticket) {
@@ -39,7 +40,8 @@ impl Queue {
         self.0.front().map(|waiter| waiter.ticket)
     }
 
-    /// Wakes the first fetch that has not declined these records. Returns whether there is one.
+    /// Wakes the first fetch that has not already failed to acquire at this position. Returns whether there is such a
+    /// fetch.
     pub fn offer(&mut self, position: Option<Position>, out: &mut Outbox) -> bool {
         if !position.is_some_and(|(next, end)| end.covers(next)) {
             return false;

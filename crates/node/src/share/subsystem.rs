@@ -12,7 +12,8 @@ use headwater_share::internal::{ShareStates, StateNotification};
 use headwater_types::{BrokerId, Now};
 use std::sync::Arc;
 
-/// The share partitions that this broker leads, its share coordinator, and the request queues between such parts.
+/// The share partitions that this broker leads, its share coordinator, and its queues of requests to share coordinators
+/// and other brokers.
 pub(crate) struct ShareSubsystem {
     pub partitions: Shares,
     pub coordinator: Coordinator<ShareStates>,

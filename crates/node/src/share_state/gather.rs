@@ -53,7 +53,7 @@ pub(super) struct Results<R> {
 }
 
 struct Inner<R> {
-    /// Empty once they are taken.
+    /// Empty once the request has taken the results.
     results: Vec<Result<R, ErrorCode>>,
     missing: usize,
     is_parked: bool,

@@ -33,7 +33,7 @@ const WAIT_MAX_MS: i64 = 5_000;
 /// How much of `WAIT_MAX_MS` a leader may spend waiting for logs to open.
 const OPEN_WAIT_MAX_MS: i64 = 2_000;
 
-/// Partitions in one request to a leader.
+/// The maximum number of partitions in one request to a leader.
 const REQUEST_PARTITIONS_MAX: usize = 1_000;
 
 type ProgressResult = Result<ShareProgress, ErrorCode>;
@@ -104,7 +104,7 @@ pub(super) fn request_progress(
             let done: PeerCallback = Box::new(move |_, response, _, out| {
                 let mut responses = read(response).into_iter();
                 for (index, partition) in requested {
-                    // The name may belong to a newer topic.
+                    // Compare the topic id, because the requested name may now belong to a newer topic.
                     let result = responses.next().filter(|(about, _)| *about == partition);
                     take(index, result.map_or(Err(ErrorCode::LeaderNotAvailable), |it| it.1), out);
                 }

@@ -13,16 +13,16 @@ use std::sync::Arc;
 /// How often the lag is measured, in ms.
 const MEASURE_EVERY_MS: u64 = 15_000;
 
-/// Share partitions whose lag is measured.
+/// The maximum number of share partitions whose lag is measured.
 const MEASURED_MAX: usize = 20_000;
 
 /// One broker's metrics for the state of share groups.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ShareStateMetrics {
-    /// The share partitions whose state it keeps, as they were measured last.
+    /// The last measured lag of each share partition whose state this broker coordinates.
     pub lags: Vec<ShareLag>,
-    /// The writes of the share partitions that it leads.
+    /// The state writes of the share partitions that this broker leads.
     pub writes: Timed,
     /// The writes that have failed.
     pub failed_writes: u64,
@@ -38,9 +38,9 @@ pub struct ShareLag {
     pub topic: Arc<str>,
     /// The partition index.
     pub partition: i32,
-    /// All records before it are done.
+    /// The share partition's start offset. The group has finished with all earlier records.
     pub start: i64,
-    /// The records that are not done; `None` if the leader has not answered.
+    /// The number of records that the group has yet to finish. `None` if the partition leader has not responded.
     pub lag: Option<i64>,
 }
 
@@ -79,7 +79,7 @@ impl StateMaintenance {
         let prunable = std::mem::take(&mut *self.prunable.lock());
         for (partition, before) in prunable {
             if let Ok(hosted) = node.shares.coordinator.hosted(partition) {
-                // It fails only if the partition is lost. The next leader prunes it.
+                // This fails only if the broker no longer leads the partition. The next leader prunes it.
                 let _ = hosted.partition().delete_records(Some(before), now, out);
             }
         }

@@ -47,7 +47,8 @@ const RESPONSE_BYTES_MAX: usize = 256 << 20;
 impl CoordinatorKind for ShareStates {
     const TOPIC: &'static str = SHARE_STATE_TOPIC;
     const RESPONSE_TIMER: Option<Timer> = Some(Timer::SharePersister);
-    /// The record may be the only snapshot of a state. Its group would start anew, and pruning would delete it.
+    /// An undecodable record may be the only snapshot of a share state. If it were skipped, its group would start over,
+    /// and pruning would delete the record.
     const SKIPS_UNREADABLE: bool = false;
     const UNREADABLE_ERROR: ErrorCode = ErrorCode::CorruptMessage;
 

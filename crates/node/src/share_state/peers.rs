@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, VecDeque};
 /// A request's timeout, including its time in the queue, in ms.
 const TIMEOUT_MS: u64 = 10_000;
 
-/// Requests that may wait for one connection.
+/// The maximum number of queued requests for one connection.
 const QUEUED_MAX: usize = 1_000;
 
 const TOO_LATE: &str = "the broker has not answered in time";

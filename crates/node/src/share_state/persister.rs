@@ -43,7 +43,7 @@ enum Route {
     Unknown,
 }
 
-/// One round of work.
+/// The context for one pass over the persister's queue.
 struct Round<'a> {
     node: &'a Node,
     view: Arc<View>,

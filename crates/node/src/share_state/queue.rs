@@ -15,13 +15,13 @@ const PENDING_MAX: usize = 200_000;
 const BACKOFF_MIN_MS: u64 = 20;
 const BACKOFF_MAX_MS: u64 = 320;
 
-/// Operations in one request.
+/// The maximum number of operations in one request.
 const REQUEST_OPS_MAX: usize = 200;
 
 /// A request takes no more operations once its writes have this many batches.
 const BATCHES_MAX: usize = 100_000;
 
-/// Operations of a queue that are considered for one request.
+/// The maximum number of queued operations to skip while one request is built.
 const CONSIDERED_MAX: usize = 2_000;
 
 /// The ids of the operations in one request.
@@ -63,7 +63,7 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    /// Returns whether work has to be scheduled for it.
+    /// Adds an operation. Returns whether the caller has to schedule a poll.
     pub fn add(&mut self, pending: PendingOp) -> bool {
         if self.pending.len() >= PENDING_MAX {
             self.rejected.push(pending);

@@ -208,7 +208,7 @@ impl Item for read::PartitionData {
     }
 }
 
-/// The coordinator counts the complete deliveries itself.
+/// The request omits the delivery complete count, because the coordinator computes it.
 impl Item for write::PartitionData {
     fn set_op(&mut self, op: &StateOp) {
         let StateOp::Write(new) = op else { return };
@@ -273,7 +273,7 @@ impl Outcome for read::PartitionResult {
         }));
     }
 
-    /// The response has no leader epoch and no count of complete deliveries.
+    /// The response has no leader epoch and no delivery complete count.
     fn state(&self) -> StateResult {
         let batches = self
             .state_batches

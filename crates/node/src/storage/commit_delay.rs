@@ -4,26 +4,28 @@
 //! first of them, the other four miss it, and from then on each request waits for two syncs. So a commit waits until as
 //! many appends have arrived as the previous one covered, but for less time than a sync takes.
 //!
-//! Producers that send at their own pace gain nothing from that, and their appends do not come in time. Each such miss
-//! makes delays rarer.
+//! Producers that send at their own pace gain nothing from the delay, because their appends do not arrive in time. Each
+//! delay that times out (a miss) makes later delays rarer.
 
 use std::time::Duration;
 
 /// The longest delay, however long a commit takes.
 const DELAY_MAX: Duration = Duration::from_millis(10);
-/// The time of a larger commit depends on its bytes, so two commits cost hardly more than one.
+/// Only a commit up to this size delays the next one. A larger commit's time depends on its bytes, so two commits cost
+/// hardly more than one.
 const BYTES_MAX: usize = 256 * 1024;
-/// After repeated misses, about `2^BACKOFF_MAX` commits begin without delay before one is delayed again.
+/// After delays have repeatedly timed out, about `2^BACKOFF_MAX` commits begin without delay before one is delayed
+/// again.
 const BACKOFF_MAX: u32 = 8;
 
 /// The recent commits of one log directory.
 #[derive(Debug, Default)]
 pub(crate) struct CommitDelay {
-    /// The appends of the latest commit. 0 if it was large.
+    /// The number of appends in the latest commit. 0 if that commit was large.
     covered: u32,
     /// The durations of the last two commits that were timed.
     times: [Duration; 2],
-    /// The appends that the running delay waits for.
+    /// The number of appends that the running delay waits for.
     target_appends: Option<u32>,
     backoff: u32,
     /// How many more commits begin without delay.
@@ -67,7 +69,7 @@ impl CommitDelay {
         }
     }
 
-    /// A commit begins. `bytes` is `None` if they are too many for the journal.
+    /// Records the start of a commit. `bytes` is `None` if the commit is too large for the journal.
     pub fn begin_commit(&mut self, appends: u32, bytes: Option<usize>) {
         self.covered = if bytes.is_some_and(|bytes| bytes <= BYTES_MAX) { appends } else { 0 };
     }

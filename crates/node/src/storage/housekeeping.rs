@@ -6,7 +6,7 @@ use crate::partition::PartitionError;
 use headwater_log::LogDirError;
 use headwater_types::Now;
 
-/// Shortest time between two rounds, in ms, whatever the settings say.
+/// The shortest time between two housekeeping runs, in ms, whatever the settings say.
 const INTERVAL_MS_MIN: u64 = 100;
 
 /// The failures of one housekeeping round. All its other work was done.

@@ -42,8 +42,8 @@ pub struct BrokerLogDir {
 #[derive(Default)]
 struct SyncState {
     dirty: Vec<Arc<Partition>>,
-    /// Whether a caller has the exclusive turn to sync. It keeps the turn from one sync to the next until no partition
-    /// is dirty.
+    /// Whether a caller is running syncs, which only one may do at a time. This stays set from one sync to the next
+    /// until no partition is dirty.
     running: bool,
     /// The plans of the sync in flight.
     plans: Plans,
@@ -86,7 +86,7 @@ impl BrokerLogDir {
 
     /// Deletes the files of a partition whose topic was deleted. May block.
     pub(crate) fn delete_log(&self, identity: &LogIdentity) -> Result<(), LogDirError> {
-        // The topic id is random and never reused.
+        // The topic id serves as the unique id for the deletion, because it is random and never reused.
         self.storage.delete_log(identity, Uuid(identity.topic_id.0))?;
         self.storage.remove_damaged_log(identity)
     }
@@ -111,7 +111,7 @@ impl BrokerLogDir {
         let _ = self.failure.set(error.clone());
     }
 
-    /// Lists a partition for the next sync. The caller holds the partition's lock, and ensures that it is listed only
+    /// Queues a partition for the next sync. The caller holds the partition's lock, and ensures that it is queued only
     /// once.
     pub(crate) fn mark_dirty(&self, partition: Arc<Partition>) {
         self.sync.lock().dirty.push(partition);
@@ -143,8 +143,8 @@ impl BrokerLogDir {
         }
     }
 
-    /// Submits the next sync to the disk, or runs it on this thread if the disk's queue is full. The caller has the
-    /// turn to sync.
+    /// Submits the next sync to the disk, or runs it on this thread if the disk's queue is full. `running` must be set
+    /// on the caller's behalf.
     fn submit(&self, out: &mut Outbox) {
         while let Some(task) = self.next_task(out) {
             let submitted = match buggify::fires("directory: the disk's queue is full") {
@@ -156,7 +156,7 @@ impl BrokerLogDir {
         }
     }
 
-    /// The next sync. If there is none, the caller's turn to sync ends.
+    /// The next sync. If there is none, this clears `running`, so that another caller can start syncing.
     fn next_task(&self, out: &mut Outbox) -> Option<DiskTask> {
         let (mut plans, mut appends) = (std::mem::take(&mut self.sync.lock().plans), 0);
         while plans.is_empty() {
@@ -178,8 +178,8 @@ impl BrokerLogDir {
         Some(task)
     }
 
-    /// Takes the dirty partitions and their append count, or ends the turn to sync if there are none. Plans are made
-    /// without this lock, because a thread that holds a partition's lock may be waiting for it.
+    /// Takes the dirty partitions and their append count, or clears `running` if there are none. Sync plans are made
+    /// without the `sync` lock, because a thread that holds a partition's lock may be waiting for it.
     fn take_dirty(&self) -> Option<(Vec<Arc<Partition>>, u32)> {
         let mut state = self.sync.lock();
         let appends = self.pending.swap(0, Ordering::Relaxed);

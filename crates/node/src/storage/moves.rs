@@ -60,10 +60,10 @@ pub(crate) enum MoveError {
 pub(crate) struct Move {
     partition: Arc<Partition>,
     to: Arc<BrokerLogDir>,
-    /// Part of the copy's name.
+    /// Makes the directory name of the future replica unique.
     unique_id: Uuid,
     copy: Mutex<FutureReplica>,
-    /// End of the copy, and its bytes, for DescribeLogDirs.
+    /// The future replica's end offset and size, for DescribeLogDirs.
     end: AtomicI64,
     size_bytes: AtomicU64,
     /// How often the copy was truncated or restarted since it reached its highest end offset, and that offset.
@@ -111,12 +111,12 @@ impl Move {
         &self.to
     }
 
-    /// Part of the copy's name.
+    /// The id that makes the directory name of the future replica unique.
     pub fn unique_id(&self) -> Uuid {
         self.unique_id
     }
 
-    /// End of the copy, and its bytes.
+    /// The future replica's end offset and size in bytes.
     pub fn progress(&self) -> (EndOffset, u64) {
         let end = EndOffset(self.end.load(Ordering::Relaxed));
         (end, self.size_bytes.load(Ordering::Relaxed))

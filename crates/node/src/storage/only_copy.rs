@@ -25,9 +25,9 @@ impl Node {
         image.directory_of(self.me()).is_some_and(is_missing) && image.has_only_copy_on(self.me())
     }
 
-    /// Handles a log directory that is back after a run without it. Keeps its logs as strays if they were abandoned
-    /// meanwhile, and the log directory with the newer records is now missing. Call it with current metadata, before
-    /// the broker registers.
+    /// Handles a log directory that is back after the broker ran without it. A log in it is set aside as a stray if the
+    /// partition has since continued in another log directory, which is now missing. Call it with current metadata,
+    /// before the broker registers.
     pub(crate) fn set_aside_abandoned_logs(
         &self,
         log_dir: &BrokerLogDir,

@@ -86,7 +86,7 @@ impl LogDirs {
             .or_else(|| self.all.get(*self.found_by_name.get(&log.topic)?.get(&log.partition)?))
     }
 
-    /// The log directories other than `locate` that still have a partition's files, or still expect its log, after an
+    /// The log directories other than `home` that still have a partition's files, or still expect its log, after an
     /// unfinished move.
     pub fn with_leftovers(
         &self,

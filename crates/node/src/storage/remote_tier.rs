@@ -63,7 +63,8 @@ pub trait RemoteTier: Send + Sync {
         leaders_start: Offset,
     ) -> RemoteLookup<(Offset, Option<Bytes>)>;
 
-    /// Runs this partition's uploader soon: it leads now, its log has opened, or its wanted start or config has changed.
+    /// Runs this partition's uploader soon, because this broker became the leader, the log has opened, or the requested
+    /// start offset or the config has changed.
     fn wake_uploader(&self, partition: TopicPartition);
 
     /// Called for a new image, if it or the previous one has tiered topics or pending tier deletions.

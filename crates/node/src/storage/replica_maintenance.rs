@@ -21,10 +21,11 @@ use std::sync::{Arc, Weak};
 /// The minimum time between two reports of log directories, in ms. The controller may need that long to process one.
 const REPORT_DIRECTORIES_EVERY_MS: u64 = 2_000;
 
-/// Logs that one task discards. Each takes a few syncs, and other background work waits meanwhile.
+/// The maximum number of logs that one task discards. Each takes a few syncs, and other background work waits
+/// meanwhile.
 const DISCARDS_PER_TASK: usize = 64;
 
-/// The state between two rounds.
+/// The state that replica maintenance keeps between ticks.
 #[derive(Default)]
 pub(crate) struct ReplicaMaintenance(Mutex<State>);
 
@@ -42,8 +43,8 @@ struct State {
 }
 
 impl State {
-    /// Returns whether this tick visits the idle partitions. If it cannot review their in-sync sets, the next one visits
-    /// them again.
+    /// Returns whether this tick visits the idle partitions. If this tick has no ISR check, the next tick visits them
+    /// again.
     fn count_tick(&mut self, lacks_isr_check: bool) -> bool {
         self.ticks += 1;
         let is_due = self.ticks >= TICKS_PER_IDLE_VISIT;
@@ -148,7 +149,8 @@ impl Node {
                 let is_news = |id: &_| image.was_deleted(*id) && !old.image.was_deleted(*id);
                 let Some(topic_id) = found.topic_id.filter(is_news) else { continue };
                 let (topic, partition) = (found.topic.clone(), found.partition);
-                // A mirror's recovery may have replaced it. The new copy moves it aside as a stray.
+                // Keep a mirrored topic's log, because the mirror's recovery may have replaced the topic. The new copy
+                // sets the old log aside as a stray.
                 let is_kept = image.mirror_topic(&topic).is_some();
                 if old.partition(topic_id, partition.0).is_none() && !is_kept {
                     log_dir.storage().will_delete(topic_id, partition);
@@ -157,7 +159,7 @@ impl Node {
                 }
             }
         }
-        // Older metadata may lack the adoption that has brought a topic back.
+        // Wait for current metadata, because a deleted topic may have been adopted again since.
         if self.is_registered(image) {
             let deleted = left_over.drain(..).filter(|(_, log)| image.was_deleted(log.topic_id));
             for (log_dir, log) in deleted {

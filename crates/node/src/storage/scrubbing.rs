@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The bytes to read each time a partition's lock is taken.
 const CHUNK_BYTES: u64 = 128 * 1024;
-/// Partitions that one job visits: most have nothing to scrub.
+/// The maximum number of partitions that one job visits. Most have nothing to scrub.
 const VISITED_MAX: usize = 500;
 /// The minimum time between the starts of two rounds, so that a broker with little data does not scrub constantly.
 const ROUND_MS_MIN: u64 = 3_600_000;

@@ -1,7 +1,7 @@
 //! Lists on disk the topics whose committed records a crash of this broker may lose.
 //!
-//! After a crash the controller must not elect such replicas. The `durability` at the broker's return does not tell
-//! which they are, because it may have been raised just before the crash, or in the settings file after it. So:
+//! After a crash the controller must not elect such replicas. The `durability` setting at restart does not identify
+//! them, because it may have been raised just before the crash, or in the settings file after it. So:
 //!
 //! 1. A replica with `durability=replicated` works as with `fsync` until every log directory lists its topic.
 //! 2. After the durability is raised, the topic stays listed until the earlier records are synced.
@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The lists of all log directories.
+/// The lists of unsynced topics of all log directories.
 pub(crate) struct UnsyncedTopics(Arc<Mutex<Lists>>);
 
 struct Lists {
@@ -72,7 +72,7 @@ impl UnsyncedTopics {
     }
 }
 
-/// Returns whether the log directory lists the topics now. If its disk is full, the next review retries.
+/// Returns whether the log directory lists the topics now. If its disk is full, the next tick retries.
 fn write(log_dir: &BrokerLogDir, topics: &BTreeSet<TopicId>) -> bool {
     let Err(error) = log_dir.storage().list_unsynced(topics) else { return true };
     if !error.is_retriable_full() {

@@ -35,7 +35,7 @@ struct OldestTransaction {
     replica: Replica,
     producer: ProducerId,
     first: Offset,
-    /// When this broker first saw it. The timestamps of records would not do, because clients choose them.
+    /// When this broker first saw the transaction. Record timestamps are not used, because clients choose them.
     seen_ms: u64,
     is_late: bool,
     stage: Stage,

@@ -39,10 +39,11 @@ const STUCK_RETRY_MS: u64 = 1_000;
 /// request may be repeated.
 const RESPONSE_TIMEOUT_MS: u64 = 10_000;
 
-/// Partitions in one request.
+/// The maximum number of partitions in one request.
 const REQUEST_PARTITIONS_MAX: usize = 10_000;
 
-/// Appends a marker to a partition that this broker leads. The groups of a partition of the offsets topic learn of it.
+/// Appends a marker to a partition that this broker leads. For the offsets topic, it also notifies the group
+/// coordinator.
 ///
 /// # Errors
 /// Nothing was appended.
@@ -73,9 +74,9 @@ pub(crate) struct MarkerQueue {
     added: Mutex<Vec<Job>>,
     /// Taken before the locks of coordinators and partitions.
     state: Mutex<State>,
-    /// Whether a thread found `state` locked, and left its round to the lock's holder.
+    /// Whether a thread found `state` locked, so that the lock's holder must schedule another poll.
     needs_poll: AtomicBool,
-    /// Whether the last round has left a request in flight.
+    /// Whether the last poll has left a request in flight.
     has_in_flight: AtomicBool,
 }
 
@@ -99,13 +100,13 @@ struct Job {
     remaining: BTreeMap<(Str, i32), Stage>,
     /// When the first attempt has failed.
     failing_since_ms: Option<u64>,
-    /// Whether the broker has warned of it.
+    /// Whether the broker has warned of this job's failures.
     is_reported: bool,
     /// Whether a marker was given up because of its producer's epoch.
     is_stale: bool,
-    /// Rounds skip the job until this time, because all its markers wait for a retry.
+    /// Polls skip the job until this time, because all its markers wait for a retry.
     backoff_until_ms: u64,
-    /// Its markers whose partition had no leader at the last visit.
+    /// The number of its markers whose partition had no leader when the job was last advanced.
     leaderless: u64,
 }
 
@@ -128,7 +129,7 @@ impl MarkerQueue {
         let (coordinator, coordinator_epoch) = (from.index(), from.epoch());
         let left = left.collect();
         let added = &mut *self.added.lock();
-        // One round handles all the jobs that were added together.
+        // Schedule a poll only for the first added job, because one poll handles them all.
         if added.is_empty() {
             out.schedule(Timer::Markers, None);
         }
@@ -159,7 +160,7 @@ impl MarkerQueue {
         }
     }
 
-    /// The leadership of partitions may have changed, so a marker that was sent may be for another broker now.
+    /// Schedules a poll if a request is in flight, because a marker that was sent may now have to go to a new leader.
     pub fn handle_leader_changes(&self, out: &mut Outbox) {
         if self.has_in_flight.load(Ordering::SeqCst) {
             out.schedule(Timer::Markers, None);
@@ -238,9 +239,10 @@ impl MarkerQueue {
 impl Job {
     /// Handles a failed attempt. Returns the partition's next stage, or `None` if it can never accept the marker.
     ///
-    /// A marker that is rejected for its epochs is retried too, because a replaced coordinator learns of that from the
-    /// metadata. If the producer's epoch stays stale, a repair has removed this coordinator's newer records. Then no
-    /// attempt can succeed, and the transaction would block its id forever.
+    /// A marker that is rejected for its epochs is retried too, because a replaced coordinator stops once the metadata
+    /// tells it so. If the producer's epoch stays stale, a log repair has removed this coordinator's newer records.
+    /// Then no attempt can succeed, so the marker is given up, or the transaction would block its transactional id
+    /// forever.
     fn handle_failure(
         &mut self,
         node: &Node,
@@ -364,7 +366,7 @@ impl Round<'_> {
             .and_then(|topic| Some((topic.id, topic.partition(PartitionIndex(key.1))?.leader)));
         // A deleted partition blocks no transaction.
         let Some((topic, leader)) = found else { return Ok(true) };
-        // Neither does a mirror's read-only copy, which has accepted none of the transaction's records.
+        // A mirror's read-only copy needs no marker, because it has accepted none of the transaction's records.
         if read_only(&self.view.image, &key.0).is_some() {
             return Ok(true);
         }
@@ -373,7 +375,7 @@ impl Round<'_> {
             Stage::Written(partition, pending_append) => {
                 return partition.watch_marker(*pending_append).map_err(|error| code_of(&error));
             }
-            // A broker that has lost the leadership may never answer.
+            // Keep waiting for the response only while that broker leads, because a deposed leader may never respond.
             Stage::Sent(broker) if leader == Some(*broker) => return Ok(false),
             Stage::Due(at_ms) if *at_ms > self.now.monotonic_ms => return Ok(false),
             Stage::Sent(..) | Stage::Due(_) => {}

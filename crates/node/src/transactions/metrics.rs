@@ -13,7 +13,7 @@ pub struct TransactionMetrics {
     pub ids: usize,
     /// Their transactions that are not complete.
     pub open: usize,
-    /// The age of the oldest one, in ms.
+    /// The age of the oldest open transaction, in ms.
     pub oldest_age_ms: i64,
     /// Transactions whose Complete record could not be appended yet.
     pub awaiting_log: usize,

@@ -45,7 +45,7 @@ pub(crate) fn start_verification(
         return Verification::Done(Ok(()));
     }
     let pending = PendingVerification { began_ms: call.now.monotonic_ms, deadline_ms: None };
-    // A copy, because a slice would keep the records in memory.
+    // Copy the id, because a slice of the request would keep its records in memory.
     let id = Str::from(id);
     let Some(broker) = leader_of(&call.view.image, TRANSACTIONS_TOPIC, &id) else {
         return Verification::Done(pending.finish(call, Err(ErrorCode::CoordinatorNotAvailable)));

@@ -95,7 +95,7 @@ fn only_super_users_pass_until_the_metadata_has_caught_up() {
     broker.grant(ALICE, Operation::Describe, topic("t"));
     let (alice, root) = (broker.connect_as(ALICE), broker.connect());
     assert_eq!(look_up(&mut broker, alice, "t"), UnknownTopicOrPartition);
-    // The next run of the broker has read its old metadata, and has not registered yet.
+    // Simulate a restarted broker that has read its old metadata, and has not registered yet.
     let (server, log_dirs) = (Arc::clone(broker.node.server()), Vec::new());
     let (authorizer, quorum) = (Arc::new(AllowAll), Arc::new(NoQuorum));
     broker.node = Arc::new(Node::new(NodeStart {

@@ -1,4 +1,4 @@
-//! The API Mirror. The tests take the place of the shell, which reads the source.
+//! The Mirror API. The tests stand in for the shell, which queries the source cluster.
 
 use crate::support::{Broker, Options};
 use crate::{code, create, text};

@@ -350,7 +350,7 @@ fn a_log_that_lacks_disk_space_for_compaction_does_not_stop_the_others() {
     }
 }
 
-/// Only cleaners run tasks, and each log takes several.
+/// Settings under which only cleaners run tasks, and each log takes several tasks.
 const ALONE: &[(&str, &str)] =
     &[("log.scrub.bytes.per.second", "0"), ("log.cleaner.io.max.bytes.per.second", "2000")];
 
@@ -443,7 +443,7 @@ fn retention_is_deferred_during_compaction_and_applied_by_the_cleaner() {
         assert!(broker.apply_retention().is_empty());
         assert_eq!(log_start(broker), Some(0));
     });
-    // Passes may follow each other so closely that housekeeping never runs in between.
+    // Compactions may follow each other so closely that housekeeping never runs between them.
     clean(&mut broker);
     assert!(
         broker

@@ -85,7 +85,7 @@ fn a_followers_waiting_fetch_gets_cold_data_once_it_is_checked() {
     assert_eq!(values(partitions(&response)[0]).len(), 1);
 }
 
-/// A disk in memory misses the page cache only where `buggify` says so.
+/// The in-memory disk misses the page cache only when `buggify` injects that fault.
 #[cfg(debug_assertions)]
 #[test]
 fn a_fetch_that_misses_the_page_cache_waits_for_one_task_and_gets_the_same_records() {
@@ -108,7 +108,7 @@ fn a_fetch_that_misses_the_page_cache_waits_for_one_task_and_gets_the_same_recor
             broker.do_one_task();
             broker.response_on::<FetchRequest>(consumer, 12).expect("it was loaded")
         });
-        // Another point of `buggify` may shorten the read.
+        // Another fault that `buggify` injects may shorten the read.
         let read = values(partitions(&response)[0]);
         assert!(!read.is_empty() && cached[which].starts_with(&read), "seed {seed}");
     }

@@ -322,7 +322,7 @@ fn a_damaged_leader_leaves_sequences_and_transactions_to_its_successor() {
 /// Damage may destroy leader epochs, and then an intact log seems to diverge.
 #[test]
 fn a_leader_that_may_have_lost_an_epoch_makes_no_follower_or_consumer_truncate() {
-    // The second batch is damaged. Epoch 1 may hide there only if no sound batch of epoch 0 follows.
+    // The second batch is damaged. It may have begun epoch 1 only if no intact batch of epoch 0 follows.
     for (batches, cut) in [(2, -1), (3, 3)] {
         let mut broker = damaged_leader_of(batches);
         for replicas in [&[ME, LEADER][..], &[ME, LEADER, BrokerId(3)], &[ME, LEADER]] {

@@ -328,7 +328,8 @@ fn the_truncations_of_one_response_share_their_syncs_and_survive_a_power_cut() {
     assert_eq!(ends.collect::<Vec<_>>(), [Some(EndOffset(1)); 100]);
 }
 
-/// Simulation seed 10105 with three machines: the leader had lost power, and the connection for reports did not notice.
+/// Regression test for simulation seed 10105 with three machines: the leader had lost power, and the follower's
+/// connection for position reports did not notice.
 #[test]
 fn the_next_fetch_repeats_an_unanswered_position_report() {
     let mut broker = follower();

@@ -611,7 +611,7 @@ fn a_move_that_fails_anywhere_loses_nothing() {
     assert!(failed > 20, "{failed}");
 }
 
-/// A partition in the same log directory as the first one.
+/// Another partition in the same log directory as partition 0.
 fn beside(broker: &Broker) -> i32 {
     let view = broker.node.view();
     let log_dir = partition(broker).log_dir();
@@ -672,7 +672,7 @@ fn a_checkpoint_without_files_does_not_outrank_a_replica_that_has_lost_its_topic
     let (from, to) = (log_dir_index(&broker), (log_dir_index(&broker) + 1) % 3);
     append_numbers(&mut broker, 0..3);
     assert_eq!(request_move(&mut broker, to), ErrorCode::None);
-    // A move back is killed after its checkpoint.
+    // Simulate a move back to the first log directory that was killed after it wrote its checkpoint.
     let pending_append = PartitionCheckpoint { recovery_point: EndOffset(3), ..Default::default() };
     let first = broker.node.log_dirs()[from].storage();
     first.write_checkpoints(&[(identity(&broker), pending_append)]).expect("written");
@@ -722,7 +722,7 @@ fn a_replica_with_a_changed_topic_id_does_not_start_empty_in_another_log_directo
 fn a_replica_without_segments_leaves_no_directory_behind() {
     let mut broker = broker();
     let (from, to) = (log_dir_index(&broker), (log_dir_index(&broker) + 1) % 3);
-    // The first append was killed.
+    // Simulate a kill during the first append, which leaves an empty partition directory.
     broker.disk.create_folder(Path::new(&format!("/logs-{from}/t-0"))).expect("created");
     broker.kill_and_restart();
     assert_eq!(request_move(&mut broker, to), ErrorCode::None);

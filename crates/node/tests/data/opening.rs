@@ -179,7 +179,7 @@ fn damage_is_reported_once() {
     broker.node.close().expect("closed");
     let log = Path::new("/logs-0/t-0/00000000000000000000.log");
     let file = broker.disk.open(log, OpenMode::ReadWrite).expect("there");
-    // The version of the format.
+    // Corrupt the batch's magic byte.
     file.write_at(&[&[9]], 16).expect("written");
     broker.kill_and_restart();
     broker.send(12, &fetch_request(&[(0, 0)]));

@@ -76,7 +76,7 @@ fn list_offsets_for_two_partitions_waits_for_both_syncs() {
     let mut broker = broker_with_topic(&[]);
     broker.hold_disk(true);
     written(&mut broker, &[0]);
-    // Its sync begins when the first has ended.
+    // Partition 1's sync begins only after partition 0's sync has ended.
     written(&mut broker, &[1]);
     broker.send(9, &offsets_request(LATEST, &[0, 1], 0));
     broker.finish_one_sync();
@@ -97,7 +97,7 @@ fn the_earliest_offset_does_not_wait_for_a_sync() {
 
 #[test]
 fn the_wait_for_a_hanging_disk_times_out() {
-    // Version 10 says how long the sender waits.
+    // From version 10 on, the request carries its own timeout.
     for (version, timeout_ms, wait_ms) in [(9, 0, 5_000), (10, 200, 200), (10, 60_000, 5_000)] {
         let mut broker = broker_with_topic(&[]);
         broker.hold_disk(true);

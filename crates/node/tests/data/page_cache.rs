@@ -19,12 +19,12 @@ fn broker_with_limit(limit: &'static str) -> Broker {
     broker
 }
 
-/// A value that fills one chunk.
+/// A 4 MiB record value, which fills one eviction chunk.
 fn value() -> String {
     "x".repeat(4 << 20)
 }
 
-/// Appends a chunk, and returns the MiB that were evicted so far.
+/// Appends 4 MiB, and returns the total MiB evicted since the broker started.
 fn append(broker: &mut Broker, partition: i32) -> u64 {
     let request = produce_request(1, vec![(partition, batch(broker, &[&value()], None))]);
     assert_eq!(outcomes(&broker.request(9, &request))[0].1, ErrorCode::None);

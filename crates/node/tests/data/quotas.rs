@@ -62,7 +62,8 @@ fn is_read(broker: &mut Broker, id: ConnectionId) -> bool {
     broker.worker.connection(id).expect("connected").has_room()
 }
 
-/// Three connections use one quota. Checks their rate and its metric in the minute after the burst, and gives their shares.
+/// Runs three connections under one quota. Checks their rate and its metric in the minute after the initial burst, and
+/// returns each connection's share.
 fn assert_rate(
     broker: &mut Broker,
     key: QuotaKey,

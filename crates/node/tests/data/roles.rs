@@ -46,7 +46,7 @@ fn the_high_watermark_survives_lost_leadership_and_a_restart() {
     assert_eq!(high_watermark(&broker), EndOffset(3));
     broker.node.write_checkpoints().expect("there is room");
     broker.kill_and_restart();
-    // A request opens the log, though nobody leads the partition.
+    // A request opens the log, although the partition has no leader.
     broker.send(7, &super::latest(0));
     assert_eq!(high_watermark(&broker), EndOffset(3));
 }
@@ -118,7 +118,7 @@ fn a_broker_that_has_returned_leads_again_where_it_is_the_first_replica() {
     broker.tick();
     assert_eq!(leaders(&broker), before);
 
-    // An administrator need not wait.
+    // An administrator can request the election without waiting for the periodic leader rebalance.
     broker.command(Command::FenceBroker(ME));
     broker.command(Command::UnfenceBroker(ME));
     set_in_sync(&mut broker, lost, &[2, 1]);

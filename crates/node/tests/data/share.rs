@@ -127,7 +127,7 @@ fn reset(broker: &mut Broker, partition: i32, state_epoch: i32, start_offset: i6
     assert_eq!(broker.request(0, &request).results[0].partitions[0].error_code, 0);
 }
 
-/// The start of partition 0, as the share coordinator has it.
+/// The start offset of partition 0 that the share coordinator has stored.
 fn stored_start(broker: &mut Broker) -> i64 {
     let partitions = vec![summary::PartitionData::default()];
     let topics = vec![summary::ReadStateSummaryData {

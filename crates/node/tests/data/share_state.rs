@@ -82,7 +82,7 @@ fn read(broker: &mut Broker, topic_id: TopicId, leader_epoch: i32) -> read::Part
     broker.request(0, &request).results.remove(0).partitions.remove(0)
 }
 
-/// Moves the start to 12, and gives the offsets 14 and 15 a state.
+/// A request that moves the start offset to 12, and sets the delivery state of offsets 14 and 15.
 fn writing(
     topic_id: TopicId,
     leader_epoch: i32,
@@ -295,7 +295,7 @@ fn a_request_that_a_released_shell_cannot_send_fails_and_frees_its_connection() 
         let first = sent(&mut broker, &[0, 1]);
         broker.peer_responds(&first, Err("unreachable".to_owned()));
 
-        // The first retry passes through the released types.
+        // Take the first retry through a released `Outbox` API, whose types cannot represent this request.
         let mut out = Outbox::new();
         broker.now.monotonic_ms += 20;
         broker.node.run_timer(Timer::SharePersister, broker.now, &mut out);

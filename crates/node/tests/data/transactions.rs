@@ -596,7 +596,7 @@ fn a_full_disk_postpones_the_end_of_a_transaction() {
         broker.fill_disk(true);
         assert!(end(&mut broker, 5, producer, true).0.is_retriable());
         if !commits {
-            // Its timeout passes.
+            // Let the transaction time out.
             broker.advance_time(30_000);
         }
         assert_eq!((state(&mut broker), stable(&mut broker, 0).0), ("Ongoing".to_owned(), 0));

@@ -93,7 +93,8 @@ fn find_coordinator_times_out_if_the_controller_does_not_reply() {
     assert_eq!(code(response.coordinators[0].error_code), ErrorCode::CoordinatorNotAvailable);
 }
 
-/// Simulation seed 10034 with three machines: a coordinator with a full disk had handed over, but kept its members.
+/// Found by simulation seed 10034 with three machines: a coordinator with a full disk had lost its leadership, but kept
+/// its members.
 #[test]
 fn a_coordinator_that_cannot_apply_new_metadata_disconnects_its_members() {
     #[derive(Default)]

@@ -43,7 +43,7 @@ pub const ME: BrokerId = BrokerId(1);
 /// A new metadata image, and its difference from the previous one.
 pub type Change = (Arc<Image>, Delta);
 
-/// How a test's broker differs from the usual one.
+/// The options of a test broker.
 pub struct Options {
     /// Settings of the server file.
     pub settings: Vec<(&'static str, &'static str)>,
@@ -82,7 +82,7 @@ pub struct Broker {
     pub image: Image,
     /// Whether the controller answers.
     pub controller_answers: bool,
-    /// Whether each broker has a rack of its own. That is so if this one has `broker.rack`.
+    /// Whether each broker has its own rack. True if the broker under test has `broker.rack` set.
     has_racks: bool,
     policy: Policy,
     connection: ConnectionId,
@@ -96,7 +96,7 @@ pub struct Broker {
     jobs_held: Option<Vec<Task>>,
     /// The queued tasks, while tasks are paused.
     tasks_held: Option<Vec<Task>>,
-    /// The work that the node has scheduled.
+    /// The timers that the node has scheduled, by due time.
     appointments: BTreeSet<(u64, Timer)>,
     /// ISR changes that were proposed while the controller did not respond.
     pub in_sync_asked: Vec<AlterPartition>,
@@ -336,7 +336,7 @@ impl Broker {
         self.worker.connect(|id| RequestContext { connection: id, ..RequestContext::for_tests() })
     }
 
-    /// How many requests have come and wait for their turn.
+    /// The number of requests that have arrived but wait for earlier ones on their connection.
     pub fn waiting_frames(&self) -> usize {
         self.waiting_frames.len()
     }
@@ -348,7 +348,7 @@ impl Broker {
         self.settle();
     }
 
-    /// Like `ask`, on another connection.
+    /// Like `request`, on another connection.
     pub fn request_on<R: Request + 'static>(
         &mut self,
         connection: ConnectionId,

@@ -38,7 +38,7 @@ const TRANSACTION_V2_FROM: i16 = 5;
 
 const ANY_VERSION: RangeInclusive<i16> = 0..=i16::MAX;
 
-/// Pause before the first retries while the coordinator writes markers, in ms.
+/// The pause before the first retries, in ms, while the coordinator is still writing transaction markers.
 const MARKERS_PAUSE_MS: u64 = 20;
 
 /// The number of retries that use `MARKERS_PAUSE_MS`.
@@ -93,7 +93,7 @@ impl<B: Brokers> Coordinator<B> {
         Ok(coordinator)
     }
 
-    /// The identity and the protocol of the next transaction.
+    /// Returns the producer id, epoch and transaction protocol for the next transaction.
     ///
     /// # Errors
     /// After a timeout the caller may repeat the call. Otherwise the producer cannot go on.

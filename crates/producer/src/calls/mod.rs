@@ -34,7 +34,7 @@ enum PendingResponse<L: Link> {
     NoAcks(Option<L::Pending<ApiVersionsRequest>>),
 }
 
-/// Sends a dispatch to its broker. Calls for the same broker must run one after the other.
+/// Sends a `Dispatch` (one Produce request) to its broker. Calls for the same broker must run one after the other.
 ///
 /// # Errors
 /// When there is no connection, or it does not take the request; nothing was sent then.

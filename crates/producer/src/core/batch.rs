@@ -48,7 +48,7 @@ pub(super) struct Batch<T> {
     pub failures: u32,
     /// The most recent error.
     pub last_error: Option<Arc<ProduceError>>,
-    /// Whether an attempt has ended without telling if the broker wrote the batch.
+    /// Whether the broker may have written the batch in an attempt whose outcome is unknown.
     pub is_in_doubt: bool,
     /// The records with an explicit partition, indexed as in [`Batch::range`].
     pub pinned: Vec<Range<u32>>,
@@ -129,7 +129,7 @@ impl<T> Batch<T> {
         if waits { self.opened_ms.saturating_add(settings.linger_ms) } else { 0 }
     }
 
-    /// The indexes of its records among all records of its token.
+    /// The indexes of this batch's records within the original batch, before any split.
     pub fn range(&self) -> Range<u32> {
         self.key.1..self.key.1.saturating_add(self.records)
     }

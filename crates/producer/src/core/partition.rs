@@ -58,7 +58,7 @@ pub(super) struct Partition<T> {
     pub batches: VecDeque<Batch<T>>,
     /// The broker whose ready queue holds this partition.
     pub queued_at: Option<BrokerId>,
-    /// The time of its timer in the producer's `agenda`.
+    /// The time of this partition's entry in the producer's `timers`.
     pub timer_ms: Option<u64>,
     /// Whether its broker is slow, so that the partitioner prefers other partitions.
     pub lags: bool,
@@ -151,8 +151,8 @@ impl<T> Partition<T> {
         {
             return None;
         }
-        // The broker remembers a producer's last five batches. A retried batch may be one of them, and later batches
-        // must not evict it.
+        // Send nothing new while a retry is in flight. The broker detects duplicates only among a producer's last five
+        // batches, and later batches must not evict the retried one.
         let repeats = |batch: &Batch<T>| batch.is_in_flight() && batch.attempts > 1;
         if settings.idempotent && self.batches.front().is_some_and(repeats) {
             return None;
@@ -167,8 +167,8 @@ impl<T> Partition<T> {
         may.then_some(index)
     }
 
-    /// Takes a batch's records for sending, and assigns its sequence number. A partition without an identity adopts
-    /// `identity`; if that is `None` too, an idempotent batch cannot be sent.
+    /// Takes a batch's records for sending, and assigns its sequence number. A partition without a producer id and
+    /// epoch adopts `identity`; if that is `None` too, an idempotent batch cannot be sent.
     pub fn take(
         &mut self,
         index: usize,

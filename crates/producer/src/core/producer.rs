@@ -61,7 +61,7 @@ pub struct Opening<T> {
 pub struct Accepted<T> {
     /// The token of its batch.
     pub token: T,
-    /// Its index among the token's records.
+    /// The record's index within its batch.
     pub index: u32,
     /// Whether there may be something to do: call [`Producer::poll`].
     pub poll: bool,
@@ -86,8 +86,8 @@ pub enum Refused {
 /// An action for the shell to perform.
 #[derive(Debug)]
 pub enum Action<T> {
-    /// Send it and hand it back by [`Producer::handle_response`]. Requests for one broker must arrive in
-    /// this order.
+    /// Send this Produce request, and return it through [`Producer::handle_response`]. Requests for one broker must
+    /// arrive in the order of these actions.
     Send(Dispatch),
     /// Ask for the metadata of these topics, then call [`Producer::refreshed`].
     Refresh(Vec<String>),
@@ -99,7 +99,7 @@ pub enum Action<T> {
     Settle {
         /// The token of their batch.
         token: T,
-        /// The indexes of the records within the token.
+        /// The indexes of the records within their original batch.
         records: Range<u32>,
         /// Where the records were written, or why they failed.
         outcome: Result<Written, ProduceError>,
@@ -299,8 +299,8 @@ impl<T: Clone> Producer<T> {
         Ok(Accepted { token, index, poll: look_ms.is_some() })
     }
 
-    /// Returns why a record is not accepted while earlier records wait for buffer space. Accepting it could starve a
-    /// larger record that came first. Metadata for an unknown topic is still requested.
+    /// Rejects a record because earlier records are waiting for buffer space, and returns the reason. Accepting it
+    /// could starve a larger record that came first. Metadata for an unknown topic is still requested.
     pub fn stand_back(&mut self, record: &Record<'_>) -> Refused {
         self.admit(record).err().unwrap_or(Refused::Full)
     }

@@ -88,7 +88,7 @@ impl ProducerConfig {
         let mut config = Self::new("");
         let (mut idempotence_given, mut delivery_given) = (false, false);
         let mut properties: Vec<(K, V)> = properties.into_iter().collect();
-        // A level belongs to a codec, which must be known first.
+        // Apply `compression.type` first, because a compression level only takes effect for the selected codec.
         properties.sort_by_key(|(key, _)| key.as_ref() != "compression.type");
         let reconnects_evenly = reconnects_evenly(&properties);
         for (key, value) in properties {

@@ -194,7 +194,7 @@ pub(super) struct Partitioner<'a> {
 impl<T> Topic<T> {
     /// Whether the topic has no queued batches and has been unused for `idle_ms`.
     fn is_idle(&mut self, now_ms: u64, idle_ms: u64) -> bool {
-        // A sender that waits for the topic sets `IN_USE` again.
+        // Replace `IN_USE` with the current time. A sender that still waits for the topic's metadata sets it again.
         self.used_ms = self.used_ms.min(now_ms);
         now_ms - self.used_ms > idle_ms
             && self.partitions.iter().all(|partition| partition.batches.is_empty())
@@ -246,7 +246,7 @@ impl<T> Topic<T> {
         let spent = self.sticky.bytes + bytes > self.batch_bytes;
         let stays = self.sticky.partition.filter(|&index| index < self.count).filter(|&index| {
             let Some(partition) = self.partitions.get(index) else { return false };
-            // A batch is filled before another partition gets its turn.
+            // Fill the open batch before switching to another partition.
             let fills = !spent || partition.has_capacity(bytes, self.batch_bytes);
             // Stay on a lagging partition if no healthy one exists.
             fills && (is_fine(partition) || partition.lags && !all.iter().any(is_fine))

@@ -49,7 +49,7 @@ impl TransactionalConfig {
     /// Settings by their names in Java's client.
     ///
     /// # Errors
-    /// `transactional.id` is missing, or [`ProducerConfig::from_properties`] refuses the others.
+    /// `transactional.id` is missing, or [`ProducerConfig::from_properties`] rejects the other settings.
     pub fn from_properties<K: AsRef<str>, V: AsRef<str>>(
         properties: impl IntoIterator<Item = (K, V)>,
     ) -> Result<Self, ConfigError> {

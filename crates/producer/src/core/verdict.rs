@@ -1,4 +1,4 @@
-//! Decides the fate of each sent batch from the response, or from the lack of one.
+//! Decides whether each sent batch has succeeded, has failed or must be retried, from the response or the lack of one.
 
 use super::dispatch::OutgoingBatch;
 use super::error::ProduceError;
@@ -55,7 +55,7 @@ impl Verdict {
     }
 }
 
-/// A topic as an answer names it: by name up to version 12, by id from 13 on.
+/// Identifies a topic in a response: by name up to version 12, by id from 13 on.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum TopicKey {
     Name(Str),
@@ -216,7 +216,7 @@ pub(super) fn without_response(
     }
 }
 
-/// Whether a retry may succeed. That includes a broker that is currently unknown, or that sent something that broke the
+/// Whether a retry may succeed. It also may if the broker is currently unknown, or if the broker's response broke the
 /// connection.
 pub(super) fn is_retriable(error: &CallError) -> bool {
     match error {

@@ -1,4 +1,4 @@
-//! The outcome of a batch, shared by the deliveries of all its records.
+//! The outcome of a batch, shared by the `Delivery` futures of all its records.
 
 use crate::core::{ProduceError, RecordMetadata, Written};
 use parking_lot::Mutex;
@@ -46,9 +46,9 @@ pub struct Delivery {
     batch: Arc<Completion>,
     index: u32,
     timestamp_ms: i64,
-    /// Its index in `waiting`, once it has registered a waker.
+    /// This future's index in `State::waiting`, once it has registered a waker.
     slot: Option<usize>,
-    /// The tracing span, which ends with the delivery. `None` unless tracing is enabled.
+    /// The record's tracing span, which ends with this future. `None` unless tracing is enabled.
     span: Option<Box<Span>>,
 }
 
@@ -93,8 +93,8 @@ impl Future for Delivery {
         }
         let known = self.slot.and_then(|slot| state.waiting.get_mut(slot));
         match known {
-            // Check the index, because another delivery may have taken the slot after a partial outcome cleared the
-            // list.
+            // Check the record index: an outcome for part of the batch clears `waiting`, so another `Delivery` may now
+            // hold this slot.
             Some((index, waker)) if *index == self.index => waker.clone_from(cx.waker()),
             Some(_) | None => {
                 self.slot = Some(state.waiting.len());

@@ -32,7 +32,7 @@ pub(super) type Progress = Result<u64, ProduceError>;
 /// The latest timeout error of the request that the task is retrying.
 pub(super) type Outage = Option<AdminError>;
 
-/// The error of a transaction that a coordinator has refused, or has left without an answer.
+/// The error for a transaction whose coordinator rejected a request or did not respond.
 pub(super) fn abortable(cause: AdminError) -> ProduceError {
     ProduceError::Abortable { cause: Arc::new(ProduceError::Coordinator(cause)) }
 }

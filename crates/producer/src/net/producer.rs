@@ -118,7 +118,7 @@ impl Producer {
         )
     }
 
-    /// Starts the tasks around a core. `core` gets the seed.
+    /// Starts the producer's tasks. The closure `core` builds the core from a random seed.
     pub(super) fn start_with(
         config: &ProducerConfig,
         call_timeout: Option<Duration>,
@@ -303,7 +303,7 @@ impl Producer {
     /// Cancel-safe: it changes nothing.
     ///
     /// # Errors
-    /// The cluster refuses the producer or the topic, or does not answer within `max.block.ms`.
+    /// The cluster rejects the producer or the topic, or does not respond within `max.block.ms`.
     pub async fn partitions(&self, topic: &str) -> Result<usize, ProduceError> {
         let shared = &self.inner.shared;
         let started = Instant::now();
@@ -369,7 +369,8 @@ impl Producer {
         let trouble_before = self.last_error();
         let mut waiter: Option<Waiter> = None;
         loop {
-            // Register before the attempt, so that no notification is missed in between.
+            // Register before calling `push`, so that a notification between a failed `push` and the wait is not
+            // missed.
             let mut progress = pin!(shared.progress.notified());
             progress.as_mut().enable();
             match shared.push(record, waiter.as_ref()) {

@@ -15,7 +15,8 @@ type InFlightRequest = (Dispatch, Sent<Connection>, Instant);
 pub(super) async fn serve(shared: Arc<Shared>, mut dispatches: mpsc::UnboundedReceiver<Dispatch>) {
     let (sent, mut waiting) = mpsc::unbounded_channel::<InFlightRequest>();
     let sending = async {
-        // Move the sender in here, so that the `answers` loop ends after this one.
+        // Move the channel's sender into this block, so that the channel closes and the `answers` loop ends once
+        // sending is done.
         let sent = sent;
         while let Some(mut dispatch) = dispatches.recv().await {
             match calls::send(&shared.client, &mut dispatch).await {

@@ -77,7 +77,7 @@ pub(super) enum ThreadOwner {
 /// A producer's underlying client.
 pub(super) enum UnderlyingClient {
     Own(Client),
-    /// Others use it too, so the producer must not make it forget topics.
+    /// A client with other users, so the producer must not evict topics from its metadata cache.
     Shared(Client),
 }
 
@@ -209,7 +209,7 @@ impl Shared {
         }
     }
 
-    /// Passes a dispatch's outcome to the core.
+    /// Passes a Produce request's outcome to the core.
     pub fn handle_response(self: &Arc<Self>, dispatch: Dispatch, outcome: ProduceOutcome) {
         self.with(|core, now_ms| core.handle_response(now_ms, dispatch, outcome));
     }
@@ -260,8 +260,8 @@ impl Shared {
         }
         let has_room = state.core.used_bytes() < state.queue.full_bytes || state.core.is_closed();
         let first = if has_room { state.queue.first() } else { None };
-        // An abort waits for the responses to batches that have already failed. They produce no `Settle` action, so
-        // notify anyway.
+        // An abort waits for the in-flight requests of batches that have already failed. Their responses produce no
+        // `Settle` action, so always notify the waiters while the transaction is failed.
         settled |= state.core.transaction_failure().is_some();
         let has_unadded = state.core.has_partitions_to_add();
         drop(guard);

@@ -173,7 +173,7 @@ impl TransactionalProducer {
     /// Begins a transaction. The borrow checker ensures that only one is open at a time. The timeout runs from its
     /// first record or offset.
     pub fn begin(&mut self) -> Transaction<'_> {
-        // A transaction that was leaked has not aborted itself.
+        // Abort the previous transaction if it was leaked, because its `Drop` did not run.
         self.abort_open();
         // Open no transaction while the last commit is in doubt, because resending its records could duplicate them.
         self.is_open = !self.is_in_doubt();
@@ -261,7 +261,7 @@ impl TransactionalProducer {
 
     fn send_command(&self, work: Command) -> oneshot::Receiver<Result<(), ProduceError>> {
         let (reply, outcome) = oneshot::channel();
-        // If the task has ended, the returned receiver yields an error.
+        // If the coordination task has ended, the returned receiver yields an error.
         drop(self.commands.send((work, reply)));
         outcome
     }
@@ -273,13 +273,13 @@ impl TransactionalProducer {
         order.await.unwrap_or_else(|_| Err(self.fatal_error()))
     }
 
-    /// The error that ended the task. The task publishes it before it drops any command.
+    /// The error that ended the coordination task. The task publishes the error before it drops any command.
     fn fatal_error(&self) -> ProduceError {
         self.progress.borrow().clone().err().unwrap_or(ProduceError::Closed)
     }
 }
 
-/// Waits for `work`, or until the task reports the next timeout.
+/// Waits for `work`, or until the coordination task reports that another request to the coordinator has timed out.
 async fn unless_outage<T>(
     mut outage: watch::Receiver<Outage>,
     work: impl Future<Output = T>,

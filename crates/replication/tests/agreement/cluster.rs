@@ -374,10 +374,10 @@ impl Cluster {
             Durability::Fsync => log.durable,
             Durability::Replicated => log.records.len(),
         });
-        // As if its last checkpoint was long ago.
+        // Restart with a lower high watermark, as if the last checkpoint was long ago.
         *role = Role::Unassigned { high_watermark: end(length(role.high_watermark()) / 2) };
         if self.leader == replica {
-            // It may have lost records of this epoch, so it never leads in it again.
+            // The restarted leader may have lost records of its epoch, so it gets a new leader epoch.
             self.elect(replica);
         }
     }

@@ -110,7 +110,7 @@ impl SharePartition {
         Ok(())
     }
 
-    /// Releases all locks of a member. The delivery counts stay raised.
+    /// Releases all locks of a member. The delivery counts are not decremented.
     pub fn release_member(&mut self, member: &str) {
         let records = self.unlock(|lock| *lock.member == *member);
         self.counts.released += records;
@@ -167,7 +167,7 @@ fn validate_batches(acks: &[Ack<'_>]) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// The ranges of a checked batch that have one type.
+/// Splits a validated batch into ranges of offsets with the same acknowledge type.
 fn ranges_of(ack: Ack<'_>) -> impl Iterator<Item = (Range<i64>, i8)> {
     let mut end = ack.first;
     ack.types.chunk_by(|one, next| one == next).filter_map(move |equal| {

@@ -13,7 +13,7 @@ pub struct LogBatch {
     pub first: Offset,
     /// The last offset, inclusive.
     pub last: Offset,
-    /// Whether the group must not get it, as with an aborted or empty batch.
+    /// Whether the batch must not be delivered, for example because it is aborted or empty.
     pub is_skipped: bool,
 }
 
@@ -24,11 +24,12 @@ pub struct AcquireRequest<'a> {
     pub member: &'a Arc<str>,
     /// The records that the response still has room for.
     pub max_records: usize,
-    /// A range of new records ends at the first batch boundary after this many records, unless the fetch is strict.
+    /// A range of new records ends at the first batch boundary after this many records, unless `is_strict` is set.
     pub batch_size: usize,
     /// Whether `max_records` holds inside a batch too (KIP-1206).
     pub is_strict: bool,
-    /// Whether the response has no records yet. A shrunk or final delivery must be alone in its response.
+    /// Whether the response has no records yet. Records that are near or at their delivery limit are delivered in
+    /// smaller sets, and such a set must be alone in its response.
     pub is_response_empty: bool,
 }
 
@@ -50,11 +51,11 @@ pub struct Acquisition {
     pub ranges: Vec<Acquired>,
     /// The total number of offsets in the ranges.
     pub records: usize,
-    /// It is a shrunk or last delivery, so the response must take no further records.
+    /// Whether the response must take no further records, because these are near or at their delivery limit.
     pub ends_response: bool,
 }
 
-/// How many new offsets each limit still admits. Both may be negative.
+/// How many new offsets the in-flight window and `RUNS_MAX` each still allow. Both values may be negative.
 #[derive(Clone, Copy)]
 pub(super) struct Capacity {
     window: i64,
@@ -156,7 +157,8 @@ impl SharePartition {
             Capacity { window: signed(self.limits.record_locks), runs: signed(RUNS_MAX) };
         for run in self.runs.iter() {
             capacity.window -= if run.state == State::Skipped { 0 } else { run.size() };
-            // Acknowledgements can split an open run into single offsets.
+            // Count each offset of an unfinished range, because acknowledgements can split the range into single
+            // offsets.
             capacity.runs -= if run.is_done() { 1 } else { run.size() };
         }
         capacity
@@ -171,7 +173,7 @@ enum Step {
     Acquire { count: i16 },
 }
 
-/// The limit on a delivery of records that have failed often.
+/// Limits how many records a fetch acquires if they have already been delivered many times.
 #[derive(Clone, Copy)]
 struct DeliveryCap {
     /// The delivery includes only records with this delivery count.
@@ -185,7 +187,8 @@ struct Plan<'a> {
     request: &'a AcquireRequest<'a>,
     delivery_limit: i16,
     capacity: Capacity,
-    /// In ascending order. They leave out no new offset.
+    /// The planned action for each offset range, in ascending order. They leave no gap among the offsets that are not
+    /// tracked yet.
     steps: Vec<(Range<i64>, Step)>,
     records: i64,
     cap: Option<DeliveryCap>,
@@ -245,13 +248,13 @@ impl Plan<'_> {
         signed(self.request.max_records) - self.records
     }
 
-    /// A fetch that is not strict takes the rest of a batch that it begins.
+    /// Without `is_strict`, a fetch that takes any record of a batch takes the rest of that batch too.
     fn round_up(&self, records: i64) -> i64 {
         if records > 0 && !self.request.is_strict { i64::MAX } else { records }
     }
 
-    /// From half the delivery limit on, each delivery is half the size of the previous one, and the last has one
-    /// record. So a poison record does not cause other records to be dropped.
+    /// Once records reach half the delivery limit, each redelivery has half as many of them as the previous one, and
+    /// the final attempt has a single record. So a poison record does not cause other records to be dropped.
     fn delivery_cap(
         &self,
         count: i16,
@@ -259,7 +262,8 @@ impl Plan<'_> {
         is_released: bool,
     ) -> Option<DeliveryCap> {
         let limit = i32::from(self.delivery_limit);
-        // With a limit of 2 Kafka shrinks nothing. That is harmless if the member has released each record itself.
+        // With a delivery limit of 2, Kafka does not deliver the final attempt record by record. That is harmless if
+        // the member has explicitly released each record.
         let is_exempt = limit == 2 && count == 1 && is_released;
         if i32::from(count) + 1 >= limit && !is_exempt {
             return Some(DeliveryCap { count, records_max: 1 });

@@ -1,6 +1,7 @@
 //! A share partition at its leader: locks, delivery counts, and the writes that make them durable.
 //!
-//! An operation changes the states of some runs, and then calls `archive_and_advance`. That archives records and moves the start.
+//! An operation changes the states of some runs (ranges of offsets with the same state), and then calls
+//! `archive_and_advance`. That archives records and advances the start offset.
 
 mod acknowledge;
 mod acquire;
@@ -14,8 +15,8 @@ use headwater_protocol::extension::share::{ShareLock, ShareProgress};
 use headwater_types::{LeaderEpoch, Offset};
 use runs::{Run, Runs, State};
 
-/// No new records are acquired while the state could split into this many runs, so that a snapshot always fits into one
-/// batch.
+/// No new records are acquired while the state could split into this many runs (ranges of offsets with the same state),
+/// so that a snapshot always fits into one batch.
 pub const RUNS_MAX: usize = 24_000;
 
 /// The group's settings.
@@ -31,7 +32,7 @@ pub struct Limits {
     pub has_dead_letters: bool,
 }
 
-/// Why a record is given up.
+/// Why the broker stops delivering a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
     /// A member has rejected it.
@@ -40,7 +41,7 @@ pub enum Cause {
     DeliveryLimit,
 }
 
-/// Records that are given up.
+/// Records that the broker has stopped delivering, although no member accepted them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Undeliverable {
     /// The first offset.
@@ -82,11 +83,11 @@ pub struct Counts {
     pub dropped: u64,
     /// Dead letters that were written.
     pub dead_letters: u64,
-    /// Offsets that the log's start passed before they were done.
+    /// Offsets that were deleted from the log before they were accepted or archived.
     pub deleted: u64,
 }
 
-/// The progress of the numbered writes.
+/// The progress of the state writes to the share coordinator, which are numbered from 1.
 #[derive(Debug, Default)]
 struct Writes {
     /// The number of the last write that was started.
@@ -118,7 +119,8 @@ impl SharePartition {
     pub fn load(state: ShareState, epoch: LeaderEpoch, limits: Limits) -> Self {
         let mut runs = Runs::new(state.start.0.max(0));
         for batch in state.batches {
-            // A hole holds records that were acquired but never acknowledged (KAFKA-18494).
+            // A gap between stored batches holds records that were acquired but never acknowledged, so make them
+            // available (KAFKA-18494).
             runs.extend_to(batch.first.0);
             let end = batch.last.0.saturating_add(1);
             let loaded = match batch.state {
@@ -158,7 +160,7 @@ impl SharePartition {
         }
     }
 
-    /// All records before it are done.
+    /// The share partition's start offset. All records before it are accepted or archived.
     pub fn start(&self) -> Offset {
         Offset(self.runs.start())
     }
@@ -201,7 +203,7 @@ impl SharePartition {
         self.writes.started + 1
     }
 
-    /// Whether that write or a later one has succeeded.
+    /// Whether the state write with this number, or a later one, has succeeded.
     pub fn is_written(&self, number: u64) -> bool {
         self.writes.written >= number
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum State {
     Available {
-        /// The size of the range in which it was first delivered.
+        /// The number of records in the range in which these offsets were first delivered.
         delivery_size: i64,
         /// Whether its last owner released it by an acknowledgement.
         is_released: bool,
@@ -16,7 +16,7 @@ pub(super) enum State {
     Accepted,
     Archiving {
         cause: Cause,
-        /// The number of the first write that holds this state.
+        /// The number of the first share coordinator write that includes this state.
         write: u64,
     },
     Archived,
@@ -84,7 +84,7 @@ impl Run {
     }
 }
 
-/// Runs that follow each other from `start` on without a hole. All offsets after them are new.
+/// Contiguous ranges of offsets from `start` on, each with one state. Later offsets are not tracked yet.
 #[derive(Debug)]
 pub(super) struct Runs {
     start: i64,
@@ -100,7 +100,7 @@ impl Runs {
         self.start
     }
 
-    /// The first new offset.
+    /// The first offset that is not tracked yet.
     pub fn end(&self) -> i64 {
         self.runs.last().map_or(self.start, |run| run.offsets.end)
     }
@@ -116,7 +116,7 @@ impl Runs {
         self.runs.get(from..to).unwrap_or_default()
     }
 
-    /// Gives a state to the new offsets before `end`, if there are any.
+    /// Appends the untracked offsets before `end`, if there are any, with this delivery count and state.
     pub fn push(&mut self, end: i64, count: i16, state: State) {
         let offsets = self.end()..end;
         if !offsets.is_empty() {
@@ -124,7 +124,7 @@ impl Runs {
         }
     }
 
-    /// Adds the new offsets before `end` as available.
+    /// Appends the untracked offsets before `end` as available.
     pub fn extend_to(&mut self, end: i64) {
         self.push(end, 0, State::Available { delivery_size: 0, is_released: false });
     }

@@ -1,4 +1,5 @@
-//! The coordinator's work in the background: it forgets deleted topics, and makes old records redundant.
+//! The share coordinator's background work: it deletes the state of deleted topics, and rewrites all keys so that old
+//! records can be pruned.
 
 use super::record::{Snapshot, StateRecord};
 use super::{ShareStates, StateEvent};
@@ -7,7 +8,7 @@ use headwater_coordinator::Turn;
 use headwater_types::Offset;
 use std::ops::Bound;
 
-/// The size limit of one turn's records. A turn always writes at least one record.
+/// The size limit of the records that one step of background work writes. A step always writes at least one record.
 const TURN_BYTES_MAX: usize = 256 << 10;
 
 /// A rewrite of all keys, in their order.
@@ -56,7 +57,7 @@ impl ShareStates {
     }
 }
 
-/// The records that fit into a turn, and whether there are more.
+/// The records that fit into `TURN_BYTES_MAX`, and whether there are more.
 fn one_turn(records: impl Iterator<Item = StateRecord>) -> (Vec<StateRecord>, bool) {
     let (mut taken, mut bytes) = (Vec::new(), 0);
     for record in records {

@@ -26,7 +26,8 @@ pub(super) fn merge(stored: &ShareState, start: Offset, written: &[StateBatch]) 
                 .map(|batch| StateBatch { first: Offset(batch.first.0.max(next)), ..**batch })
         });
         let Some(mut winner) = heads.into_iter().flatten().max_by_key(precedence) else { break };
-        // The other list may win from its next border on.
+        // End the winning batch at the next batch boundary of either list, because the other list may take precedence
+        // from there on.
         for head in heads.into_iter().flatten() {
             let last = if head.first > winner.first { Offset(head.first.0 - 1) } else { head.last };
             winner.last = winner.last.min(last);
@@ -43,7 +44,8 @@ pub(super) fn merge(stored: &ShareState, start: Offset, written: &[StateBatch]) 
     }
 }
 
-/// The batch that begins first wins. At the same offset the later state does.
+/// Ranks batches for the merge. The batch that begins first wins. At the same offset, the more advanced delivery state
+/// wins.
 fn precedence(batch: &StateBatch) -> (i64, bool, i16, DeliveryState) {
     (-batch.first.0, batch.state != DeliveryState::Available, batch.delivery_count, batch.state)
 }

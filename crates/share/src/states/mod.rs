@@ -38,7 +38,8 @@ pub trait StateClusterView {
 pub enum StateNotification {
     /// Some topics were deleted.
     TopicsDeleted,
-    /// The log ended here some time ago. If anything has changed since the last checkpoint, all keys are rewritten.
+    /// The log's end offset at some earlier time. If anything has changed since the last checkpoint, all keys are
+    /// rewritten.
     Checkpoint(Offset),
 }
 
@@ -135,9 +136,9 @@ fn initialize(
         Some(stored) if is_first && is_newer && stored.leader_epoch == LeaderEpoch::NONE => {
             Ok(Some(initial_state(state_epoch, start)))
         }
-        // The new fence is stored, because members may use the state from now on.
+        // Keep the existing state, but store a newer fence, because members may use the state from now on.
         Some(stored) if start.0 == -1 => Ok(is_newer.then(|| stored.clone())),
-        // The stored epoch may be that of a deleted group.
+        // A newer fence wins regardless of the state epoch, because the stored epoch may be that of a deleted group.
         Some(_) if is_newer => Ok(Some(initial_state(state_epoch, start))),
         Some(_) if order == Some(Ordering::Less) => Err(ErrorCode::FencedStateEpoch),
         Some(stored) if state_epoch == stored.state_epoch => Ok(None),
@@ -164,7 +165,7 @@ fn write(stored: &ShareState, written: &StateWrite) -> Result<ShareState, ErrorC
     if written.state_epoch != -1 && written.state_epoch != stored.state_epoch {
         return Err(ErrorCode::FencedStateEpoch);
     }
-    // This leader has not read the state since its initialisation.
+    // Reject a leader that has not read the state since the state was initialised.
     if has_leader_epoch && written.leader_epoch > stored.leader_epoch {
         return Err(ErrorCode::FencedLeaderEpoch);
     }

@@ -51,7 +51,7 @@ enum Op {
     DeleteRecords(usize),
     Configure(i16, bool),
     TakeWrite,
-    /// A failed write may have arrived.
+    /// Ends the write in flight. It may reach the coordinator even if the leader sees it fail.
     EndWrite {
         arrives: bool,
         is_answered: bool,
@@ -124,7 +124,7 @@ struct Model {
     /// Accepted offsets, with the write that confirms each.
     accepted: Vec<(u64, usize)>,
     confirmed: BTreeSet<usize>,
-    /// A member, a dead letter or a line in the log has accounted for these.
+    /// The offsets that a member has handled, or that were written as dead letters or logged as dropped.
     handled: BTreeSet<usize>,
 }
 

@@ -245,7 +245,7 @@ fn a_new_group_does_not_inherit_a_reset_that_came_after_the_deletion() {
         assert_eq!(ask(op), Ok(None));
     }
     assert_eq!(ask(read(-1)), Ok(Some(state((2, -1), -1, 0, &[]))));
-    // A late copy of the first initialisation undoes no reset.
+    // A late duplicate of the first initialisation does not undo a reset.
     ask(initialize_at(at(40), 3, 6)).unwrap();
     assert_eq!(ask(create_at(at(30))), Ok(None));
     assert_eq!(ask(read(-1)), Ok(Some(state((3, -1), 6, 0, &[]))));
@@ -327,7 +327,7 @@ fn deleted_topics_lose_their_state() {
     assert_eq!((keys(&coordinator), coordinator.shard.next_deadline_ms()), (vec![key(1, 2)], None));
 }
 
-/// Three keys of 200 KB each in six records, so that a checkpoint takes three turns.
+/// Three keys of 200 KB each in six records, so that a checkpoint is written in three steps.
 fn with_large_states() -> Coordinator {
     let mut coordinator = Coordinator::new();
     for partition in 0..3 {

@@ -55,7 +55,7 @@ pub struct AdminPlan {
 #[derive(Debug)]
 pub struct Administrator {
     plan: AdminPlan,
-    /// `None` with one machine.
+    /// The class of faults that topics must survive; `None` in a single-machine simulation.
     hazard: Option<Hazard>,
     /// The names of the topics that must exist.
     wanted: Vec<String>,
@@ -99,7 +99,7 @@ impl Administrator {
         }
     }
 
-    /// Sets the hazard that the topics of a cluster must survive.
+    /// Sets the class of faults that the cluster's topics must survive.
     pub(crate) fn with_hazard(self, hazard: Option<Hazard>) -> Self {
         Self { hazard, ..self }
     }
@@ -218,7 +218,8 @@ impl Administrator {
         let Some(name) = kind.and_then(|kind| pick_topic(*kind, context)) else { return false };
         let is_compacted = kind == Some(&TopicKind::Compacted);
         let mut change = match context.random.below(if is_compacted { 6 } else { 4 }) {
-            // Nothing is old enough to be deleted within a run.
+            // Switching to `delete` loses no records, because none gets old enough for retention during a simulation
+            // run.
             4 => ("cleanup.policy", "delete".to_owned()),
             5 => ("cleanup.policy", "compact".to_owned()),
             0 => {
@@ -341,7 +342,8 @@ impl Administrator {
                 let code = response.responses.first().map_or(-1, |topic| topic.error_code);
                 let code = ErrorCode::from_code(code);
                 let unknown = [ErrorCode::UnknownTopicOrPartition, ErrorCode::UnknownTopicId];
-                // A broker with old metadata does not know a new topic either.
+                // An unknown-topic error does not prove the deletion, because a broker with stale metadata also returns
+                // it for a new topic.
                 let going = context.oracle.deleting(&name);
                 let exists = going.is_some_and(|id| is_in_newest_metadata(id, context));
                 if code.is_some_and(|code| {
@@ -412,7 +414,7 @@ pub(super) fn draw_replica_count(hazard: Hazard, machines: usize, random: &mut R
     usize::try_from(hazard.copies_min().max(count)).unwrap_or(machines).min(machines)
 }
 
-/// Settings with which a topic survives a hazard.
+/// Draws random topic configs with which a topic survives the faults of `hazard`.
 fn draw_protection(hazard: Hazard, random: &mut Random) -> [(&'static str, String); 2] {
     let min_in_sync = random.pick(&[1, 1, 2, 2, 2, 3]).copied().unwrap_or(2);
     let is_unsynced = hazard.allows_unsynced() && random.per_mille(600);

@@ -1,6 +1,6 @@
-//! There are two kinds of clients. A [`RawClient`] client has one connection to each machine that it needs and builds raw
-//! requests, so it can send what no well-behaved client would. [`cores`] runs the cores of the producer and consumer
-//! crates, with as many connections as their shells open.
+//! There are two kinds of clients. A [`RawClient`] has one connection to each machine that it needs and builds raw
+//! requests, so it can send requests that no well-behaved client would. [`cores`] runs the cores of the producer and
+//! consumer crates, with as many connections as their shells open.
 
 mod administrator;
 mod bank;
@@ -72,7 +72,7 @@ pub trait Client {
     /// Stops starting new work, and finishes the work in progress.
     fn wind_down(&mut self);
 
-    /// When it has to be woken next.
+    /// The time of the client's next timer.
     fn wakes_at(&self) -> Option<Micros>;
 
     /// Handles the timers that are due.

@@ -30,7 +30,7 @@ const POLL_INTERVAL_MS: u64 = 100;
 /// The share of partitions that a reassignment moves, per mille.
 const REASSIGNED_PER_MILLE: u64 = 250;
 
-/// The operator.
+/// An admin client that requests the planned elections, reassignments and voter changes.
 #[derive(Debug)]
 pub struct Operator {
     hazard: Hazard,
@@ -52,7 +52,7 @@ enum AdminCommand {
 }
 
 impl Operator {
-    /// The operator of a run with these faults.
+    /// Creates an operator that carries out those of `faults` that are admin requests.
     pub fn new(hazard: Hazard, faults: &[Fault]) -> Self {
         let mut commands = Vec::new();
         for Fault { at, machine, kind } in faults {
@@ -226,12 +226,12 @@ impl Workload for Operator {
             AdminCommand::Reassign { .. } | AdminCommand::Drain(_) => &[],
             // The controller rejects a removal that would leave no live majority.
             AdminCommand::Demote { .. } => &[ErrorCode::VoterNotFound, ErrorCode::InvalidRequest],
-            // The node has returned with an empty disk meanwhile.
+            // The node has restarted with an empty disk since the request was sent, so its directory id has changed.
             AdminCommand::Promote(node, asked) if directory_of(node, context) != asked => {
                 &[ErrorCode::DuplicateVoter, ErrorCode::InvalidRequest]
             }
             AdminCommand::Promote(..) => &[ErrorCode::DuplicateVoter],
-            // A cancellation is refused if too few old replicas have all records.
+            // The controller rejects a cancellation if too few of the old replicas have all records.
             AdminCommand::Cancel => {
                 &[ErrorCode::NoReassignmentInProgress, ErrorCode::InvalidReplicaAssignment]
             }
@@ -272,7 +272,7 @@ impl Workload for Operator {
         }
     }
 
-    /// The operator stays connected, because a timed-out request may still remove a voter.
+    /// The operator never finishes, because a timed-out request may still remove a voter, which it must then add back.
     fn is_done(&self) -> bool {
         false
     }

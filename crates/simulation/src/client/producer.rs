@@ -37,7 +37,7 @@ const BEGIN_WALL_MS: i64 = 1_700_000_000_000;
 pub struct ProducerPlan {
     /// The producer's process id in the history.
     pub process: Process,
-    /// -1, 0 or 1; idempotent ones have -1.
+    /// The `acks` setting: -1, 0 or 1. Idempotent producers use -1.
     pub acks: i16,
     /// Whether it is idempotent.
     pub idempotent: bool,
@@ -73,7 +73,7 @@ pub struct Producer {
 struct Target {
     partition: Partition,
     next_sequence: i32,
-    /// How many batches were made for it.
+    /// The number of batches created for this partition.
     batches: usize,
     /// The unacknowledged batches, in sequence order.
     queue: VecDeque<Batch>,
@@ -136,7 +136,7 @@ impl Producer {
         self.is_requesting_id = context.send(&request, version, 0);
     }
 
-    /// Makes a new batch for one of its targets.
+    /// Creates a new batch for one of the target partitions.
     fn create_batch(&mut self, context: &mut WorkloadContext<'_>) {
         self.targets.retain(|_, target| !(target.gone && target.in_flight == 0));
         let quiet = self.targets.values().all(|target| target.queue.is_empty());
@@ -154,9 +154,11 @@ impl Producer {
         let known: Vec<u64> = self.targets.keys().copied().collect();
         let Some(index) = context.random.pick(&known).copied() else { return };
         let Some(target) = self.targets.get_mut(&index) else { return };
-        // Records written after undetected damage become unreadable once the damage is detected.
+        // Even with `acks=all`, records may be lost in a topic whose files get damaged: those written after undetected
+        // damage become unreadable once it is detected.
         let weak = self.plan.acks != -1 || target.partition.kind == TopicKind::Victim;
-        // A broker deduplicates only the last five batches. One may time out while later ones succeed.
+        // Stay within five batches of the oldest unacknowledged one, because a broker deduplicates only the last five.
+        // The oldest may time out while later ones succeed.
         let since_oldest = target.queue.front().map_or(0, |oldest| target.batches - oldest.number);
         if since_oldest >= IN_FLIGHT_MAX || target.gone {
             return;
@@ -237,16 +239,19 @@ impl Producer {
         let may_be_lost = context.oracle.is_gone(target.partition.id)
             || context.oracle.is_flipped(target.partition.key);
         if self.plan.idempotent && leader.is_none() && !may_be_lost {
-            // A deposed leader lacks batches that its successor has acknowledged, so it refuses the next one.
+            // Wait for a leader. A deposed leader lacks batches that its successor has acknowledged, so it would reject
+            // the next batch as out of sequence.
             return;
         }
         if target.in_flight > 0 && target.leader != leader {
-            // Responses from two leaders could arrive out of batch order.
+            // Wait for the requests to the old leader, because responses from two leaders could arrive out of batch
+            // order.
             return;
         }
         target.leader = leader;
         target.is_paused = false;
-        // Only the topic id distinguishes a recreated topic from its predecessor.
+        // Use the newest version for topics that get recreated, because only the topic id distinguishes them from their
+        // predecessors.
         let version = match target.partition.kind {
             TopicKind::Passing => best,
             _ => i16::try_from(context.random.between(9, best as u64 + 1)).unwrap_or(best),

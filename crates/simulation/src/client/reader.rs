@@ -232,8 +232,8 @@ impl Reader {
         }
     }
 
-    /// Requests a partition's latest offset right after a fetch that may wait. The response must not be older than the
-    /// fetch's.
+    /// Requests a partition's latest offset right after a fetch that may wait. The result must not be below the high
+    /// watermark in that fetch's response.
     fn request_end_offset(&self, key: Key, context: &mut WorkloadContext<'_>) {
         let Some(state) = self.partitions.get(&key) else { return };
         context.route_to_leader(&state.partition);

@@ -15,17 +15,18 @@ use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord};
 use headwater_protocol::wire::Records;
 use headwater_types::{ErrorCode, TopicId};
 
-/// The table that allows unclean elections.
+/// The compacted topic that allows unclean leader elections.
 pub const UNCLEAN_TABLE: &str = "table-unclean";
 const TABLES: [&str; 2] = ["table-clean", UNCLEAN_TABLE];
 
 /// Time between two batches, in ms.
 const EVERY_MS: u64 = 250;
 const BATCH_RECORDS: usize = 4;
-/// Keys that are written at a time. Each batch retires the oldest one, so no later record hides a wrong value.
+/// The size of the sliding window of keys that are written. Each batch drops the oldest key from it, so no later record
+/// overwrites and hides a wrong value of that key.
 const LIVE_KEYS: u64 = 20;
 
-/// The writer.
+/// A client that sets and deletes keys in compacted topics.
 #[derive(Debug)]
 pub struct TableWriter {
     hazard: Hazard,
@@ -71,7 +72,7 @@ impl TableWriter {
             ("min.insync.replicas", self.hazard.copies_min().to_string()),
             ("unclean.leader.election.enable", is_unclean.to_string()),
         ];
-        // With two replicas it happens more often that none is in sync.
+        // Use only two replicas for the unclean topic, so that it more often has no in-sync replica.
         let replicas = if is_unclean { 2 } else { context.oracle.machines().min(3) };
         send_request(&create_topics_request(name, 1, replicas, configs), context)
             .then_some(Task::Create)

@@ -65,7 +65,7 @@ pub struct WorkloadContext<'a> {
     /// The oracle, which observes and checks the whole run.
     pub oracle: &'a mut Oracle,
     sessions: &'a mut Sessions,
-    /// Where requests go now.
+    /// The machine to which requests are currently sent.
     to: MachineId,
     wake_at: Option<Micros>,
 }

@@ -1,5 +1,5 @@
-//! A user's program as a client of the simulation. The host starts its process, gives it turns, crashes it and notes how it
-//! ends.
+//! Runs a user's program as a client of the simulation. The host starts the program's simulated process, polls its
+//! tasks, crashes it and records how it ends.
 
 use super::journal::Journal;
 use super::process::{Exit, Process};
@@ -18,20 +18,21 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// The longest time between two turns. Tokio does not tell when its next timer is due, so a request that a timer causes
-/// leaves up to this much later.
+/// The longest time between two polls of a program's runtime. Tokio does not expose when its next timer is due, so a
+/// request triggered by a timer is sent up to this much later.
 const TICK: Micros = 5 * MS;
 
 /// The longest time for which a service is down.
 const DOWN_MAX: Micros = 2 * SECOND;
 
-/// The time at which a single broker has started. The oracle sees the metadata only of clusters.
+/// The time by which a standalone broker is assumed to have started, because the oracle sees metadata only in
+/// multi-broker clusters.
 const SINGLE_START: Micros = 100 * MS;
 
 /// The limits on the lifetimes of programs.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
-    /// The mean life of a service while there are faults.
+    /// The mean time between a service's crashes while faults are being injected.
     pub crash_every: Option<Micros>,
     /// How long programs and checks may go on after the faults.
     pub after_faults: Micros,
@@ -66,7 +67,7 @@ pub(super) struct Host {
     next_turn: Micros,
     has_cluster_begun: bool,
     are_faults_over: bool,
-    /// Pipes that a process asked for just before it ended.
+    /// Connections that a process requested just before it ended.
     orphans: Vec<PipeId>,
     traffic: Traffic,
     random: Random,
@@ -171,7 +172,7 @@ impl Host {
 
     fn exited(&mut self, now: Micros, exit: Exit) -> Vec<NetworkAction> {
         match (exit, self.program.kind) {
-            // Tokio advises to call `enable_io`, which the program cannot do.
+            // Replace tokio's panic message, which advises calling `enable_io`, because the program cannot do that.
             (Exit::Panicked(words), _) if words.contains("enable_io") => {
                 self.fail(now, "it opened a socket, and a simulation has none".to_owned())
             }
@@ -211,7 +212,7 @@ impl Host {
         self.enter(ProcessState::Ended)
     }
 
-    /// Switches to the state `state`. Ends a running process, and returns the network actions that close its
+    /// Switches to the state `life`. Ends a running process, and returns the network actions that close its
     /// connections.
     fn enter(&mut self, life: ProcessState) -> Vec<NetworkAction> {
         match std::mem::replace(&mut self.state, life) {
@@ -224,7 +225,8 @@ impl Host {
         }
     }
 
-    /// Delivers a network event to the process. Its tasks see it in the next turn, within a millisecond.
+    /// Delivers a network event to the process. Its tasks see the event when they are next polled, within a
+    /// millisecond.
     fn deliver(&mut self, now: Micros, news: impl FnOnce(&System)) -> Vec<NetworkAction> {
         if let ProcessState::Running { process, .. } = &self.state {
             news(&process.system);

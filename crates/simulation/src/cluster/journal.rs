@@ -1,7 +1,7 @@
 //! Records all actions of a run's programs, so that two runs of a seed can be compared.
 //!
-//! The seed and these actions determine the brokers and the network. So the first differing action shows where
-//! nondeterminism came in.
+//! The seed and these actions fully determine how the brokers and the network behave. So the first differing action
+//! shows where nondeterminism came in.
 
 use super::report::Problem;
 use crate::agenda::Micros;

@@ -99,7 +99,7 @@ struct Run {
 }
 
 impl Cluster {
-    /// A cluster of 1 to 9 brokers that runs seed 0, with 30 s of the faults that lose no disk.
+    /// A cluster of 1 to 9 brokers. By default it runs seed 0, with 30 s of faults, none of which loses a disk.
     pub fn new(brokers: usize) -> Self {
         Self {
             brokers,
@@ -133,7 +133,7 @@ impl Cluster {
         Self { replay: Some(replay.to_owned()), ..self }
     }
 
-    /// Gives every broker a setting, by its name in Apache Kafka. An unknown name is a problem of the run.
+    /// Sets a config on every broker, by its name in Apache Kafka. An unknown name fails the simulation.
     pub fn set(mut self, name: &str, value: &str) -> Self {
         self.settings.push((name.to_owned(), value.to_owned()));
         self
@@ -177,8 +177,9 @@ impl Cluster {
         Self { patience, ..self }
     }
 
-    /// Runs each seed once. By default the first seed and a failing one run twice, and a difference is a problem. Use
-    /// this for programs with their own source of randomness, whose runs a seed cannot reproduce.
+    /// Runs each seed only once. By default the first seed and any failing seed run twice, and a difference between the
+    /// runs fails the simulation. Use this for programs with their own source of randomness, whose runs a seed cannot
+    /// reproduce.
     pub fn without_comparison(self) -> Self {
         Self { compares: false, ..self }
     }

@@ -1,4 +1,5 @@
-//! One process of a user's program: a tokio runtime whose clock is paused between its turns.
+//! One simulated process of a user's program: a tokio runtime whose clock advances only while the simulation runs its
+//! tasks in `take_turn`.
 
 use super::scenario::{ProgramFuture, ProgramResult};
 use super::sockets::System;
@@ -30,7 +31,7 @@ pub(super) enum Exit {
 }
 
 impl Process {
-    /// A process that does nothing before its first turn.
+    /// Creates a process. Its program does not run before the first `take_turn`.
     pub fn new(program: ProgramFuture, system: System, now: Micros) -> io::Result<Self> {
         // Without tokio's I/O driver a program cannot reach the real network by mistake.
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build()?;
@@ -40,8 +41,8 @@ impl Process {
         Ok(Self { system, tasks: Some((local, runtime)), main, started, clock_ms: started.0 })
     }
 
-    /// The earliest time for the next turn. Tokio moves a paused clock only when all tasks wait. So a turn that moves the
-    /// clock has let every task do what it can.
+    /// The earliest time for the next `take_turn`, which must advance the clock. Tokio advances a paused clock only
+    /// when all tasks are idle, so this ensures that every task runs until it blocks.
     pub fn next_turn_min(&self) -> Micros {
         (self.clock_ms + 1) * MS
     }

@@ -24,8 +24,8 @@ pub struct Report {
     pub crashes: Vec<(Duration, String)>,
     /// How many different records the programs have written with `acks=all`, or read. The run checks each of them.
     pub records: u64,
-    /// Whether a replay gave another run than the recorded one. Then the programs, Headwater or the build profile have
-    /// changed since.
+    /// Whether a replay's hash differs from the recorded one. If so, the programs, Headwater or the build profile have
+    /// changed since the recording.
     pub has_other_sources: bool,
     /// The name of the test that started the run.
     test: Option<String>,
@@ -37,7 +37,7 @@ pub struct Report {
 pub enum Problem {
     /// A program returned an error, panicked or did not end in time.
     Failed {
-        /// Its name.
+        /// The program's name.
         program: String,
         /// The time of the failure.
         at: Duration,
@@ -46,7 +46,7 @@ pub enum Problem {
     },
     /// A program blocks its thread, or never yields.
     Stuck {
-        /// Its name.
+        /// The program's name.
         program: String,
         /// The time at which the program got stuck.
         at: Duration,

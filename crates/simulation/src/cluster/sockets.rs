@@ -73,7 +73,7 @@ impl System {
         let mut state = self.0.lock();
         let Some(caller) = state.opening.remove(&pipe) else { return };
         state.open.insert(pipe, Inbox::default());
-        // If the caller has given up, the socket is dropped here, which takes the lock.
+        // Unlock first. If the caller has given up, the failed send drops the socket, whose destructor takes the lock.
         drop(state);
         let _ = caller.send(Socket { pipe, system: self.clone() });
     }
@@ -199,7 +199,8 @@ impl Drop for Socket {
         let mut state = self.system.0.lock();
         let inbox = state.open.remove(&self.pipe);
         state.actions.push(NetworkAction::Close(self.pipe));
-        // The inbox may hold the last reference to a task, whose sockets take the lock when they are dropped.
+        // Unlock before dropping the inbox. It may hold the last reference to a task, whose sockets take the lock when
+        // they are dropped.
         drop(state);
         drop(inbox);
     }

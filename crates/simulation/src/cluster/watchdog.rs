@@ -21,7 +21,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The real time that one event of the simulator may take, in an unoptimised build on a busy machine.
 const EVENT_TIME_MAX: Duration = Duration::from_secs(600);
 
-/// Tracks the current turn, if any.
+/// Tracks which code is running (the setup, a program or the cluster), and since when.
 #[derive(Clone, Default)]
 pub(super) struct Watchdog(Arc<Mutex<Option<Turn>>>);
 
@@ -41,8 +41,8 @@ pub(super) enum Actor {
 }
 
 impl Watchdog {
-    /// Calls `work` on a new thread, and waits for its result while no turn takes too long. `patience` is the limit for a
-    /// user's code.
+    /// Calls `work` on a new thread, and waits for its result. Fails if any code runs too long without returning
+    /// control to the simulation. `patience` is that limit for a user's code.
     pub fn run<T: Send + 'static>(
         patience: Duration,
         work: impl FnOnce(Self) -> T + Send + 'static,
@@ -67,7 +67,7 @@ impl Watchdog {
         }
     }
 
-    /// Ends the current turn, and begins the next.
+    /// Records that the code of `actor` is now running, and restarts the watchdog's timer.
     pub fn begin_turn(&self, actor: Actor, at: Micros) {
         *self.0.lock() = Some(Turn { actor, at, began: Instant::now() });
     }

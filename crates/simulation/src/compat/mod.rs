@@ -5,11 +5,12 @@ use headwater_node::PeerConnection;
 use headwater_node::internal::ConnectionKey;
 use headwater_types::BrokerId;
 
-/// One or more connections to a broker.
+/// The public form of a connection key: a broker and a kind of connection. Several internal connections may share one.
 pub type Lane = (BrokerId, PeerConnection);
 
-/// The lane of a connection. Kinds without a released name share the lane of the markers. Each still has its own pipe,
-/// request and deadline, because a lane only tells the process which connections to check.
+/// Converts an internal connection key to a public `Lane`. Kinds that the public API lacks map to
+/// `PeerConnection::Markers`. Each connection still has its own pipe, request and deadline, because a `Lane` only
+/// selects which connections the process checks.
 pub fn lane_of((broker, connection): ConnectionKey) -> Lane {
     (broker, PeerConnection::from_internal(connection).unwrap_or(PeerConnection::Markers))
 }

@@ -48,7 +48,7 @@ pub fn spared(disk: &MemoryDisk, bits: u64, random: &mut Random) -> Corruption {
     flip_bits(disk, bits, may_rot, random)
 }
 
-/// A kind of data that decays. The kind is chosen first, because a bit chosen from all files would rarely hit the small
+/// A kind of data to corrupt. The kind is chosen first, because a bit chosen from all files would rarely hit the small
 /// ones.
 #[derive(Clone, Copy)]
 enum Target {
@@ -56,7 +56,7 @@ enum Target {
     Records,
     /// The bytes of a batch that its checksum does not cover.
     Header,
-    /// The epoch or the records of a log's last batch, which no later batch can contradict.
+    /// The leader epoch or the records of a log's last batch, where no later batch can reveal the damage.
     Tail,
     /// The file with this name in a partition's directory.
     OfPartition(&'static str),

@@ -150,8 +150,8 @@ pub enum FaultKind {
     },
     /// A network partition separates a minority of the machines from the others. Clients reach all of them.
     Split {
-        /// How many further machines are on this one's side. The number wraps around, so that the side stays a
-        /// minority.
+        /// The number of other machines on the same side as the affected machine. The number wraps around, so that the
+        /// side stays a minority.
         further: usize,
         /// The duration of the fault.
         time: Micros,
@@ -225,8 +225,8 @@ pub enum FaultKind {
     },
 }
 
-/// The risk that the topics of a cluster are set up for. No setting protects against all faults at once, so a run
-/// leaves out the faults that would lose acknowledged records by design.
+/// The class of faults that a cluster's topics are configured to survive. No setting protects against all faults at
+/// once, so a run leaves out the faults that would lose acknowledged records by design.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hazard {
     /// Processes end, but no machine loses its power. Topics may have `durability=replicated`.
@@ -235,7 +235,8 @@ pub enum Hazard {
     PowerCuts,
     /// Machines also lose their disks, one at a time. Each record is committed on two replicas at least.
     LostDisks,
-    /// Machines lose their power, and records rot on one of them. Each is committed on two replicas at least.
+    /// Machines lose power, and records are corrupted on one machine. Each record is committed on at least two
+    /// replicas.
     Decay,
     /// One machine at a time loses its power, and all other stops are clean. Topics may have `durability=replicated`.
     /// Each record is committed on two replicas at least (KIP-966).
@@ -260,7 +261,8 @@ impl Fault {
         let keeps_power = hazard.allows_unsynced();
         let one_crash = hazard == Hazard::LostTails;
         let kind = match self.kind {
-            // The cluster cannot tell a kill from a power cut. On a full disk no stop is clean.
+            // This hazard allows only one unclean stop at a time. So avoid kills, which the cluster cannot tell from
+            // power cuts, and full disks, on which no stop is clean.
             FaultKind::Kill { down, .. } if one_crash => FaultKind::Stop { down },
             FaultKind::FullDisk { .. } if one_crash => return None,
             FaultKind::PowerCut { down, seed, .. } if one_crash => {
@@ -281,7 +283,8 @@ impl Fault {
             }
             // A quorum of two voters cannot survive the loss of one.
             FaultKind::Demote { .. } if hazard == Hazard::LostDisks => return None,
-            // Damage can stay unnoticed for long, so it always hits the same machine.
+            // Always corrupt the same machine, because damage can stay unnoticed for long, and the other replicas must
+            // stay intact.
             FaultKind::Decay { .. } => {
                 return (hazard == Hazard::Decay).then_some(Self { machine: 0, ..self });
             }
@@ -300,7 +303,7 @@ impl FaultKind {
         )
     }
 
-    /// How long it lasts, until the broker runs again and can be reached, in microseconds.
+    /// How long the fault lasts until the broker is running and reachable again, in microseconds.
     pub fn lasts(&self) -> Micros {
         match *self {
             // A crash that is planned for a disk operation may have to wait for that operation.

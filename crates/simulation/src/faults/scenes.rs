@@ -7,7 +7,7 @@ use super::{Fault, FaultKind};
 use crate::agenda::{MS, Micros, SECOND};
 use crate::random::Random;
 
-/// The share of runs that have each scene, per mille.
+/// The share of runs, per mille, that include each scene (a coordinated set of faults).
 const LATE_START_PER_MILLE: u64 = 200;
 const SLOW_JOIN_PER_MILLE: u64 = 400;
 const REMOVE_AND_ADD_VOTER_PER_MILLE: u64 = 300;
@@ -20,10 +20,11 @@ const MACHINES_FOR_TWO_AWAY: usize = 5;
 
 /// How long a new cluster needs until its brokers are registered.
 const FIRST_START_TIME: Micros = 600 * MS;
-/// The longest duration of a scene, not counting its wait for a broker's session timeout.
+/// The longest duration of a scene (a coordinated set of faults), not counting its wait for a broker's session timeout.
 const SCENE_TIME_MAX: Micros = 5 * SECOND;
 
-/// Generates the scenes of a cluster run whose other faults lie within `times`. Brokers are fenced after `session`.
+/// Generates the scenes (coordinated sets of faults) for a cluster run whose other faults lie within `times`. Brokers
+/// are fenced after `session`.
 pub fn scenes(
     seed: u64,
     machines: usize,
@@ -43,7 +44,7 @@ pub fn scenes(
         let down = builder.random.between(10 * MS, 500 * MS);
         builder.add(at, machine, FaultKind::SlowJoin { time, down });
     }
-    // Early, because the second phase of a run waits until the voters are back.
+    // Schedule the voter change early, because the second phase of a run waits until all voters are back.
     if let Some((at, machine)) = builder.draw(REMOVE_AND_ADD_VOTER_PER_MILLE, from, until / 2) {
         builder.remove_and_add_voter(at, machine);
     }
@@ -68,7 +69,7 @@ struct SceneBuilder {
 }
 
 impl SceneBuilder {
-    /// The time and the machine of a scene, if the run has it.
+    /// Randomly decides whether the run includes a scene. If so, returns its start time and its machine.
     fn draw(&mut self, per_mille: u64, from: Micros, until: Micros) -> Option<(Micros, usize)> {
         let machine = usize::try_from(self.random.below(self.machines as u64)).unwrap_or(0);
         let at = self.random.between(from, until);

@@ -72,7 +72,7 @@ enum Kind {
 }
 
 impl Kind {
-    /// Whether it concerns several machines.
+    /// Whether this kind of fault needs more than one machine.
     fn needs_machines(self) -> bool {
         matches!(
             self,
@@ -102,7 +102,8 @@ pub fn draw(seed: u64, machines: usize, from: Micros, until: Micros) -> Vec<Faul
         .filter(|(kind, _)| match kind {
             // These are the most important faults, so most runs have them.
             Kind::Kill | Kind::PowerCut => random.per_mille(850),
-            // Only runs with the matching hazard keep these.
+            // Always generate these faults, because `Fault::within` later drops them unless the run has the matching
+            // hazard.
             Kind::Emptied | Kind::Decay | Kind::DamagedMetadata => true,
             _ => random.per_mille(550),
         })

@@ -37,7 +37,8 @@ impl Invariant for BoundedAccounts {
     }
 }
 
-/// At rest, every parked request has a client that waits for its response.
+/// Once the workload has ended and the cluster has recovered, every parked request has a client that waits for its
+/// response.
 #[derive(Debug)]
 pub struct NoTicketHeld;
 
@@ -58,8 +59,9 @@ impl Invariant for NoTicketHeld {
     }
 }
 
-/// At rest a disk holds each replica of its broker once, and no replica that is deleted or assigned elsewhere. No
-/// future replica is left from a move, and no index without its segment.
+/// Once the workload has ended and the cluster has recovered, a disk holds each replica of its broker once, and no
+/// replica that is deleted or assigned elsewhere. No future replica is left from a move, and no index without its
+/// segment.
 #[derive(Debug)]
 pub struct NoOrphans;
 

@@ -1,4 +1,4 @@
-//! Batches, as disks hold them and as clients get them.
+//! Invariants for record batches, both on disk and as served to clients.
 
 use super::{Invariant, Observation};
 use headwater_log::check::Meaning;

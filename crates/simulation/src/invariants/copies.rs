@@ -7,14 +7,15 @@ use std::collections::BTreeMap;
 
 /// At least `min.insync.replicas` disks hold each committed record.
 ///
-/// A lowered minimum applies at once. Raising it copies no records, so a higher one applies only to records written
-/// after a check at which all machines knew it.
+/// A lowered minimum applies at once. Raising it copies no records, so a higher minimum applies only to records written
+/// after this check has seen that all machines know the new value.
 #[derive(Debug, Default)]
 pub struct EnoughCopies {
     required: BTreeMap<TopicPartition, RequiredCopies>,
     /// The end of the metadata that each machine has applied.
     applied: BTreeMap<MachineId, EndOffset>,
-    /// The highest of these ends so far. A machine that restarts applies older metadata first.
+    /// The highest metadata end offset that any machine has ever applied. It is kept separately, because a restarting
+    /// machine applies older metadata first.
     newest: EndOffset,
 }
 
@@ -96,7 +97,7 @@ mod tests {
     use headwater_metadata::image::PartitionImage;
     use headwater_types::BrokerId;
 
-    /// Whether it is wrong that only one of two replicas has the committed records.
+    /// Whether the rule reports a violation when only one of two replicas has the committed records.
     fn is_broken(rule: &mut EnoughCopies, (minimum, committed): (usize, i64)) -> bool {
         let state = PartitionImage { replicas: [1, 2].map(BrokerId).into(), ..Default::default() };
         let (partition, committed) = (PartitionView::example(&state), EndOffset(committed));

@@ -49,7 +49,8 @@ impl Invariant for OwnEpoch {
     }
 }
 
-/// A leader answers a follower only if both are in the same epoch at some time between the fetch and its answer (KIP-320).
+/// A leader serves a follower's fetch only if both had the same leader epoch at some time between the request and the
+/// response (KIP-320).
 #[derive(Debug)]
 pub struct FencedFetches;
 

@@ -207,7 +207,7 @@ pub enum Observation<'a> {
         /// The resource and its amount.
         account: ResourceUsage,
     },
-    /// A broker when all clients are done and the cluster has settled.
+    /// A broker's state after all clients have finished and the cluster has recovered from its faults.
     Rests {
         /// Which broker.
         broker: BrokerId,
@@ -248,7 +248,7 @@ pub enum Observation<'a> {
     Stored(&'a StoredReplicas<'a>),
     /// A controller has sent a message.
     Raft(&'a RaftMessage),
-    /// A controller has sent a vote, or acknowledged entries.
+    /// A controller has sent a Raft vote or acknowledged log entries, so its disk must already hold them.
     Promised {
         /// The message.
         message: &'a RaftMessage,
@@ -257,7 +257,7 @@ pub enum Observation<'a> {
         /// The index of the last entry that would survive a power cut.
         last_index: u64,
     },
-    /// The disk of a running controller, at a quiet point.
+    /// The disk of a running controller, read each time that the replicas are compared.
     Voter {
         /// Which node.
         node: BrokerId,

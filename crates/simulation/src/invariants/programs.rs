@@ -46,12 +46,12 @@ impl KeptRecords {
         self.known.contains_key(&topic)
     }
 
-    /// Whether it knows no record.
+    /// Whether no record has been tracked yet.
     pub fn is_empty(&self) -> bool {
         self.known.is_empty()
     }
 
-    /// How many different records it knows.
+    /// The number of distinct records tracked.
     pub fn count(&self) -> u64 {
         self.known.values().flat_map(BTreeMap::values).map(|records| records.len() as u64).sum()
     }

@@ -13,7 +13,7 @@ const APPEND: u32 = 3;
 const APPENDED: u32 = 4;
 const REQUEST_VOTE: u32 = 5;
 const VOTE: u32 = 6;
-/// The kind of an entry that changes the members.
+/// The kind of Raft entry that changes the quorum's membership.
 const MEMBERS: u32 = 1;
 
 /// The vote that a message gives. A candidate has voted for itself.
@@ -38,7 +38,8 @@ pub fn last_index_of(durable: &Restored) -> u64 {
     durable.entries.last().map_or(durable.snapshot.index, |last| last.index)
 }
 
-/// Whether a disk lacks the vote or the entries that a message promises. A later term may replace both.
+/// Whether the sender's disk lacks the vote that a message casts, or the entries that it acknowledges. A later term may
+/// replace both.
 fn breaks_promise(message: &RaftMessage, durable: HardState, last_index: u64) -> bool {
     let is_held = vote_in(message).map_or(last_index >= message.index, |vote| vote == durable.vote);
     durable.term < message.term || durable.term == message.term && !is_held
@@ -113,7 +114,8 @@ impl Invariant for SameEntries {
     }
 }
 
-/// A leader has all entries that earlier leaders have committed. So its own entries come after those.
+/// A Raft leader has all entries that earlier leaders have committed. So the entries of its own term must have higher
+/// indexes.
 #[derive(Debug, Default)]
 pub struct CompleteController {
     /// The highest commit index that the leader of each term has sent.
@@ -167,8 +169,8 @@ impl Invariant for DurablePromises {
     }
 }
 
-/// At a quiet point a voter's disk still holds its earlier vote and acknowledged entries, however often the voter has
-/// crashed since.
+/// A running voter's disk still holds its earlier vote and acknowledged entries, however often the voter has crashed
+/// since.
 #[derive(Debug, Default)]
 pub struct KeptPromises {
     promises: BTreeMap<BrokerId, Promises>,
@@ -234,7 +236,7 @@ impl Invariant for KeptPromises {
 /// could be in flight, and their majorities need not overlap.
 #[derive(Debug, Default)]
 pub struct OneChange {
-    /// Term and index of each leader's first entry, and of its changes.
+    /// The term and index of each leader's first entry, and of each of its membership changes.
     marks: BTreeSet<(u64, u64)>,
 }
 

@@ -48,8 +48,8 @@ impl Invariant for CommittedIsHeld {
     }
 }
 
-/// A replica keeps its first records, unless DeleteRecords or retention applies to its topic. A reader would notice
-/// their loss only after an election.
+/// A replica's log start offset stays at 0, unless DeleteRecords or retention applies to its topic. A consumer would
+/// notice a follower's missing records only after an election.
 #[derive(Debug)]
 pub struct KeptFronts;
 

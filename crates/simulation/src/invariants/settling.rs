@@ -2,7 +2,8 @@
 
 use crate::agenda::{Micros, SECOND};
 
-/// After each healing the cluster settles in bounded time (I15). Each phase of a run defines when it counts as settled.
+/// After faults are healed, the cluster recovers in bounded time (invariant I15). Each phase of a run defines when the
+/// cluster counts as recovered.
 #[derive(Clone, Copy, Debug)]
 pub struct Settles {
     rule: &'static str,
@@ -10,9 +11,9 @@ pub struct Settles {
 }
 
 impl Settles {
-    /// The time limit for a majority of the machines to settle without the others.
+    /// The time limit for a majority of the machines to recover while the rest stay unavailable.
     pub const MAJORITY_TIME_MAX: Micros = 60 * SECOND;
-    /// The time limit for all machines to settle.
+    /// The time limit for the cluster to recover once all machines are healed.
     const TIME_MAX: Micros = 120 * SECOND;
 
     /// The deadline when a majority of the machines was healed at `since`.
@@ -32,7 +33,7 @@ impl Settles {
         self.rule
     }
 
-    /// Whether a cluster breaks the rule if it has not settled by now.
+    /// Whether the deadline for recovery has passed.
     pub fn is_overdue(self, now: Micros) -> bool {
         now > self.deadline
     }

@@ -1,4 +1,4 @@
-//! Transactions, as the disks hold them and as a reader sees them end.
+//! Invariants for transactions, checked on the disks and in a consumer's fetch responses.
 
 use super::{Invariant, Observation, StoredReplicas};
 use crate::agenda::Micros;
@@ -14,7 +14,7 @@ fn markers<'a>(stored: &'a StoredReplicas<'_>) -> impl Iterator<Item = (TxnMarke
     })
 }
 
-/// A transaction has one outcome in all partitions and offsets (I9).
+/// A transaction has one outcome in all partitions and offsets (invariant I9).
 ///
 /// In transaction protocol V1 an epoch has many transactions, and only the bank workload's `Ledger` can tell them apart.
 #[derive(Debug, Default)]
@@ -42,7 +42,8 @@ impl Invariant for OneOutcome {
 
 /// The last stable offset is at most the first offset of each transaction whose marker is not committed.
 ///
-/// As in Apache Kafka, a marker before the snapshot of a restart counts as committed. Its outcome is decided in any case.
+/// As in Apache Kafka, a marker counts as committed if it precedes the producer snapshot that a restarted broker
+/// loaded. The transaction's outcome is already decided in any case.
 #[derive(Debug)]
 pub struct StableOffsets;
 
@@ -139,14 +140,15 @@ impl Invariant for IndexedAborts {
     }
 }
 
-/// Each marker has a committed Prepare record. The rule is checked at rest, unless compaction has removed such records.
+/// Each transaction marker has a committed PrepareCommit or PrepareAbort record. This is checked after the workload has
+/// ended, unless compaction has removed such records.
 #[derive(Debug, Default)]
 pub struct PreparedMarkers {
     markers: BTreeSet<TxnMarker>,
     decisions: BTreeSet<TxnMarker>,
     /// For each partition of `__transaction_state`, whether a replica had all its records at the last check.
     is_whole: BTreeMap<PartitionIndex, bool>,
-    /// The recovery of a quorum may lose Prepare records.
+    /// Whether the controller quorum was recovered from a survivor, which may lose Prepare records.
     is_recovered: bool,
 }
 
@@ -189,7 +191,8 @@ impl Invariant for PreparedMarkers {
     }
 }
 
-/// A transaction ends at most 10 s after its timeout (I15). A reader passes its fetch responses to this check.
+/// A transaction ends at most 10 s after its timeout (invariant I15). A reader passes its fetch responses to this
+/// check.
 #[derive(Debug, Default)]
 pub struct TransactionsEnd {
     /// For each partition with an open transaction: its last stable offset, and when that was first seen.

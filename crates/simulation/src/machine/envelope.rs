@@ -40,7 +40,7 @@ pub enum Body {
     Outcome(OpenOutcome, EndOffset),
     /// A broker's heartbeat for the active controller.
     HeartbeatRequest(Heartbeat),
-    /// The response to `Beat`.
+    /// The response to `HeartbeatRequest`.
     HeartbeatResponse(Result<SessionState, CommandError>),
 }
 

@@ -13,7 +13,7 @@ impl Machine {
         self.held.take().unwrap_or_default()
     }
 
-    /// Whether the controller leads the quorum. `None` unless it runs on a disk that hangs.
+    /// Whether this machine's controller leads the quorum. `None` unless the controller is running and its disk hangs.
     pub(crate) fn leads_while_hanging(&mut self) -> Option<bool> {
         self.held.as_ref()?;
         Some(self.process.as_mut()?.member()?.leads_quorum())

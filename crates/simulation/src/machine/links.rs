@@ -54,7 +54,7 @@ enum State {
 pub struct Broken {
     /// The other controller's Raft id.
     pub peer: u64,
-    /// Its port has refused the connection.
+    /// Whether the other controller refused the connection.
     pub is_refused: bool,
 }
 

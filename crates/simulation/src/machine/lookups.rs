@@ -21,7 +21,7 @@ impl Machine {
             copy.flip_bit(index, bit);
         }
         self.with_log_of(copy, index, now, |log| {
-            // Backwards, because a read that follows another needs no index.
+            // Read backwards, because sequential reads would not use the index.
             let offsets = (log.log_start().0..log.log_end().0).rev();
             let firsts: Option<_> = offsets.map(|offset| look_up(log, Offset(offset))).collect();
             firsts.filter(|_| log.damage().is_none())

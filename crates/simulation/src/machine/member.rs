@@ -72,7 +72,7 @@ pub struct MemberContext<'a> {
 pub struct Member {
     raft_id: u64,
     stage: Stage,
-    /// The report on this node's metadata directory that other voters receive.
+    /// The description of this node's metadata directory that is sent to other voters.
     report: Report,
     links: Links,
     /// The in-flight requests to peers, by request number.
@@ -456,7 +456,8 @@ impl Member {
                 }
             }
             Waiter::Peer(pipe, number) => {
-                // The decision is committed here by now.
+                // The command is already committed on this controller, so its metadata end offset includes the
+                // command's effect.
                 let end = context.node.view().image.position().end;
                 let body = Body::Outcome(outcome, end);
                 let bytes = Envelope { correlation_id: number, body }.encode();
@@ -596,7 +597,7 @@ impl Member {
             },
             Body::Raft(message) => {
                 self.drive(context, |driver, environment| {
-                    // A message from before a restart may contradict what the node knows now.
+                    // Ignore errors, because a message sent before a restart may contradict the node's current state.
                     let _ = driver.receive(message, environment);
                     Ok(())
                 });

@@ -57,7 +57,8 @@ pub use self::TxnMarker as Ending;
 const SYNC_TIME: Micros = 230;
 /// How long a sync usually takes while the disk is slow.
 const SLOW_SYNC_TIME: Micros = 300 * MS;
-/// How long the controller takes at most while a disk is slow: longer than requests wait for it.
+/// The longest delay of a controller command while the disk is slow. It exceeds the timeout of the requests that wait
+/// for it.
 pub const SLOW_COMMANDS_TIME: Micros = 9 * SECOND;
 /// How long a broker usually takes to start.
 const START_TIME: Micros = 30 * MS;
@@ -119,7 +120,7 @@ pub enum ScheduledTask {
 }
 
 impl ScheduledTask {
-    /// Whether a thread finishes it before the process ends.
+    /// Whether this is disk or background work, which a cleanly stopping broker finishes before it exits.
     fn is_work(&self) -> bool {
         matches!(
             self,
@@ -226,7 +227,7 @@ pub struct Machine {
     /// Identifies the broker's incarnation. It rises with each start and each end.
     incarnation: u32,
     process: Option<Process>,
-    /// Boxed, because a map moves its values at each change.
+    /// The scheduled tasks by number. They are boxed, because a `BTreeMap` moves its values on insertion and removal.
     tasks: BTreeMap<u64, Box<ScheduledTask>>,
     task_number: u64,
     /// The crash that is planned for a disk operation, and the downtime after it.
@@ -243,7 +244,7 @@ pub struct Machine {
     /// The number of a sync that has failed or will fail. After that the page cache may hold more than the disk. So
     /// however the broker ends, the machine restarts with only the disk's contents.
     failing_sync: Option<u64>,
-    /// How many syncs have failed before that one.
+    /// The number of syncs that failed before `failing_sync`.
     failed_syncs: u64,
     /// Bytes that the disk may hold, while it is nearly full.
     capacity: Option<u64>,
@@ -339,11 +340,12 @@ impl Machine {
         Ok(loses_metadata)
     }
 
-    /// Flips bits in random replicas while no broker runs.
+    /// Flips bits in random replicas. The broker must not be running.
     pub fn decay(&mut self, bits: u64, random: &mut Random) -> Corruption {
         let before: Arc<dyn Disk> = Arc::new(self.disk.crash(|_| Fate::Kept));
         let mut rotten = faults::decay(&self.disk, bits, random);
-        // After a power cut a journal may hold the only copy of a new log.
+        // Treat all logs in a directory with a damaged journal as damaged, because after a power cut the journal may
+        // hold the only copy of a new log.
         let journals = rotten.files.iter().filter(|(file, _)| faults::is_journal(file));
         for dir in journals.filter_map(|(file, _)| self.open_copy(&before, file.parent()?).ok()) {
             let logs = dir.found().iter();
@@ -611,10 +613,10 @@ impl Machine {
         }
         self.start_error = Some(reason);
         if self.process.is_some() {
-            // Its connections to other controllers end with it.
+            // Kill the partly started process, which also closes its connections to other controllers.
             return StepEffects { broken: effects.broken, ..self.end(End::Kill, SECOND, now) };
         }
-        // The service manager tries again.
+        // Retry the start after a second, as a service manager would.
         self.replace_disk(self.disk.kill());
         let start = Timer::Start { life: self.incarnation };
         effects.alarms.push((now + SECOND, start));

@@ -84,7 +84,7 @@ pub struct LedLog {
     pub latest_epoch: Option<LeaderEpoch>,
     /// How far the log is on stable storage.
     pub durable_end: EndOffset,
-    /// How far it is committed.
+    /// The offset up to which the log is committed.
     pub high_watermark: EndOffset,
     /// Whether the broker refuses to report the end offset to clients.
     pub is_end_unknown: bool,

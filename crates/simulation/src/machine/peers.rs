@@ -108,7 +108,7 @@ impl Peers {
         }
     }
 
-    /// The connections of a lane.
+    /// The keys of all connections that `lane_of` maps to `lane`.
     pub fn keys_in(&self, lane: Lane) -> Vec<ConnectionKey> {
         self.connections.keys().copied().filter(|key| lane_of(*key) == lane).collect()
     }
@@ -126,7 +126,8 @@ impl Peers {
     pub fn connected(&mut self, key: ConnectionKey, to: MachineId, now_ms: u64) {
         let Some(slot) = self.connections.get_mut(&key) else { return };
         if let State::Opening { pipe, until_ms } = slot.state {
-            // The node sends the next request once it has processed the previous response.
+            // Disable the idle timeout, because the node sends the next request only once it has processed the previous
+            // response.
             let config = ConnectionConfig { idle_ms_max: u64::MAX, ..ConnectionConfig::default() };
             let connection = Box::new(Connection::new(config, now_ms));
             slot.state = State::Open { pipe, to, connection, until_ms, is_sent: false };

@@ -1,7 +1,7 @@
 //! A broker process. It replaces the node's shell, on virtual time.
 //!
-//! It makes the same calls as the shell, in the same order: it passes frames to a worker, ends rounds, delivers
-//! effects, processes wake-ups and expires deadlines. Delayed events replace the shell's threads.
+//! It makes the same calls as the shell, in the same order: it passes frames to a worker, calls `Node::end_round`,
+//! carries out effects, resumes parked requests and expires deadlines. Delayed events replace the shell's threads.
 //! `docs/contributing/simulation.md` lists what that leaves out.
 
 mod cluster;
@@ -89,7 +89,7 @@ enum Controller {
     Member(Box<Member>),
 }
 
-/// One of a machine's connections to others.
+/// Identifies one of a machine's outbound connections to other machines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Line {
     /// To the controller with this Raft id.
@@ -379,7 +379,7 @@ impl Process {
         }
     }
 
-    /// Handles a connection's received requests as far as they may begin, and sends the responses that are ready.
+    /// Starts as many of a connection's received requests as may begin now, and sends the responses that are ready.
     fn serve(
         &mut self,
         index: usize,
@@ -415,7 +415,7 @@ impl Process {
                 }
             }
         }
-        // As in the shell, end the round before sending any of its responses.
+        // As in the shell, call `end_round` after handling the requests and before sending any of their responses.
         self.node.end_round(&mut self.out);
         let Some(side) = self.workers.get_mut(index) else { return };
         let Some(connection) = side.connections.get_mut(&id) else { return };
@@ -604,7 +604,7 @@ impl Process {
             controller.snapshot_ended(job.run(), clock.now(now).wall_ms);
         }
         let is_stalled = controller.stalled().is_some();
-        // Deliver a new image's effects before the responses that depend on it.
+        // Carry out the effects of the new metadata image before sending the responses that depend on it.
         self.deliver(clock, now, step);
         for (waiter, outcome) in answers {
             if let Waiter::Request(ticket) = waiter {
@@ -632,7 +632,7 @@ impl Process {
         }
     }
 
-    /// Delivers the node's effects, and schedules disk tasks and deadlines.
+    /// Carries out the node's pending effects, and schedules disk tasks and deadlines.
     fn end_step(&mut self, clock: &Clock, now: Micros, step: &mut Step) {
         self.deliver(clock, now, step);
         step.failures.append(&mut self.failures.lock());

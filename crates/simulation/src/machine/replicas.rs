@@ -39,8 +39,8 @@ pub struct Replica {
     pub records: BTreeMap<i64, u64>,
     /// By offset, a digest of the key and the value. It is empty unless [`Reading::with_contents`] is set.
     pub contents: BTreeMap<i64, u64>,
-    /// By a digest of each key, the offset of its newest record, unless that is a tombstone. Records of a transaction count
-    /// from its commit on.
+    /// The offset of each key's newest record, keyed by a digest of the key. Keys whose newest record is a tombstone
+    /// are absent. Transactional records count only once they are committed.
     pub table: BTreeMap<u64, i64>,
     /// The leader epochs of its batches, in their order and without repeats.
     pub epochs: Vec<LeaderEpoch>,
@@ -54,9 +54,10 @@ pub struct Replica {
     pub snapshot: i64,
     /// The first offset of each transaction with records, and the offset of its marker.
     pub transactions: BTreeMap<i64, Option<i64>>,
-    /// Its markers by offset, each with whether its epoch is above that of the records that it ends.
+    /// The transaction markers by offset, each with whether its producer epoch is above that of the transaction's
+    /// records.
     pub markers: BTreeMap<i64, (TxnMarker, bool)>,
-    /// Its index of aborted transactions.
+    /// The entries of the replica's transaction index.
     pub aborted: Vec<AbortedTransaction>,
     /// The Prepare records of `__transaction_state` by offset.
     pub decisions: BTreeMap<i64, TxnMarker>,
@@ -210,7 +211,8 @@ fn read(topic: String, reading: Reading, log: &Log) -> Result<Replica, String> {
                     replica.sequences.push((producer, header.base_sequence..end));
                 }
                 let epoch = u64::from(batch.header().leader_epoch.0.unsigned_abs());
-                // The checksum stands for all bytes of the batch, but a compaction changes it.
+                // The checksum covers the batch's bytes cheaply. Omit it for compacted topics, because compaction
+                // changes it.
                 let of_batch = epoch << 32 | if is_compacted { 0 } else { u64::from(header.crc) };
                 let held = batch.records(RECORDS_BYTES_MAX).map_err(|error| error.to_string())?;
                 for record in held.views() {

@@ -4,20 +4,22 @@ use super::Machine;
 use crate::invariants::ResourceUsage;
 use headwater_node::IN_FLIGHT_MAX;
 
-/// The bytes by which a journal file may exceed its size, because it takes one whole commit after its `opening` bytes.
+/// The bytes by which a journal file may exceed its configured size, because it always accepts one whole commit after
+/// its initial `opening` bytes.
 const JOURNAL_EXCESS_BYTES: u64 = 1 << 20;
 /// The maximum factor by which a journal file grows while the other file needs many syncs.
 const JOURNAL_GROWTH_MAX: u64 = 8;
 /// A journal file does not grow if the other one needs at most this many syncs.
 const JOURNAL_SYNCS_FEW: u64 = 128;
 
-/// Open files that a replica may have. Its journal holds the files that it has not synced yet.
+/// The number of open files allowed per replica. The journal keeps files open until it has synced them.
 const FILES_PER_REPLICA: u64 = 32;
 
 /// The open files that a broker may have in addition to those of its replicas.
 const FILES_OF_BROKER: u64 = 64;
 
-/// The limits on a broker's scheduled work: one per replica, and a fixed allowance. More means that timers pile up.
+/// The limits on a broker's scheduled tasks: an allowance per replica, plus a fixed one. Exceeding them means that
+/// timers pile up.
 const TASKS_PER_REPLICA: u64 = 20;
 const TASKS_OF_BROKER: u64 = 1_000;
 
@@ -36,8 +38,8 @@ impl Peaks {
     /// The largest factor by which a file of the journal may have grown.
     ///
     /// The journal syncs open files, a replica's directory (two while it moves), and the log directory. The peaks are
-    /// samples and may be too low. That is safe, because a file of up to 1,000 KiB needs more than twice
-    /// [`JOURNAL_SYNCS_FEW`] to grow by [`JOURNAL_EXCESS_BYTES`].
+    /// sampled, so they may be too low. That causes no false alarm: a file of up to 1,000 KiB grows by
+    /// [`JOURNAL_EXCESS_BYTES`] only if the number of syncs is more than twice [`JOURNAL_SYNCS_FEW`].
     fn journal_growth(&self) -> u64 {
         let syncs = self.open_files + 2 * self.replicas + 1;
         if syncs > JOURNAL_SYNCS_FEW { JOURNAL_GROWTH_MAX } else { 1 }

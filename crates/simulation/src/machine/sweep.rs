@@ -1,4 +1,4 @@
-//! Checks all logs of a broker at a quiet moment.
+//! The periodic check of all logs of a broker.
 
 use super::Machine;
 use crate::agenda::Micros;
@@ -61,7 +61,7 @@ impl Machine {
                 });
             }
         }
-        // The replicas of a cluster are read when they are compared.
+        // Only a single machine needs this check. In a cluster, the replica comparison reads the disks.
         if self.is_alone() {
             self.check_after_power_cut(&reported, now_ms, &mut broken);
         }

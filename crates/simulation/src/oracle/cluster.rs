@@ -82,7 +82,7 @@ impl Oracle {
         }
     }
 
-    /// Whether the coordinator of a transactional id has moved since then.
+    /// Whether the coordinator of a transactional id has moved at or after `since`.
     pub(crate) fn has_coordinator_moved(&self, id: &str, since: Micros) -> bool {
         let partition = self.image().map(|image| transaction_partition_of(image, id));
         partition.and_then(|partition| self.coordinator_moved_at.get(&partition.0)) >= Some(&since)
@@ -105,7 +105,8 @@ impl Oracle {
 
     fn elected_uncleanly(&mut self, partition: PartitionView<'_>, image: &Image) {
         let id = partition.id;
-        // The setting may be turned off before the leader has recovered.
+        // Unclean elections may be disabled again while the elected leader is still recovering. That does not make the
+        // earlier election a violation.
         let before = self.image().and_then(|before| PartitionView::of(before, id));
         let was_allowed =
             self.was_unclean(id) && before.is_some_and(|one| one.state.leader_recovering);
@@ -144,8 +145,9 @@ impl Oracle {
         self.record_disruption(until);
     }
 
-    /// Whether a machine of a settled majority answers late. The missing minority is no excuse, except that an earlier
-    /// request of the connection may wait for it until its `timeout`.
+    /// Whether a response is late, given that its machine belongs to a majority that has recovered. The unavailable
+    /// minority excuses no delay, except that an earlier request on the connection may wait for the minority until its
+    /// `timeout`.
     pub(crate) fn is_late_in_majority(
         &self,
         machine: MachineId,
@@ -158,18 +160,18 @@ impl Oracle {
             && self.is_settled_for(machine, took.max(timeout + RESPONSE_TIME_MAX))
     }
 
-    /// Records that exactly these machines form a settled majority now.
+    /// Records that exactly these machines now form a majority that has recovered from its faults.
     pub(crate) fn record_settled(&mut self, machines: Vec<MachineId>) {
         let since = |machine| (machine, self.settled.get(&machine).copied().unwrap_or(self.now));
         self.settled = machines.into_iter().map(since).collect();
     }
 
-    /// Whether a machine has belonged to a settled majority for at least `time`.
+    /// Whether a machine has belonged to a recovered majority for at least `time`.
     pub(crate) fn is_settled_for(&self, machine: MachineId, time: Micros) -> bool {
         self.settled.get(&machine).is_some_and(|since| since.saturating_add(time) <= self.now)
     }
 
-    /// Sets the hazard that the topics are set up for.
+    /// Sets the class of faults that the topics are configured to survive.
     pub fn set_hazard(&mut self, hazard: Hazard) {
         self.hazard = Some(hazard);
     }
@@ -262,7 +264,8 @@ impl Oracle {
     }
 }
 
-/// The members that vote, or will once they have the log. A node that has lost its disk is another voter, so the Raft ids count.
+/// The Raft ids of the members that vote, or will once they have caught up. Node ids would not do, because a node that
+/// has lost its disk returns as a different voter.
 fn voters(image: &Image) -> impl Iterator<Item = u64> + '_ {
     image.members().filter(|member| member.vote == Vote::Wanted).map(|member| member.raft_id)
 }

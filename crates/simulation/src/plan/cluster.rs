@@ -13,7 +13,7 @@ const RECOVERY_PER_MILLE: u64 = 200;
 pub struct ClusterPlan {
     /// How long a broker may be silent before it is fenced.
     pub session: Micros,
-    /// The risk that its topics are set up for.
+    /// The class of faults that the cluster's topics are configured to survive.
     pub hazard: Hazard,
     /// The minimum time for which a minority of the machines stays down after the faults. `None` if none does.
     pub minority_away: Option<Micros>,
@@ -67,7 +67,7 @@ impl ClusterPlan {
         }
     }
 
-    /// The settings that make a machine a member.
+    /// The broker settings that make a machine a member of the cluster.
     pub(super) fn settings(&self, id: MachineId) -> Vec<(&'static str, String)> {
         let voter = |id: MachineId| format!("{}@{}:9093", id.broker(), id.host());
         let voters: Vec<String> = (0..self.machines).map(MachineId).map(voter).collect();

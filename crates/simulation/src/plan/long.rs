@@ -1,7 +1,7 @@
 //! Long runs: one cluster lives through many mixes of faults, under a light load.
 //!
-//! An ordinary run ends after about twenty faults. A long run shows the bugs that need a history: leftovers of one fault
-//! that a later one meets, and resources that grow. It also has more faults for each second of processor time.
+//! An ordinary run ends after about twenty faults. A long run finds bugs that build up over time: state that one fault
+//! leaves behind and a later fault hits, and resource leaks. It also has more faults per second of processor time.
 
 use super::{FAULTS_START, Plan, draw_faults, hazard_of};
 use crate::agenda::SECOND;
@@ -59,7 +59,8 @@ impl Plan {
         self.producer_programs.iter_mut().for_each(|program| program.every *= SLOWDOWN);
         self.readers.truncate(1);
         self.readers.iter_mut().for_each(|reader| reader.pause_ms *= SLOWDOWN);
-        // Members cannot pause, because their sessions are short. So a run has one kind of them at most.
+        // Group members cannot be slowed down, because their session timeouts are short. So keep at most one kind: the
+        // raw members or the consumer programs.
         let kind = random.below(3);
         self.members.retain(|member| kind == 0 && member.group == 0);
         self.consumer_programs.truncate(if kind == 1 { 3 } else { 0 });

@@ -21,7 +21,7 @@ pub(super) fn draw(
     let protocol = match random.below(10) {
         0..4 => Some(GroupProtocol::Classic),
         4..8 => Some(GroupProtocol::Consumer),
-        // Members of both kinds in one group.
+        // Mix members of both protocols in one group.
         _ => None,
     };
     let mut assignors = vec![Assignor::CooperativeSticky];

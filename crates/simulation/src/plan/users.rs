@@ -10,8 +10,8 @@ use headwater_metadata::config::ServerConfigError;
 const NEVER_MS: u64 = 1 << 32;
 
 impl Plan {
-    /// A run with faults until `heals_at`. One idempotent producer stays, so that there is a history to judge. No fault takes
-    /// a disk away, because a user's topic may have a single replica.
+    /// A plan with faults until `heals_at`. It keeps one of the simulator's idempotent producers, so that there is a
+    /// history to check. No fault destroys a disk, because a user's topic may have a single replica.
     pub(crate) fn for_programs(
         seed: u64,
         machines: usize,

@@ -141,7 +141,7 @@ impl Simulation {
                 let corruption = machine.decay(bits, &mut Random::named(seed, "rot"));
                 self.record_flips(&corruption, now);
             }
-            // The operator sends these.
+            // The `Operator` client carries out these faults as admin requests.
             FaultKind::Elect { .. }
             | FaultKind::Reassign { .. }
             | FaultKind::Drain

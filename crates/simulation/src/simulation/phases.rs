@@ -15,11 +15,11 @@ use headwater_metadata::image::Vote;
 
 /// How long faults may hold up a request of the operator.
 const ADMIN_COMMAND_TIME_MAX: Micros = 40 * SECOND;
-/// How often the simulation checks whether the cluster has settled.
+/// How often the simulation checks whether the current phase has reached its goal.
 const PHASE_CHECK_INTERVAL: Micros = 200 * MS;
 /// The share of runs, per mille, in which the minority stays up with hung disks.
 const HANGING_PER_MILLE: u64 = 400;
-/// How long a node whose disk hangs may keep its roles.
+/// How long a node whose disk hangs may remain an active broker or the quorum's leader.
 const HAND_OVER_TIME_MAX: Micros = 15 * SECOND;
 /// The process ids of the final readers in the history.
 const FINAL_READERS: [Process; 2] = [Process(1_000), Process(1_001)];
@@ -31,7 +31,7 @@ pub(super) enum Phase {
     Faults,
     /// The faults are over, but a removed voter may still have to be added back.
     AwaitingVoters,
-    /// Clients work with a majority of the machines. The others stay away at least until this time.
+    /// Clients work with a majority of the machines. The minority stays unavailable at least until this time.
     Majority(Micros),
     /// Clients finish their work in progress.
     WindingDown,
@@ -87,7 +87,8 @@ impl Simulation {
             }
             Phase::Reading(nth) => {
                 if self.is_at_rest(now) {
-                    // In this order, because a rule at rest may need all replicas.
+                    // Compare the replicas first, because the invariants in `check_at_rest` may need to have seen all
+                    // of them.
                     self.compare_replicas_at_rest(now);
                     self.check_at_rest();
                     self.plan_verification();
@@ -125,7 +126,8 @@ impl Simulation {
         }
     }
 
-    /// Takes a minority away as soon as all machines vote. A plan without that phase winds down.
+    /// Takes a minority of the machines out of service as soon as all machines are voters. If the plan has no majority
+    /// phase, it winds down instead.
     fn begin_majority(&mut self, now: Micros) {
         match self.plan.cluster.as_ref().and_then(|cluster| cluster.minority_away) {
             None => self.wind_down(now),
@@ -161,7 +163,8 @@ impl Simulation {
         });
         away.truncate((away.len() - 1) / 2);
         self.trace.log(now, || format!("FAULT {away:?} stay away"));
-        // The time limit for a hand-over holds only while the other machines are healthy.
+        // Hang disks only in a healthy cluster, because only then must a node with a hung disk give up its roles within
+        // the time limit.
         let hangs = Random::named(self.plan.seed, "hanging disks").per_mille(HANGING_PER_MILLE)
             && self.unsettled().is_none();
         for &id in &away {
@@ -184,7 +187,8 @@ impl Simulation {
         self.settles = Settles::with_majority(now);
     }
 
-    /// Whether all machines with hung disks have lost their roles. Reports a violation if that takes too long.
+    /// Whether no machine with a hung disk is still an active broker or the quorum's leader. Reports a violation if
+    /// that takes too long.
     fn check_hand_over(&mut self, now: Micros) -> bool {
         let keeper = self.away.iter().find(|id| {
             let leads = self.machines.get_mut(id.0).and_then(Machine::leads_while_hanging);
@@ -297,7 +301,7 @@ impl Simulation {
         id
     }
 
-    /// Checks the invariants of a cluster at rest.
+    /// Checks the invariants that hold once all clients have finished and the cluster has recovered.
     fn check_at_rest(&mut self) {
         for machine in &mut self.machines {
             observe_at_rest(machine, |observation| self.oracle.observe(observation));

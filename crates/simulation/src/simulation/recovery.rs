@@ -10,7 +10,8 @@ use crate::invariants::Settles;
 use crate::machine::{End, Machine, Timer};
 use crate::network::{ClientId, MachineId};
 
-/// How long a stopped broker stays down by itself: longer than the recovery takes.
+/// The downtime of a stopped broker. It is longer than the recovery takes, so that the broker does not restart by
+/// itself.
 const DOWN_TIME: Micros = 600 * SECOND;
 
 /// The steps before the recovery, in their order.

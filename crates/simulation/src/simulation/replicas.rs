@@ -188,8 +188,8 @@ impl Simulation {
         Some(log)
     }
 
-    /// The machines whose replicas must be as the metadata says. The controller learns of lost records only when the
-    /// broker returns.
+    /// The machines whose replicas must match the metadata. A machine that has lost records is excluded until its
+    /// broker is active again, because only then does the controller know of the loss.
     fn checkable_machines(&self, image: &Image) -> Vec<MachineId> {
         self.machine_ids().filter(|id| self.is_checkable(*id, image)).collect()
     }
@@ -198,7 +198,7 @@ impl Simulation {
         self.impaired != Some(id) || self.is_active(id, image)
     }
 
-    /// The risk that the topics are set up for.
+    /// The class of faults that the topics are configured to survive.
     pub(super) fn hazard(&self) -> Hazard {
         match &self.plan.cluster {
             None if !self.plan.syncs_by_default() => Hazard::Kills,
@@ -235,8 +235,8 @@ impl Simulation {
         );
     }
 
-    /// Compares the replicas when the cluster has settled. If a topic's durability was raised, all its records are
-    /// synced by now.
+    /// Compares the replicas once the cluster has recovered and the clients are done. If a topic's durability was
+    /// raised, all its records are synced by now.
     pub(super) fn compare_replicas_at_rest(&mut self, now: Micros) {
         self.observe_voters();
         let by_default = self.plan.syncs_by_default();
@@ -263,8 +263,8 @@ impl Simulation {
         conditions: Conditions,
         now: Micros,
     ) {
-        // The oracle tracks metadata only in a cluster. A single machine is compared only at rest, and the sweep checks
-        // it until then.
+        // The oracle tracks metadata only in a cluster, so use a single machine's own metadata. Its replicas are read
+        // only after the clients are done; until then the periodic `sweep` checks them.
         let alone = self.machines.first().and_then(Machine::node).filter(|_| conditions.is_at_rest);
         let of_alone = || Some(Arc::clone(&alone?.view().image));
         let Some(image) = self.oracle.image().cloned().or_else(of_alone) else { return };

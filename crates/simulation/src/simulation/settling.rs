@@ -56,7 +56,7 @@ impl Simulation {
         let is_complete = !state.replicas.iter().any(is_away);
         let mut present = state.replicas.iter().filter(|broker| !is_away(broker));
         if state.leader.is_none() {
-            // A partition may stay leaderless only if all its electable replicas are away.
+            // A partition may stay leaderless only if all its electable replicas are on unavailable machines.
             return !is_complete && !present.any(|broker| partition.is_candidate(*broker));
         }
         let is_moving = !state.adding_replicas.is_empty() || !state.removing_replicas.is_empty();

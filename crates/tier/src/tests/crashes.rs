@@ -27,7 +27,7 @@ enum Fault {
 struct Cluster {
     random: SplitMix64,
     logs: Vec<Log>,
-    /// Its replica is `epoch % 3`. It is `None` during its own step.
+    /// The current leader, whose log is `logs[epoch % 3]`. It is `None` while that leader runs a step.
     leader: Option<Leader>,
     epoch: i32,
     deposed: Vec<Leader>,
@@ -126,7 +126,8 @@ impl Cluster {
         let result = leader.step(&hooked);
         drop(hooked);
 
-        // Even a deposed leader deletes what its step allows. One follower keeps up with it.
+        // Even a deposed leader deletes the local data that its step allows. One of the two followers deletes the same
+        // data.
         for (number, log) in self.logs.iter_mut().enumerate() {
             log.local.has_uploads |= leader.log.local.has_uploads;
             if number != (replica + 2) % 3 {
@@ -161,7 +162,7 @@ impl Cluster {
         });
     }
 
-    /// Each replica can serve each offset from the start on.
+    /// Asserts that each replica can serve every offset from the log start offset on.
     fn check(&self, store: &MemoryStore) {
         let (log, fault) = (&self.logs[0], self.fault);
         let manifest = if_found(load(store, &test_location())).unwrap();

@@ -12,14 +12,14 @@ use std::sync::Arc;
 
 #[derive(Clone, Default)]
 pub struct Log {
-    /// By first offset. Those before the start stay, as the tests' oracle.
+    /// The batches by first offset. Batches before the log start are kept as the tests' expected data.
     pub batches: BTreeMap<i64, Bytes>,
     /// The first offset of each segment. The last is that of the active one.
     pub bases: Vec<i64>,
     pub aborted: Vec<AbortedTxn>,
     /// The number of unstable offsets at the end of the log.
     pub unstable: i64,
-    /// The ends, all epochs and the settings.
+    /// The start and end offsets, all epochs and the settings.
     pub local: LocalState,
 }
 

@@ -1,4 +1,4 @@
-//! The contract of a store, and the check of one.
+//! Tests of the `Store` contract and of `check_store`.
 
 use super::memory::MemoryStore;
 use super::{CLUSTER, Leader, new_store, read_all};

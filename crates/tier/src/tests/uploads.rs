@@ -1,4 +1,4 @@
-//! Claims, uploads, retention and elections.
+//! Tests of manifest ownership, uploads, retention and elections.
 
 use super::log::{Log, batch};
 use super::memory::{HookedStore, Outcome};
@@ -267,7 +267,7 @@ fn a_copy_that_does_not_read_back_or_is_stopped_is_not_recorded() {
     assert_no_orphans(&store, &claimed);
 }
 
-/// A log whose wanted start may change during a step.
+/// A log whose requested start offset may change during a step.
 struct ChangingLog<'a> {
     log: &'a Log,
     requested_start: Cell<i64>,

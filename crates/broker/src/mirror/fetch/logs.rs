@@ -1,4 +1,4 @@
-//! The fetcher's access to the node's partitions. It publishes their progress on the node's mirror status board.
+//! The fetcher's access to the node's partitions. It publishes their progress in the node's mirror state.
 
 use super::fetcher::{AssignedTopic, Logs};
 use crate::mirror::metrics::lag;
@@ -62,7 +62,7 @@ impl NodeLogs {
         self.shared.deliver(&mut self.out);
     }
 
-    /// Reports all read-only partitions that this broker leads, also the paused and failed ones.
+    /// Publishes the progress of all read-only partitions that this broker leads, including paused and failed ones.
     pub fn report(&mut self, mirror: &str, elapsed_ms: u64) {
         let (shared, view) = (Arc::clone(&self.shared), Arc::clone(&self.view));
         let (board, me) = (shared.node.mirror_state(), shared.node.me());

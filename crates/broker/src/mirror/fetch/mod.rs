@@ -39,7 +39,8 @@ const CHANGE_BACKOFF_MS: u64 = 1_000;
 /// The pause after a response with few records. Each fetch costs a sync, and a busy source responds to each one at
 /// once.
 const LINGER_MS: u64 = 20;
-/// A response for a partition with a backlog is larger than this, so no pause follows it.
+/// The size limit for `LINGER_MS` to apply. A partition with a backlog gets larger responses, so it is fetched without
+/// a pause.
 const LINGER_BYTES_MAX: u64 = 768 * 1024;
 const BACKOFF_FIRST: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
@@ -437,7 +438,7 @@ async fn connect(client: &Client, leader: BrokerId) -> Result<(Connection, Strin
     Ok((connection, response.cluster_id.map(|id| id.to_string()).unwrap_or_default()))
 }
 
-/// The connection itself waits out the source's `throttle_time_ms`.
+/// Sends a call. The connection already honours the source's `throttle_time_ms`.
 async fn send(
     connection: &Connection,
     call: Call,

@@ -100,7 +100,7 @@ fn defaults(layers: Layers<'_>) -> BTreeMap<String, String> {
 }
 
 /// Reads topic configs from the source, and omits topics whose configs cannot be read. With `is_needed`, such a failure
-/// is a blocker.
+/// blocks the cut-over.
 pub(super) async fn read(
     pass: &Pass<'_>,
     names: Vec<String>,
@@ -115,7 +115,7 @@ pub(super) async fn read(
     }
     let (image, server, none) = (pass.image(), pass.shared.node.server(), Configs::new());
     let cluster_default = image.configs(&ConfigResource::all_brokers()).map_or(&none, |set| &**set);
-    // Another broker may take over, so this one's dynamic configs do not count.
+    // Ignore this broker's own dynamic configs, because another broker may take over the sync.
     let defaults = defaults(Layers { server, cluster_default, broker: &none });
     let rules = TableRules::of((**server).clone());
     let mut all = BTreeMap::new();

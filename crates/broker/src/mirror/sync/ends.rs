@@ -9,7 +9,7 @@ use headwater_metadata::extension::MirrorTopic;
 use headwater_protocol::extension::mirror::finding;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A topic counts as having no producer once its end offsets are unchanged for this long.
+/// A topic counts as having no active producer once its end offsets are unchanged for this long.
 pub(super) const QUIET_MS: u64 = 500;
 
 /// The end offsets of topics, by name and partition. A topic is included only if all its partitions returned an offset.
@@ -132,7 +132,8 @@ pub(super) fn is_watched(topic: &MirrorTopic) -> bool {
 pub(super) struct StrayProducers(BTreeSet<String>);
 
 impl StrayProducers {
-    /// Errors are not reported, because the source may be taken down after a cut-over.
+    /// Reports topics that have grown at the source since their cut-over. Errors are ignored, because the source may
+    /// have been shut down.
     pub async fn check(&mut self, pass: &Pass<'_>, listing: &Listing, findings: &mut Findings) {
         let (image, mirror) = (pass.image(), pass.mirror.name.as_str());
         let stopped = image.topics_of_mirror(mirror).filter(|topic| is_watched(topic));
@@ -146,7 +147,7 @@ impl StrayProducers {
         if grown.is_empty() {
             return;
         }
-        // A topic that is mirrored back grows by our own records.
+        // Skip topics that the source now mirrors back from this cluster, because our own records make them grow.
         let names: Vec<String> = grown.keys().cloned().collect();
         let origins = pass.source.mirror_origins(&names).await.unwrap_or_default();
         let own_id = image.cluster_id().map_or("", |id| &**id);

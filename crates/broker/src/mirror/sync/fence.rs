@@ -1,7 +1,7 @@
 //! Denies writes to the stopping topics at the source, and allows them again if the cut-over is cancelled.
 //!
-//! The mirror marks each fence (a deny ACL) in our metadata before it creates it. It never removes an ACL that an
-//! operator created.
+//! Before the mirror creates a fence (a deny ACL), it stores a mark in our metadata to record that it owns that ACL. It
+//! never removes an ACL that an operator created.
 
 use super::Pass;
 use super::findings::{Findings, Side};
@@ -15,7 +15,8 @@ use headwater_security::acl::{
 };
 use std::collections::BTreeSet;
 
-/// A mark's key is this prefix plus the topic's name. It is stored, so it must not change.
+/// The key that marks a fence as the mirror's own is this prefix plus the topic's name. Keys are stored in the
+/// metadata, so the prefix must not change.
 const MARK_PREFIX: &str = "fence:";
 
 /// The ACL that stops the producers of a topic.
@@ -44,7 +45,8 @@ pub(super) fn exclude_own(pass: &Pass<'_>, acls: &mut Vec<Acl>, findings: &mut F
             return false;
         }
         let denial = format!("An ACL at the source denies WRITE on topic '{name}' to {EVERYONE}.");
-        // It may be the fence of a deleted mirror, and would stop the producers that have moved here.
+        // Do not copy the ACL for a topic that has been cut over. It may be the fence of a deleted mirror, and would
+        // block the producers that have moved here.
         let has_stopped = image.mirror_topic(name).is_some_and(|it| !it.is_read_only());
         let is_copied = !has_stopped || image.acls().contains(one);
         if is_copied {
@@ -73,7 +75,7 @@ pub(super) fn report_local(image: &Image, mirror: &Mirror, findings: &mut Findin
         if !is_copied && image.mirror_topic(name).is_none_or(|it| it.mirror != mirror.name) {
             continue;
         }
-        // The name in an ACL may be any text.
+        // Escape the name for the shell command below, because an ACL's resource name may be any text.
         let quoted = name.replace('\'', r"'\''");
         let mut text = format!(
             "An ACL in this cluster denies all writes to topic '{name}', as --fence-source does. If clients are to write \
@@ -96,8 +98,8 @@ fn has_acl(acls: &Acls, topic: &str) -> bool {
 
 /// Fences these topics, and returns whether that succeeded.
 ///
-/// A fence is never a topic's first ACL. With `allow.everyone.if.no.acl.found` it would deny reads too. Without that
-/// setting only super users can write to such a topic, and no ACL stops them.
+/// A topic without ACLs is never fenced. With `allow.everyone.if.no.acl.found`, its first ACL would deny reads too.
+/// Without that setting only super users can write to such a topic, and no ACL stops them.
 pub(super) async fn create(pass: &Pass<'_>, topics: &[&str], findings: &mut Findings) -> bool {
     const ACTION: &str = "deny writes by an ACL";
     let listed = match pass.source.describe_acls(AclFilter::default()).await {
@@ -155,7 +157,8 @@ pub(super) async fn remove(pass: &Pass<'_>, topics: &[&str], findings: &mut Find
     }
 }
 
-/// Sets or clears the fence marks of these topics. Returns whether that succeeded.
+/// Sets or clears the metadata marks which record that this mirror owns these topics' fences. Returns whether that
+/// succeeded.
 async fn mark(pass: &Pass<'_>, topics: &[&str], is_set: bool, findings: &mut Findings) -> bool {
     for names in topics.chunks(ITEMS_PER_COMMAND_MAX) {
         let keys = names.iter().map(|name| format!("{MARK_PREFIX}{name}")).collect();

@@ -1,4 +1,4 @@
-//! Collects the findings of a pass.
+//! Collects the findings of a sync pass: warnings, and problems that block a cut-over.
 
 use headwater_client::AdminError;
 use headwater_node::internal::MirrorDiagnostic;
@@ -7,7 +7,7 @@ use headwater_protocol::extension::mirror::finding;
 use headwater_types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Further notes of one kind are only counted.
+/// Further findings of one kind are only counted.
 const FINDINGS_PER_KIND_MAX: usize = 1_000;
 
 /// These kinds need an operator, so they go into the log too.
@@ -20,7 +20,7 @@ pub(super) enum Side {
     Local,
 }
 
-/// Whether each note is a blocker, by its kind, subject and message.
+/// Whether each finding blocks a cut-over, keyed by its kind, subject and message.
 #[derive(Default)]
 pub(super) struct Findings(BTreeMap<(&'static str, String, String), bool>);
 
@@ -83,7 +83,7 @@ impl Findings {
 
     pub fn finish(self) -> Vec<MirrorDiagnostic> {
         let mut findings = Vec::new();
-        // For each kind, the number of notes and whether an omitted one is a blocker.
+        // For each kind, the number of findings and whether an omitted one blocks the cut-over.
         let mut kinds: BTreeMap<&'static str, (usize, bool)> = BTreeMap::new();
         for ((kind, subject, message), is_blocker) in self.0 {
             let (count, hides_blocker) = kinds.entry(kind).or_default();

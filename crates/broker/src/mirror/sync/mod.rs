@@ -73,7 +73,7 @@ pub(super) async fn run(shared: Arc<Shared>, mirror: String, mut images: watch::
     }
 }
 
-/// A change of these starts a pass at once.
+/// The mirror's definition and its topics' states. Any change to them starts a pass at once.
 fn states(image: &Image, name: &str) -> (Option<Mirror>, Vec<(TopicId, MirrorState)>) {
     let topics = image.topics_of_mirror(name).map(|topic| (topic.id, topic.state));
     (image.mirror(name).cloned(), topics.collect())
@@ -94,7 +94,7 @@ impl Pass<'_> {
         Arc::clone(&self.shared.node.view().image)
     }
 
-    /// After a forced stop, the consumers here own the offsets of a topic.
+    /// Whether the topic is still being copied. After a forced stop, this cluster's consumers own its offsets.
     fn is_copying(&self, topic: &str) -> bool {
         self.image().mirror_topic(topic).is_some_and(|it| it.state.is_copying())
     }

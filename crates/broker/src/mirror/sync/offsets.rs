@@ -155,7 +155,8 @@ pub(super) async fn copy(
     copied
 }
 
-/// Whether a group of this cluster keeps its own offsets. Only members give a group a protocol type.
+/// Whether a local group's offsets must not be overwritten: it has members, or once had some and the mirror is not a
+/// reverse one. A protocol type shows that a group has had members.
 fn is_local(group: &GroupListing, is_reverse: bool) -> bool {
     !group.state.is_inactive() || (!is_reverse && !group.protocol_type.is_empty())
 }
@@ -176,7 +177,7 @@ pub(super) fn end_of(ends: &EndOffsets, key: &PartitionKey) -> Option<i64> {
     ends.get(&key.topic)?.get(usize::try_from(key.partition).ok()?).copied()
 }
 
-/// Returns the first error.
+/// Commits the offsets in this cluster, and returns the first error.
 async fn commit(pass: &Pass<'_>, commits: Vec<AlterGroupOffsets>) -> Option<AdminError> {
     let (mut commits, mut first) = (commits.into_iter(), None);
     let mut in_flight: InFlightCalls<Option<AdminError>> = InFlightCalls::default();

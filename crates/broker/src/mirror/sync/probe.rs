@@ -124,8 +124,8 @@ async fn check_reading(pass: &Pass<'_>, names: Vec<String>, findings: &mut Findi
     }
 }
 
-/// Warns if the brokers' principal is not a super user. The principal is known only for a PLAINTEXT listener. For any
-/// other listener, any super user may be the brokers'.
+/// Warns if the brokers' principal is not a super user. The principal is known only for a PLAINTEXT listener, so with
+/// any other listener one listed super user is enough.
 fn check_own_principal(pass: &Pass<'_>, findings: &mut Findings) {
     let server = pass.shared.node.server();
     let is_anonymous = server.listeners.iter().any(|listener| {

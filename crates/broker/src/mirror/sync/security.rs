@@ -19,7 +19,8 @@ use std::net::IpAddr;
 
 pub(super) const ITEMS_PER_COMMAND_MAX: usize = 1_000;
 
-/// Entries by the keys of their marks. The keys are stored, so their form must not change.
+/// ACLs or quotas, by the key that marks each as the mirror's own. The keys are stored in the metadata, so their format
+/// must not change.
 type Entries<T> = BTreeMap<String, T>;
 type Quota = (QuotaEntity, QuotaKey, f64);
 
@@ -45,7 +46,7 @@ fn keyed_quota(quota: Quota) -> (String, Quota) {
     (format!("{QUOTA_PREFIX}{}:{}", parts.join(":"), quota.1.name()), quota)
 }
 
-/// The steps that make the marked entries equal to the source's, in their order.
+/// The steps, in execution order, that make the mirror's own (marked) ACLs or quotas equal to the source's.
 #[derive(Debug, PartialEq)]
 struct Plan<T> {
     mark: Vec<String>,
@@ -143,7 +144,7 @@ fn own_entity(entity: &admin::QuotaEntity) -> Option<QuotaEntity> {
     let mut own = QuotaEntity::default();
     for (kind, name) in entity.parts() {
         let (part, name) = match (kind, name) {
-            // The empty name stands for the default here.
+            // An empty name cannot be represented, because our metadata uses it for the default entity.
             (_, Some("")) => return None,
             ("user", _) => (&mut own.user, name.map(str::to_owned)),
             ("client-id", _) => (&mut own.client_id, name.map(str::to_owned)),
@@ -182,7 +183,7 @@ pub(super) async fn copy(pass: &Pass<'_>, findings: &mut Findings) {
     }
 }
 
-/// A command may name an entity only once.
+/// Builds one command with the quotas grouped by entity, because a command may name an entity only once.
 fn alter_quotas(quotas: &[Quota], is_set: bool) -> Extension {
     let mut by_entity: BTreeMap<QuotaEntity, Vec<(QuotaKey, Option<f64>)>> = BTreeMap::new();
     for (entity, key, value) in quotas {
@@ -192,7 +193,8 @@ fn alter_quotas(quotas: &[Quota], is_set: bool) -> Extension {
     Extension::AlterQuotas { changes: changes.collect(), validate_only: false }
 }
 
-/// `command` sets entries, or with `false` deletes them.
+/// Makes the mirror's own entries equal to the source's. `command` builds a command that sets entries, or with `false`
+/// deletes them.
 async fn apply<T: Clone + PartialEq>(
     pass: &Pass<'_>,
     prefix: &str,

@@ -57,7 +57,7 @@ pub(super) async fn copy(
         }
     }
     let ours = read(pass.local, Side::Local, &known, topics, copied, findings).await;
-    // A group that could not be read may have had members here.
+    // Skip local groups that could not be read, because they may have had members in this cluster.
     for name in known.iter().filter(|name| !ours.contains_key(*name)) {
         groups.remove(name);
     }

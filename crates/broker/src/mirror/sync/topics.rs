@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 const TOPICS_PER_COMMAND_MAX: usize = 500;
 const PARTITIONS_PER_COMMAND_MAX: usize = 10_000;
-/// It is created first, because records are useless without their schemas.
+/// This topic is created first, because records are useless without their schemas.
 const SCHEMAS_TOPIC: &str = "_schemas";
 
 /// The source's topics by name.
@@ -63,7 +63,8 @@ pub(super) fn action_for(pass: &Pass<'_>, image: &Image, topic: &TopicListing) -
     decide(pass.mirror, topic, is_included, image.mirror_entry(&topic.name), local)
 }
 
-/// It follows the controller's rules for `AddTopics`. `local` has the id and the partition count of our topic of that name.
+/// Chooses the action by the controller's rules for `AddTopics`. `local` has the id and the partition count of our
+/// topic of that name.
 fn decide(
     mirror: &Mirror,
     topic: &TopicListing,
@@ -74,7 +75,7 @@ fn decide(
     // A paused mirror reports its conflicts too, so that the plan of a cut-over has them.
     let copy = if mirror.state.is_copying() { TopicAction::Copy } else { TopicAction::Nothing };
     match (entry.filter(|entry| entry.mirror == mirror.name), local) {
-        // The source is still creating it.
+        // The source is still creating the topic.
         _ if topic.partitions == 0 => TopicAction::Nothing,
         (Some(own), _) if own.state == MirrorState::Recovering => TopicAction::Copy,
         (Some(own), Some((_, count)))
@@ -111,7 +112,8 @@ pub(super) fn conflicts(pass: &Pass<'_>, listing: &Listing) -> Vec<String> {
     taken.map(|topic| topic.name.clone()).collect()
 }
 
-/// Returns whether no topic and no partition was missing. A topic whose name is taken is missing too.
+/// Adds missing topics and partitions, and returns true if none were missing. A topic with a name conflict counts as
+/// missing.
 pub(super) async fn add(pass: &Pass<'_>, listing: &Listing, findings: &mut Findings) -> bool {
     let image = pass.image();
     let (mut actions, mut has_conflict) = (BTreeMap::new(), false);

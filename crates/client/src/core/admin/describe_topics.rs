@@ -83,7 +83,7 @@ pub struct TopicPages {
 impl TopicPages {
     /// Starts at the first page of these topics.
     pub fn new(topics: impl IntoIterator<Item = String>) -> Self {
-        // The broker works through the names in order, and a cursor means "from here on".
+        // Sort the names, because the broker pages through them in order and a cursor skips all earlier names.
         let requested: Vec<String> =
             topics.into_iter().collect::<BTreeSet<_>>().into_iter().collect();
         let next = (!requested.is_empty())

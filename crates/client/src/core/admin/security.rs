@@ -17,19 +17,19 @@ use std::time::Duration;
 pub struct QuotaEntity(BTreeMap<String, Option<String>>);
 
 impl QuotaEntity {
-    /// Adds a user. `None` stands for each user without a quota of its own.
+    /// Adds a user. `None` is the default entity, for users without their own quota.
     #[must_use]
     pub fn user(self, name: Option<&str>) -> Self {
         self.with("user", name)
     }
 
-    /// Adds a client id. `None` stands for each one without a quota of its own.
+    /// Adds a client id. `None` is the default entity, for client ids without their own quota.
     #[must_use]
     pub fn client_id(self, id: Option<&str>) -> Self {
         self.with("client-id", id)
     }
 
-    /// Adds an IP address. `None` stands for each one without a quota of its own.
+    /// Adds an IP address. `None` is the default entity, for addresses without their own quota.
     #[must_use]
     pub fn ip(self, address: Option<&str>) -> Self {
         self.with("ip", address)

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 #[doc(hidden)]
 impl AdminClient {
-    /// Sends one request with retries, to that broker or to any.
+    /// Sends one request with retries, to `broker` or, with `None`, to any broker.
     ///
     /// If the future is dropped, a change may still take effect.
     ///
@@ -34,7 +34,7 @@ impl AdminClient {
 
     /// The origins of those `topics` that are or were mirrored. Empty if the broker does not know the API.
     ///
-    /// For an empty list it returns any one such topic. Cancel-safe: it changes nothing.
+    /// If `topics` is empty, it returns one arbitrary mirrored topic. Cancel-safe: it changes nothing.
     ///
     /// # Errors
     /// No broker answers.

@@ -69,7 +69,7 @@ impl Pool {
         let used = self.entries.lock().iter().find(is_current).map(|entry| entry.client.clone());
         if let Some(client) = used {
             match client.request(request.clone()).await {
-                // After a restart of the server, the other idle connections are dead too.
+                // Retry with a new pool entry, because after a server restart the other idle connections are dead too.
                 Err(error) if !error.is_connect() => {}
                 outcome => return outcome.map_err(io_error),
             }

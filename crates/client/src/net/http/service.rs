@@ -22,8 +22,9 @@ const STORE_SUFFIXES: [&str; 5] = ["location", "certificates", "chain", "key", "
 ///
 /// Here the `url` of each [`Call`] is a path, and its `tls` is ignored.
 ///
-/// Only a `GET` and a [repeatable](Call::is_repeatable) call use idle connections and go on to the next server. Any other
-/// call is sent once, on a new connection. On an old one it could fail without telling whether it was carried out.
+/// Only a `GET` and a [repeatable](Call::is_repeatable) call use idle connections and fail over to the next server. Any
+/// other call is sent once, on a new connection, because a failure on a reused connection does not show whether the
+/// server executed it.
 #[derive(Clone)]
 pub struct ServiceClient {
     /// If set, overrides the credentials in the URLs.
@@ -100,7 +101,7 @@ impl ServiceClient {
         self.servers.get(self.current.load(Relaxed)).map_or("", |server| server.url.as_str())
     }
 
-    /// Moves on by `steps` servers, so that clients spread over them or a retry goes to another.
+    /// Advances the current server by `steps`, to spread clients over the servers or to retry at a different one.
     pub fn rotate(&self, steps: usize) {
         self.current.store((self.current.load(Relaxed) + steps) % self.servers.len(), Relaxed);
     }
@@ -196,7 +197,7 @@ impl ServiceUrl {
     /// Reads `[SCHEME://][USER:PASSWORD@]HOST[:PORT][/PATH]`. The default scheme is `http`.
     ///
     /// # Errors
-    /// It is malformed. The error does not quote it, because it may then hold a password anywhere.
+    /// The URL is malformed. The error does not quote it, because a malformed URL may hold a password anywhere.
     pub fn parse(text: &str) -> Result<Self, &'static str> {
         Self::read(text, "http")
     }

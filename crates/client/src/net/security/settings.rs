@@ -132,7 +132,8 @@ impl Settings {
                     ENDPOINT_IDENTIFICATION if value.eq_ignore_ascii_case("none") => {
                         values.insert(name, String::new())
                     }
-                    // An empty protocol comes from a variable that was not set. It must not mean PLAINTEXT.
+                    // Keep an empty `security.protocol`, so that it is rejected later. It comes from an unset variable,
+                    // and must not default to PLAINTEXT.
                     ENDPOINT_IDENTIFICATION | "security.protocol" => {
                         values.insert(name, value.to_owned())
                     }

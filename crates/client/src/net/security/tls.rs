@@ -25,7 +25,8 @@ const PEM_FILES: [(&str, &str); 3] = [
 pub(in crate::net) struct Tls(Arc<dyn Fn() -> Arc<ClientConfig> + Send + Sync>);
 
 impl Security {
-    /// Uses TLS, and asks `current` for each new connection. Only the other crates of Headwater use it.
+    /// Uses TLS, and calls `current` to get the config for each new connection. Only the other crates of Headwater use
+    /// it.
     #[doc(hidden)]
     #[must_use]
     pub fn with_tls_config(

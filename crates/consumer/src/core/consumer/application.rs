@@ -346,9 +346,9 @@ impl Consumer {
         matches!(self.subscription, SubscriptionType::Assigned)
     }
 
-    /// A generation number for the application's current pass over a partition. It changes with each seek, and when a
-    /// lost partition is assigned again. `None` if the partition is not assigned, or the application has confirmed its
-    /// revocation.
+    /// A generation number that stays the same while the application reads a partition without interruption. It changes
+    /// with each seek, and when a lost partition is assigned again. `None` if the partition is not assigned, or the
+    /// application has confirmed its revocation.
     pub fn reading(&self, partition: &TopicPartition) -> Option<u64> {
         let assigned = self.positions.get(partition)?;
         let has_let_go = assigned.pending_revocation && self.ownership.can_apply_target();
@@ -385,7 +385,8 @@ impl Consumer {
     /// was moved past the record.
     pub fn hold(&mut self, partition: &TopicPartition, offset: i64) -> Option<u64> {
         let assigned = self.positions.get_mut(partition)?;
-        // Do not hold an older record, because that would rewind offsets that other members have committed meanwhile.
+        // Do not hold a record from before the current assignment or seek, because that would rewind offsets that other
+        // members have committed since.
         assigned.first.filter(|&first| first <= offset)?;
         assigned.held.insert(offset);
         Some(assigned.held_since)

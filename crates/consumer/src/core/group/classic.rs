@@ -22,7 +22,7 @@ use headwater_types::ErrorCode;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The kind of group that consumers form.
+/// The protocol type of consumer groups.
 const PROTOCOL_TYPE: &str = "consumer";
 
 /// A member that uses the classic protocol.
@@ -39,7 +39,7 @@ pub(crate) struct ClassicMember {
     owned: BTreeSet<TopicPartition>,
     /// The previous assignment and its generation, for the sticky assignor, which revokes everything before it joins.
     previous: (BTreeSet<TopicPartition>, i32),
-    /// The topics that it subscribed to in its last JoinGroup.
+    /// The topics that the member subscribed to in its last JoinGroup.
     subscribed: BTreeSet<Arc<str>>,
     /// The partition counts that this leader assigned from. A change triggers a rebalance.
     assignment_snapshot: Option<assignor::Topics>,
@@ -54,10 +54,10 @@ enum Phase {
     /// An eager member waits until the consumer has revoked all partitions.
     Revoking,
     Joining,
-    /// This member leads.
+    /// This member is the group's leader, and has yet to compute the assignment.
     Leading {
         members: Members,
-        /// It has asked for the metadata of all topics.
+        /// Whether the leader has requested the metadata of all members' topics.
         metadata_requested: bool,
         /// All members keep their existing assignments.
         skip_assignment: bool,
@@ -134,7 +134,7 @@ impl ClassicMember {
     }
 
     fn on_joined(&mut self) {
-        // The core accepts only a protocol that was offered.
+        // The lookup succeeds, because `classic::Member` accepts only a protocol that this member offered.
         self.assignor = Assignor::from_name(self.member.protocol()).unwrap_or(self.assignor);
         self.assignment_snapshot = None;
     }
@@ -377,7 +377,7 @@ impl Member for ClassicMember {
     }
 
     fn leave(&mut self) -> Option<GroupCall> {
-        // A static member is expected back within the session timeout.
+        // A static member sends no LeaveGroup, because it is expected to return within the session timeout.
         if self.group.instance_id.is_some() {
             return None;
         }

@@ -49,7 +49,7 @@ pub(crate) struct ConsumerMember {
     /// The consumer is applying the last [`Step::Reconcile`].
     reconciling: bool,
     owned: BTreeSet<TopicPartition>,
-    /// The ids of the topics that it has partitions of.
+    /// The topic ids of the member's partitions.
     ids: BTreeMap<Arc<str>, TopicId>,
     /// The earliest time for the next metadata request.
     refresh_ms: u64,
@@ -191,7 +191,8 @@ impl ConsumerMember {
                 self.target = None;
                 self.reconciling = false;
                 self.next_ms = now_ms;
-                // Do this even without partitions, because pending commits must still be failed.
+                // Enter the fenced phase even if the member has no partitions, because pending commits must still be
+                // failed.
                 self.phase = Phase::Fenced;
             }
             Some(ErrorCode::UnsupportedVersion) => self.phase = Phase::Unsupported,

@@ -106,7 +106,7 @@ impl GroupResponse {
         }
     }
 
-    /// The API that this answers.
+    /// The API key of this response.
     pub(super) fn api(&self) -> ApiKey {
         match self {
             Self::ConsumerHeartbeat(_) => ConsumerGroupHeartbeatRequest::KEY,
@@ -152,7 +152,7 @@ pub(crate) enum Step {
     Send(GroupCall),
     /// Change the assignment to exactly these partitions, then call [`Member::set_owned`].
     Reconcile(BTreeSet<TopicPartition>),
-    /// All partitions belong to others already: stop at once.
+    /// All partitions already belong to other members, so stop consuming them at once.
     PartitionsLost,
     /// Ask for metadata, then go on.
     Refresh(MetadataRequestFor),

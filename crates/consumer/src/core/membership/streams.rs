@@ -24,9 +24,9 @@ const FAST_HEARTBEAT_MS: u64 = 50;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TaskSet {
-    /// The member processes these.
+    /// The tasks that the member processes.
     pub active: BTreeSet<(Str, i32)>,
-    /// The member keeps a copy of their state.
+    /// The tasks for which the member keeps a copy of the state.
     pub standby: BTreeSet<(Str, i32)>,
 }
 
@@ -34,9 +34,10 @@ pub struct TaskSet {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StreamsEvent {
-    /// Give up all other tasks, and call [`StreamsMember::confirm`].
+    /// The new assignment. The caller must release all tasks that are not in it, and then call
+    /// [`StreamsMember::confirm`].
     Assigned(TaskSet),
-    /// Others may have the tasks already. Drop them without a commit. The member joins again.
+    /// Other members may already own the tasks, so the caller must drop them without a commit. The member then rejoins.
     Lost,
     /// The broker has no streams groups.
     Unsupported,
@@ -111,7 +112,7 @@ impl StreamsMember {
     /// Handles the outcome of the last request.
     ///
     /// # Errors
-    /// The coordinator has refused the member. If the caller goes on, the member retries.
+    /// The coordinator has rejected the member. If the caller keeps sending its requests, the member retries.
     #[doc(alias = "answered")]
     pub fn handle_response(
         &mut self,

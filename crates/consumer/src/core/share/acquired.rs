@@ -12,12 +12,12 @@ use headwater_protocol::records::{BatchError, FetchedBatches, ReceivedBatches};
 /// The number of records decoded between checks for the end of the acquired offsets.
 const STEP_RECORDS: usize = 64;
 
-/// The content of one partition's answer.
+/// The decoded content of one partition in a ShareFetch response.
 #[derive(Default)]
 pub(super) struct Acquired {
-    /// In the order of their offsets, with their delivery counts.
+    /// The records in offset order, with their delivery counts.
     pub records: Vec<(Record, u16)>,
-    /// Acknowledges the acquired offsets that gave no record.
+    /// Acknowledgements for the acquired offsets that yielded no record.
     pub unread: Vec<AcknowledgementBatch>,
     pub decode_error: Option<ConsumerError>,
 }
@@ -42,8 +42,8 @@ pub(super) fn read(source: &TopicPartition, bytes: Bytes, ranges: &[AcquiredReco
         }
     }
     let damage = first_damage.or(damage.map(|cause| (reader.next, cause)));
-    // The broker archives a gap permanently, so report one only if it is certain that there is no record. The offsets
-    // in a damaged batch's header cannot be trusted.
+    // The broker permanently archives offsets that are acknowledged as a gap, so report a gap only where there is
+    // certainly no record. The offsets in a damaged batch's header cannot be trusted.
     let proven_end = match (&damage, is_cut) {
         (Some(_), _) => 0,
         (None, true) => reader.next,

@@ -50,7 +50,7 @@ pub enum Action {
     Acknowledged(Acknowledged),
     /// This many locks ended before their records were acknowledged.
     LocksLost(TopicPartition, usize),
-    /// A failure for the log. The consumer carries on.
+    /// A failure that is only logged. The consumer continues.
     Warn(ConsumerError),
     /// Wait until the deadline, a response, or a call from the application.
     Wait {
@@ -61,7 +61,7 @@ pub enum Action {
     Finished,
 }
 
-/// The fate of some acknowledgements of one partition.
+/// The outcome of some acknowledgements for one partition.
 #[derive(Debug)]
 pub struct Acknowledged {
     /// The partition.
@@ -88,7 +88,7 @@ impl Output {
         }
     }
 
-    /// Logs a failure, and tells the application unless a retry may help.
+    /// Logs a failure, and also reports it to the application if it is fatal.
     pub fn handle_failure(&mut self, error: ConsumerError) {
         if error.disposition() == Disposition::Fatal {
             self.report_error(error.clone());

@@ -1,7 +1,7 @@
 //! The share consumer's state machine, which connects the member, the sessions and the application.
 //!
-//! Nothing is prefetched: a record's lock runs from the moment it is acquired, and each expiry uses
-//! up one of its deliveries. So fetches go out only while the application waits for records.
+//! Nothing is prefetched, because a record's lock timer starts when it is acquired, and each expiry uses up one of its
+//! delivery attempts. So the consumer fetches only while the application waits for records.
 
 use super::Key;
 use super::action::{Action, Call, Outcome, Output, batch};
@@ -36,9 +36,9 @@ pub struct Consumer {
     sessions: BTreeMap<BrokerId, Session>,
     refresher: MetadataRefresher,
     out: Output,
-    /// Acquired, and not yet taken by the application.
+    /// Acquired records that the application has not taken yet.
     records: VecDeque<ShareRecord>,
-    /// Taken in implicit mode, and not yet acknowledged.
+    /// Records that the application took in implicit acknowledgement mode, and that are not acknowledged yet.
     taken: BTreeMap<(u64, Key, i64), ShareRecord>,
     /// The number of records that the application is waiting for.
     demand: usize,
@@ -50,7 +50,7 @@ pub struct Consumer {
 }
 
 impl Consumer {
-    /// A consumer without a subscription. The member's id is made of `settings.seed`.
+    /// A consumer without a subscription. The member id is derived from `settings.seed`.
     pub fn new(group: &str, settings: Settings, options: Options, now_ms: u64) -> Self {
         let backoff = Backoff::new(settings.backoff, settings.seed);
         Self {
@@ -140,7 +140,7 @@ impl Consumer {
         self.taken.remove(&(record.serial, record.key, record.offset()));
     }
 
-    /// Queues an acknowledgement. An [`Action::Acknowledged`] tells its outcome.
+    /// Queues an acknowledgement. An [`Action::Acknowledged`] reports its outcome later.
     pub fn acknowledge(&mut self, record: &ShareRecord, acknowledgement: Acknowledgement) {
         if acknowledgement != Acknowledgement::Renew {
             self.exempt(record);
@@ -227,7 +227,8 @@ impl Consumer {
                 return Action::Call(Call::Acknowledge(broker, request));
             }
         }
-        // A stuck application must not keep partitions that no other member has.
+        // Leave the group if the application stops polling, because this member may be the only one assigned to some
+        // partitions.
         let stalls_ms = (self.demand == 0 && !self.options.renews)
             .then_some(self.active_ms.saturating_add(self.settings.poll_interval_max_ms));
         let stays = match self.close_by_ms {
@@ -318,10 +319,11 @@ impl Consumer {
         let ready: Vec<_> = ready.map(|(&broker, session)| (session.resume_ms, broker)).collect();
         let &(_, broker) = ready.iter().min()?;
         let mut others = self.sessions.iter().filter(|(other, _)| **other != broker);
-        // If the brokers have to be fetched from in turns, divide the maximum wait among the turns.
+        // If the application wants fewer records than there are brokers, fetching from all of them takes several
+        // rounds. Divide the maximum wait among those rounds.
         let turns = i32::try_from(self.sessions.len().div_ceil(self.demand)).unwrap_or(i32::MAX);
-        // Limit an idle broker to its share of the demand, so that it cannot tie up the share of one that is busy with
-        // acknowledgements.
+        // Limit a broker whose last fetch was empty to an equal part of the demand. Otherwise its long poll could also
+        // reserve the part of a broker that is busy with acknowledgements.
         let leaders = self.sessions.values().filter(|session| !session.wanted.is_empty()).count();
         let parts = if self.sessions.get(&broker)?.has_records { 1 } else { leaders };
         let limits = FetchLimits {

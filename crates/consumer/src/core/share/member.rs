@@ -136,7 +136,7 @@ impl Member {
 
     fn handle_refusal(&mut self, now_ms: u64, refusal: Refusal, out: &mut Output) {
         match refusal.error_code() {
-            // The name belongs to a group of another kind.
+            // The group id belongs to a group that is not a share group.
             Some(ErrorCode::GroupIdNotFound) if self.epoch == JOIN_EPOCH => {
                 out.handle_failure(refusal.into())
             }

@@ -1,7 +1,7 @@
 //! The share consumer (KIP-932) without I/O or clock.
 //!
-//! Start with [`Consumer`]. `member` sends the heartbeats, each `session` tracks the locks that one
-//! broker has granted, and `acquired` reads the records of an answer.
+//! Start with [`Consumer`]. `member` sends the heartbeats, each `session` tracks the locks that one broker has granted,
+//! and `acquired` decodes the records of a ShareFetch response.
 
 mod acquired;
 mod action;

@@ -28,7 +28,8 @@ pub struct ShareRecord {
     pub(super) delivery_count: u16,
     pub(super) broker: BrokerId,
     pub(super) key: Key,
-    /// Identifies the fetch response that delivered it, so that an old delivery cannot acknowledge a new one.
+    /// Identifies the fetch response that returned the record, so that acknowledging a stale copy cannot affect a later
+    /// redelivery.
     pub(super) serial: u64,
 }
 

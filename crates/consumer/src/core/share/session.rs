@@ -142,7 +142,8 @@ enum InFlight {
 pub(super) struct FetchLimits {
     pub records: usize,
     pub is_strict: bool,
-    /// Another broker has records, so this fetch must return at once instead of tying up its quota.
+    /// Another broker has records, so this fetch must return at once. A long poll would keep its part of the
+    /// application's demand reserved.
     pub is_probe: bool,
     pub wait_ms: i32,
 }
@@ -167,7 +168,7 @@ pub(super) struct Session {
     has_fetched: bool,
     /// Whether the last acknowledgements were renewals.
     has_renewed: bool,
-    /// No fetch is sent before then.
+    /// No fetch is sent before this time.
     pub resume_ms: u64,
     backoff: Backoff,
 }
@@ -210,7 +211,8 @@ impl Session {
         }
     }
 
-    /// Acknowledgements go first, but a steady flow of them takes turns with fetches.
+    /// Whether a fetch may be sent now. Queued acknowledgements go first, but while the broker has records, fetches
+    /// alternate with them and so cannot starve.
     pub fn can_fetch(&self, now_ms: u64) -> bool {
         self.in_flight.is_none()
             && !self.wanted.is_empty()
@@ -248,7 +250,7 @@ impl Session {
 
     /// Drops expired locks and, if asked, renews the others. Returns when the next renewal is due.
     pub fn maintain_locks(&mut self, now_ms: u64, renews: bool, out: &mut Output) -> Option<u64> {
-        // The answer may still extend a lock.
+        // Expire no lock while a ShareAcknowledge request is in flight, because it may renew the lock.
         if matches!(self.in_flight, Some(InFlight::Acknowledge { .. })) {
             return None;
         }
@@ -283,7 +285,8 @@ impl Session {
             limits.wait_ms
         } else {
             // Acknowledgements queue behind this fetch. They must arrive before the locks expire, and may unblock a
-            // partition at its in-flight limit. So wait only a fraction of the processing time so far.
+            // partition at its in-flight limit. So wait only a fraction of the time since the last records were
+            // acquired.
             let worked_ms = now_ms.saturating_sub(self.acquired_ms);
             let wait_ms = (worked_ms / 4).max(SHARE_WAIT_MIN_MS).min(self.lock_ms / 6);
             limits.wait_ms.min(i32::try_from(wait_ms).unwrap_or(i32::MAX))
@@ -411,7 +414,7 @@ impl Session {
             return;
         }
         self.backoff.succeeded();
-        // The broker that has waited longest gets the next quota.
+        // Update `resume_ms` even without a backoff, because the broker with the oldest value gets the next fetch.
         let rest_ms = if is_probe && !self.has_records { SHARE_EMPTY_BACKOFF_MS } else { 0 };
         self.resume_ms = now_ms.saturating_add(rest_ms);
     }
@@ -502,26 +505,27 @@ impl Session {
         }
     }
 
-    /// The broker has refused one partition.
+    /// Handles the broker's error code for one partition.
     fn handle_refusal(&mut self, key: Key, code: i16, out: &mut Output) {
         if !has_moved(code) {
             return;
         }
         out.needs_metadata = true;
-        // Locks live in the leader's memory.
+        // Drop the partition's locks, because they existed only in the old leader's memory.
         if let Some(mut held) = self.held.remove(&key) {
             held.drop_ended(|_, _| true, out);
         }
     }
 
-    /// A request has failed as a whole, so the broker's epoch is unknown. A new session follows.
+    /// Handles the failure of a whole request. The broker's session epoch is now unknown, so the next fetch opens a new
+    /// session.
     fn fail(&mut self, now_ms: u64, error: ConsumerError, out: &mut Output) {
         self.end(&error, out);
         self.resume_ms = now_ms.saturating_add(self.backoff.failed());
         out.needs_metadata = true;
         let is_transient = match &error {
             ConsumerError::Refused(refusal) => is_transient(refusal.code),
-            // The broker has left the cluster, and the metadata will name its successor.
+            // The broker has left the cluster, and a metadata refresh will show its partitions' new leaders.
             ConsumerError::Call(AdminError::Call(CallError::Unroutable(_))) => true,
             _ => false,
         };

@@ -1,4 +1,4 @@
-//! The core against answers that are written by hand.
+//! Tests the share consumer's core against hand-written responses.
 
 use super::*;
 use crate::core::{ConsumerError, Settings};
@@ -50,7 +50,8 @@ fn batch(base: i64, count: usize) -> Vec<u8> {
     builder.finish().unwrap().into_bytes().to_vec()
 }
 
-/// Plays the coordinator and the metadata, and keeps the calls to the leaders for the test.
+/// A test harness that answers heartbeats and metadata requests itself, and leaves the requests to partition leaders
+/// for the test to answer.
 struct Rig {
     consumer: Consumer,
     cluster: Cluster,

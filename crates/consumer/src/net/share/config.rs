@@ -36,7 +36,8 @@ pub(super) struct RetryDelay {
 }
 
 impl RetryDelay {
-    /// Five deliveries outlast an outage of 15 s, and each delay is shorter than Kafka's shortest lock.
+    /// With these delays, five delivery attempts span an outage of 15 s, and each delay is shorter than Kafka's minimum
+    /// lock duration.
     const DEFAULT: Self = Self { first: Duration::from_secs(1), max: Duration::from_secs(10) };
 
     pub fn after(self, delivery_count: u16) -> Duration {

@@ -61,7 +61,7 @@ pub struct TypedShareRecord<K, V> {
     pub key: K,
     /// The value.
     pub value: V,
-    /// The delivery, for its metadata and its acknowledgement.
+    /// The raw record, for reading its metadata and acknowledging it.
     pub record: ShareRecord,
 }
 
@@ -122,7 +122,7 @@ impl ShareConsumer {
         Ok(Self { shared, records_max, retry_delay })
     }
 
-    /// A consumer from the settings of a client's file, those of [`Security`] included.
+    /// Creates a consumer from client properties, including those of [`Security`].
     ///
     /// # Errors
     /// As [`Security::with_config`] and [`ShareConsumer::new`].
@@ -183,8 +183,8 @@ impl ShareConsumer {
         Ok(records.into_iter().map(read).collect())
     }
 
-    /// Acknowledges a record. That is sent in the background, and [`ShareConsumer::commit`] tells
-    /// whether it was confirmed.
+    /// Acknowledges a record. The acknowledgement is sent in the background, and [`ShareConsumer::commit`] reports
+    /// whether the broker confirmed it.
     pub fn acknowledge(&self, record: &ShareRecord, acknowledgement: Acknowledgement) {
         self.shared.change(|core, _| core.acknowledge(record, acknowledgement));
     }
@@ -200,7 +200,8 @@ impl ShareConsumer {
     /// Sends the pending acknowledgements, releases all other records and leaves the group. It gives up after 30
     /// seconds.
     ///
-    /// Closing accepts nothing. In implicit mode, commit first if the last records are done.
+    /// Closing does not implicitly accept any record. In implicit mode, commit first if the last records have been
+    /// processed.
     pub async fn close(self) -> ShareCommit {
         self.shared.change(Consumer::close);
         self.outcomes(|_| false).await

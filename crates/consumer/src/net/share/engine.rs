@@ -26,9 +26,9 @@ pub(super) struct State {
     pub counts: Counts,
     /// The outcome of the acknowledgements since the last commit. A partition keeps its first error.
     pub outcomes: BTreeMap<TopicPartition, Result<(), ConsumerError>>,
-    /// Waits for records.
+    /// The waker of a poll that waits for records.
     pub reader: Option<Waker>,
-    /// Waits for a commit, or for the end of the task.
+    /// The waker of a `commit` that waits for its outcomes, or of a `close` that waits for the task to end.
     pub committer: Option<Waker>,
     pub is_finished: bool,
 }
@@ -112,7 +112,7 @@ impl Drop for CloseGuard {
 
 /// The task. It ends when the consumer was closed and has left its group.
 pub(super) fn run(shared: Arc<Shared>) -> impl Future<Output = ()> + Send {
-    // Made outside of the future, which may be dropped before its first poll.
+    // Create the guard outside the future, so that it also runs if the future is dropped before its first poll.
     let ending = CloseGuard(shared);
     async move {
         drive(&ending.0).await;
@@ -125,7 +125,7 @@ async fn drive(shared: &Shared) {
     let connections = Connections {
         plain: client.clone(),
         fetching: client.with_own_connections(),
-        // A share group's coordinator answers at once.
+        // No separate connection is needed, because a share group's coordinator responds at once.
         group: client.clone(),
         group_id: None,
     };

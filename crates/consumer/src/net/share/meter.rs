@@ -49,8 +49,8 @@ pub struct ShareMeter {
 }
 
 impl ShareMeter {
-    /// The counts so far, under Java's names where Java has them. See
-    /// [`metrics`](headwater_client::metrics) for how to export them.
+    /// The current metrics, under Java's names where Java has them. See [`metrics`](headwater_client::metrics) for how
+    /// to export them.
     pub fn metrics(&self) -> Metrics {
         let (counts, assigned) = {
             let state = self.shared.state.lock();

@@ -123,13 +123,13 @@ impl ShareConsumer {
                     Ok(records) => {
                         for record in records {
                             let (handler, job) = (Arc::clone(&handler), record.clone());
-                            // The call itself may panic too, so it belongs inside the task.
+                            // Call the handler inside the task, because it may panic even before it returns its future.
                             let task = tasks.spawn(async move { handler(job).await });
                             running.insert(task.id(), record);
                         }
                     }
                     Err(error) if error.disposition() == Disposition::Fatal => break Err(error),
-                    // The consumer's task has logged it.
+                    // The consumer's task has already logged this error.
                     Err(_) => {}
                 },
             }
@@ -138,8 +138,8 @@ impl ShareConsumer {
         while let Some(joined) = tasks.join_next_with_id().await {
             self.finish(&mut running, &mut delayed, joined);
         }
-        // This releases the delayed records.
-        // Failed acknowledgements were logged and counted, and their records come again.
+        // Closing releases the delayed records. Ignore its result: failed acknowledgements were already logged and
+        // counted, and their records are redelivered.
         let _ = self.close().await;
         outcome
     }

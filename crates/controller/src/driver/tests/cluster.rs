@@ -60,7 +60,7 @@ pub(super) enum Event {
     Fault,
 }
 
-/// The surroundings of one driver. They record its effects.
+/// The environment of one driver. It records the driver's effects.
 pub(super) struct TestEnvironment {
     now_ms: u64,
     random: SplitMix64,

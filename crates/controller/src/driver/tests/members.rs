@@ -119,7 +119,7 @@ fn operators_add_and_remove_voters() {
     cluster.cut_power(2);
     cluster.run_for(1_500);
     assert_eq!(decide(cluster, &Command::AddVoter(key(2))), Err(ErrorCode::RequestTimedOut));
-    // The judge checks that the sole voter sends nothing before its new term is durable.
+    // `InvariantChecker` checks that the sole voter sends nothing before its new term is durable.
     cluster.cut_power(1);
     cluster.machines.get_mut(&1).unwrap().stalled_until_ms = cluster.now_ms + 500;
     (1..=2).for_each(|id| cluster.after(0, Event::Start(id)));

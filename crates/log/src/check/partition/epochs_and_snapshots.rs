@@ -90,7 +90,7 @@ impl PartitionCheck<'_> {
         Ok(())
     }
 
-    /// Compares the snapshots up to an offset with the producers that were seen before it.
+    /// Compares each snapshot at or before `up_to` with the producer state derived from the batches.
     pub(super) fn compare_snapshots(&mut self, up_to: i64) {
         while let Some(entry) =
             self.unchecked_snapshots.first_entry().filter(|one| *one.key() <= up_to)

@@ -14,7 +14,7 @@ impl PartitionCheck<'_> {
         let gap = match before.map(|(before, _)| self.edits.get(before)) {
             None if self.epochs.as_ref().is_some_and(|epochs| epochs.begins_at(base)) => return,
             None => coverage.first..base,
-            // A running broker has removed that segment since the listing.
+            // A running broker has deleted the previous segment since the directory was listed.
             Some(None) => return,
             Some(Some((length, edits))) => {
                 // The previous segment's damaged tail is already reported.
@@ -25,7 +25,8 @@ impl PartitionCheck<'_> {
             }
         };
         let first = gap.start.max(self.checkpointed_state.log_start.0);
-        // The journal may still hold newer records, and a compacted segment may not be renamed from `.swap` yet.
+        // The gap is not a loss if the journal may still hold its records, or if a compacted segment still awaits its
+        // rename from `.swap`.
         if first >= base || !self.was_durable(first) || self.inventory.has_swap {
             return;
         }

@@ -85,11 +85,11 @@ pub(super) struct CheckOutcome {
     pub segments: BTreeMap<i64, (u64, Vec<Edit>)>,
     /// The offsets of the valid snapshots.
     pub snapshots: BTreeSet<i64>,
-    /// Producers as they are at the log's end.
+    /// The producer state at the log end.
     pub producers: Vec<ActiveProducer>,
     /// The offsets that the segments must cover, if the log knows them.
     pub coverage: Option<Coverage>,
-    /// The offsets that are lost in front of a segment, each range with its finding.
+    /// The offset ranges that are missing before a segment, each with its finding.
     pub missing: Vec<(Range<i64>, Finding)>,
     /// The first offset of the first gap.
     first_gap: Option<Offset>,
@@ -333,7 +333,8 @@ impl<'a> PartitionCheck<'a> {
         let mut walker = Walker::new(&*file, length, bounds, expected, epoch);
         let mut edits = Vec::new();
         self.derived.begin_segment(base);
-        // A compaction of earlier segments leaves this one's index of aborted transactions as it is.
+        // Compacting earlier segments does not update this segment's `.txnindex`, so the index may refer to removed
+        // records.
         let whole_from = self.known_from.max(self.derived.compacted_to);
         let mut reported = 0;
         loop {

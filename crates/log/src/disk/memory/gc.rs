@@ -1,7 +1,7 @@
 //! Garbage-collects the files and directories that are unreachable after any crash.
 //!
-//! A removed file or directory leaves pending effects that no sync ever clears, so a long run would accumulate them.
-//! Nothing is collected while a trace is being recorded, because the trace's moments keep those effects too.
+//! A removed file or directory leaves pending effects that no sync ever clears, so a long test would accumulate them.
+//! Nothing is collected while a trace is being recorded, because a replay of the trace keeps those effects too.
 
 use super::effect::{Entry, PendingEffect};
 use super::image::{Image, Node, ROOT};
@@ -24,7 +24,7 @@ impl State {
     }
 
     fn collect_garbage(&mut self) {
-        // A crash combines what is durable with some of what is pending.
+        // A crash may keep any pending link or rename, so their targets count as reachable too.
         let mut below: BTreeMap<u64, Vec<Node>> = BTreeMap::new();
         for effect in self.pending.name_changes() {
             let (Entry { folder: dir, .. }, node) = match effect {

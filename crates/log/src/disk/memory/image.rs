@@ -307,7 +307,7 @@ fn chunk_position(position: usize) -> (usize, usize) {
     (position / CHUNK_BYTES, position % CHUNK_BYTES)
 }
 
-/// Without the zeros at the end.
+/// Strips trailing zeros.
 fn trim(bytes: &[u8]) -> &[u8] {
     let zeros = bytes.as_rchunks::<16>().1.iter().rev().take_while(|word| **word == [0; 16]);
     let (bytes, _) = bytes.split_at(bytes.len() - 16 * zeros.count());

@@ -2,7 +2,7 @@
 //!
 //! Every change is an effect that stays pending until its file is synced, or its directory for a change of name.
 //! [`MemoryDisk::crash`] returns the disk after a power loss, with an outcome chosen for each pending effect. A
-//! [`Trace`] does the same for every moment of a run. Any operation can be made to fail by its ordinal.
+//! [`Trace`] can simulate such a crash after any recorded step. Any operation can be made to fail by its ordinal.
 
 mod damage;
 mod effect;
@@ -79,11 +79,10 @@ impl MemoryDisk {
         self.state.lock().pending.to_vec()
     }
 
-    /// The disk as it would be found after losing power now. `fate` decides for each pending
-    /// effect, in the order in which they happened. Everything found is durable.
+    /// Returns the disk as it would be after a power loss now. `fate` chooses the outcome of each pending effect,
+    /// oldest first. Everything on the returned disk is durable.
     ///
-    /// This disk stays as it is. Tasks that are still submitted keep it in memory: take them out
-    /// before it is dropped.
+    /// `self` is not changed. Queued tasks keep it alive, so take them from the queue before dropping it.
     pub fn crash(&self, mut fate: impl FnMut(&PendingEffect) -> Fate) -> MemoryDisk {
         let state = self.state.lock();
         let mut image = state.durable.clone();

@@ -86,7 +86,7 @@ impl PendingEffects {
         unwanted.into_iter().for_each(|number| drop(self.take_name(number)));
     }
 
-    /// All of them, in the order in which they happened.
+    /// All pending effects, oldest first.
     pub fn in_order(&self) -> Vec<&PendingEffect> {
         let of_files = self.by_file.values().flatten().map(|(number, effect)| (*number, effect));
         let of_names = self.name_changes.iter().map(|(number, effect)| (*number, effect));
@@ -95,7 +95,7 @@ impl PendingEffects {
         all.into_iter().map(|(_, effect)| effect).collect()
     }
 
-    /// A copy of all of them, in the order in which they happened.
+    /// A copy of all pending effects, oldest first.
     pub fn to_vec(&self) -> Vec<PendingEffect> {
         self.in_order().into_iter().cloned().collect()
     }

@@ -28,15 +28,14 @@ pub enum OperationKind {
 /// Which operations fail, and how.
 #[derive(Clone, Debug, Default)]
 pub struct FailurePlan {
-    /// By ordinal, counted over all operations from 0.
+    /// Fails the operations with these ordinals. All operations are counted, from 0.
     pub by_ordinal: BTreeMap<u64, io::ErrorKind>,
     /// Fails every operation of a kind, until the entry is removed.
     pub by_kind: BTreeMap<OperationKind, io::ErrorKind>,
     /// Fails the file or directory sync with this number, counted from 0. Its data stays readable but never becomes
     /// durable, as with a page cache that marks pages clean after a failed write-back.
     pub sync_lost: Option<u64>,
-    /// Every operation from this ordinal on: the machine has lost power, though the program has not
-    /// noticed.
+    /// Fails every operation from this ordinal on, as if the machine had lost power while the program keeps running.
     pub all_from: Option<u64>,
     /// The total capacity for file contents. A write that would exceed it writes what fits and fails with "storage
     /// full". A reservation beyond it fails too, and so does creating a file or directory when no space is left.

@@ -20,7 +20,7 @@ pub enum TraceStep {
     Mark(u64),
 }
 
-/// The steps of a run, from a moment on.
+/// The disk's state when recording began, and every step since then.
 #[derive(Clone, Debug, Default)]
 pub struct Trace {
     durable: Image,
@@ -44,7 +44,7 @@ impl Trace {
         &self.steps
     }
 
-    /// The moment before the first step.
+    /// The disk's state before the first step.
     pub fn start(&self) -> Moment {
         Moment {
             durable: self.durable.clone(),
@@ -55,7 +55,7 @@ impl Trace {
     }
 }
 
-/// A moment of a run at which the machine may lose power.
+/// The disk's state at one point of a trace, from which a test can simulate a crash.
 #[derive(Clone, Debug)]
 pub struct Moment {
     durable: Image,
@@ -87,8 +87,8 @@ impl Moment {
         &self.pending
     }
 
-    /// The disk as it would be found after losing power now, with a fate for each pending effect in
-    /// order; those without one are lost. Everything found is durable.
+    /// Returns the disk as it would be after a power loss at this point. `fates` gives the outcome of each pending
+    /// effect in order, and any further effects are lost. Everything on the returned disk is durable.
     pub fn crash(&self, fates: &[Fate]) -> MemoryDisk {
         let mut image = self.durable.clone();
         for (effect, fate) in self.pending.iter().zip(fates) {
@@ -110,7 +110,7 @@ impl Moment {
     }
 }
 
-/// Makes the pending effects that `concerns` names durable, in their order.
+/// Makes the pending effects that match `concerns` durable, in order.
 fn make_durable(
     pending: &mut Vec<PendingEffect>,
     durable: &mut Image,

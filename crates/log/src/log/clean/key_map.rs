@@ -97,7 +97,8 @@ impl KeyMap {
         std::ptr::eq(self.owner.as_ptr(), Arc::as_ptr(compaction))
     }
 
-    /// Clears the map for a compaction of `offsets`, and sizes it for that range, so that few keys stay close together.
+    /// Clears the map for a compaction of `offsets`, and sizes it for that range, so that a small set of keys stays
+    /// compact in memory.
     pub(super) fn begin(&mut self, offsets: &Range<i64>, compaction: &Arc<()>) {
         self.owner = Arc::downgrade(compaction);
         self.from = offsets.start;
@@ -203,7 +204,7 @@ fn ends_search(slot: Slot, hash: KeyHash) -> bool {
     slot == 0 || slot >= hash
 }
 
-/// Whether a slot that ended the search is that of the hash.
+/// Whether the slot at which a search stopped holds `hash`.
 fn holds_hash(slot: Slot, hash: KeyHash) -> bool {
     slot != 0 && slot & !OFFSET_MASK == hash
 }

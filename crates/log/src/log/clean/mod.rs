@@ -155,7 +155,7 @@ pub struct Cleaning {
     sources: VecDeque<SourceSegment>,
     /// The offsets to scan for keys.
     dirty: Range<i64>,
-    /// The map knows the keys before it; `<= dirty.end`.
+    /// The key map covers the records before this offset; `<= dirty.end`.
     mapped_to: i64,
     producers: BTreeMap<i64, LastBatches>,
     epochs: Arc<EpochCache>,
@@ -250,7 +250,8 @@ impl Cleaning {
         self.keeps_markers = true;
     }
 
-    /// The last offset of the last batch that may have lost a tombstone or a transaction marker so far.
+    /// The last offset of the latest batch from which this compaction may have removed a tombstone or a transaction
+    /// marker.
     pub fn last_removed_marker(&self) -> Option<Offset> {
         self.last_removed_marker
     }

@@ -31,7 +31,7 @@ pub(super) struct SegmentWriter {
     config: Arc<LogConfig>,
     epochs: Arc<EpochCache>,
     aborted: Vec<AbortedTransaction>,
-    /// Each offset before it is either written or part of `removed_from`.
+    /// Every offset before this one is either written, or in the removed range that starts at `removed_from`.
     end: i64,
     /// The first offset and the leader epoch of the current run of removed offsets.
     removed_from: Option<(i64, i32)>,
@@ -196,7 +196,7 @@ impl SegmentWriter {
         self.write_placeholder()
     }
 
-    /// Makes it durable, with all offsets before `end`.
+    /// Fills the offsets up to `end` with placeholder batches, and makes the segment durable.
     pub fn finish(mut self, end: i64) -> Result<CleanedSegment, DiskError> {
         self.write_placeholders_to(end)?;
         self.file.finish()?;

@@ -25,13 +25,14 @@ pub(crate) enum LastBatches {
         epoch: i16,
         /// The first offset of the newest one.
         newest: i64,
-        /// The first offset of the oldest one. `None` if a snapshot named only the newest.
+        /// The base offset of the oldest batch to keep. `None` if the producer was loaded from a snapshot, which has
+        /// only its newest batch.
         oldest: Option<i64>,
         /// The fallback for `oldest`: the base offsets of the last batches seen while building the key map, oldest
         /// first. Unused entries are 0, so that all batches are kept until five were seen.
         seen: [i64; BATCHES_MAX],
     },
-    /// The log knows only a marker.
+    /// The producer's state comes only from a transaction marker.
     Marker { epoch: i16 },
 }
 
@@ -63,7 +64,7 @@ impl LastBatches {
 #[derive(Debug)]
 pub(super) struct RecordFilter<'a> {
     pub map: &'a KeyMap,
-    /// The map knows all keys before it.
+    /// The key map covers the records before this offset.
     pub mapped_to: i64,
     /// The last batches of each known producer, by producer id.
     pub producers: &'a BTreeMap<i64, LastBatches>,

@@ -166,8 +166,8 @@ impl Swap {
         let LogLocation { disk, dir, .. } = &*self.location;
         for (location, base) in self.bases().enumerate() {
             remove_swapped(&**disk, dir, base)?;
-            // Durably remove the first part first. The others are part of the log while it exists, and invalid without
-            // it.
+            // Durably remove the first new segment before the others, because recovery accepts the others only while
+            // the first exists.
             if location == 0 {
                 self.sync_dir()?;
             }
@@ -316,7 +316,7 @@ impl Log {
                 unindexed_found: OnceLock::new(),
                 first_timestamp: OnceLock::from(part.first_timestamp),
                 aborted: Default::default(),
-                // All of it was checked and written by this process.
+                // No verification is needed, because this process has just checked and written the whole segment.
                 verified: VerifiedRanges::default(),
             };
             self.sealed.insert(part.files.base, segment);

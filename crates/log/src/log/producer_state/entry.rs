@@ -96,8 +96,8 @@ pub(crate) struct ProducerEntry {
     /// The oldest batch came from a snapshot, which holds only one: the log may have up to four
     /// older ones.
     pub history_unknown: bool,
-    /// Offset of the last marker that this log has appended as the leader without raising the epoch, or -1. No snapshot
-    /// holds it.
+    /// The offset of the last transaction marker that this log appended as leader without a producer epoch bump, or -1.
+    /// Snapshots do not store it.
     pub last_marker_offset: i64,
 }
 
@@ -120,7 +120,7 @@ impl ProducerEntry {
         self.batches.newest().map_or(-1, |batch| batch.last_sequence)
     }
 
-    /// Takes a new epoch, with which the batches of the old one are forgotten.
+    /// Sets the producer epoch. If it changes, the batches of the old epoch are dropped.
     pub fn update_epoch(&mut self, epoch: i16) {
         if self.epoch != epoch {
             self.epoch = epoch;

@@ -28,9 +28,10 @@ pub(crate) struct ProducerStateManager {
     unreplicated: BTreeMap<i64, i64>,
     /// The highest high watermark seen so far.
     committed: AtomicI64,
-    /// The transactions in `ended` that begin before it have their markers before `committed`.
+    /// Entries of `unreplicated` that start before this offset have their markers below `committed`, so scans can skip
+    /// them.
     committed_front: AtomicI64,
-    /// The arguments of the last [`ProducerStateManager::forget_before`]: the offset, and the end of the ids.
+    /// The `offset` and `ids_end` arguments of the last [`ProducerStateManager::forget_before`].
     forgotten: (i64, i64),
 }
 
@@ -75,7 +76,7 @@ impl ProducerStateManager {
         }
     }
 
-    /// Producers from a snapshot's lines.
+    /// Restores the producer state from a snapshot's entries.
     pub fn from_snapshot(lines: &[Line]) -> Self {
         let by_id: BTreeMap<_, _> =
             lines.iter().map(|line| (line.producer, line.entry())).collect();
@@ -117,7 +118,7 @@ impl ProducerStateManager {
         }
     }
 
-    /// Puts batches found in the log in front of what a snapshot knew of a producer.
+    /// Prepends older batches from the log to a producer's state that was loaded from a snapshot.
     pub fn set_history(&mut self, producer: i64, older: Vec<BatchMetadata>) {
         let Some(entry) = self.by_id.get_mut(&producer) else { return };
         let (offset, ids_end) = self.forgotten;
@@ -143,7 +144,7 @@ impl ProducerStateManager {
             return self.complete_txn(ended);
         }
         let was_open = entry.transaction_first;
-        // Without an origin there is no error.
+        // This cannot fail, because a batch without an origin is not validated.
         let _ = add_batch(entry, head, None);
         if let Some(first) = entry.transaction_first.filter(|_| was_open.is_none()) {
             self.ongoing.insert(first, head.producer);
@@ -209,7 +210,8 @@ impl ProducerStateManager {
             }
             self.by_id.insert(producer, entry);
         }
-        // A follower's append may hold whole transactions. Each must count as open at the markers before its own.
+        // A follower's append may contain whole transactions. Register them all as open first, so that each counts as
+        // open while earlier markers are processed.
         self.ongoing.extend(staged.completed.iter().map(|ended| (ended.first, ended.producer)));
         staged.completed.into_iter().filter_map(|ended| self.complete_txn(ended)).collect()
     }
@@ -235,7 +237,7 @@ impl ProducerStateManager {
         })
     }
 
-    /// The next marker may forget the transactions that have ended before this high watermark.
+    /// Records the high watermark. Transactions that ended below it can be dropped when the next marker is applied.
     pub fn update_high_watermark(&self, high_watermark: EndOffset) {
         self.committed.fetch_max(high_watermark.0, Ordering::Relaxed);
     }
@@ -278,8 +280,9 @@ impl ProducerStateManager {
         });
     }
 
-    /// Forgets the batches before an offset of the producers with ids below `ids_end`. One without later batches is forgotten
-    /// altogether. The others lose the epoch of their coordinator, because an earlier marker may have set it.
+    /// For producer ids below `ids_end`, drops the batches before `offset`. A producer with no later batch and no open
+    /// transaction is removed. The remaining ones lose their coordinator epoch, because a marker before `offset` may
+    /// have set it.
     pub fn forget_before(&mut self, offset: i64, ids_end: i64) {
         self.forgotten = (offset, ids_end);
         self.by_id.retain(|producer, entry| {

@@ -43,7 +43,7 @@ fn a_clean_stop_syncs_all_journaled_files_at_once() {
     }
     let counts = disk.open(&place.path().join("meta.properties"), OpenMode::Read).unwrap();
     let before = counts.syncs_count();
-    // The files of the other half have yet to be synced when the journal is closed.
+    // Close only half of the logs, so that the rest still have unsynced files when the journal is closed.
     let half = &mut logs[..LOGS / 2];
     let plans: Vec<_> = half.iter_mut().map(|log| log.begin_close().unwrap().unwrap()).collect();
     disk.run(&log_dir.closing_task(&plans)).unwrap();

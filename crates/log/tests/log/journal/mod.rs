@@ -389,7 +389,7 @@ fn a_torn_tail_is_truncated_past_the_durable_end_and_is_damage_before_it() {
 
 #[test]
 fn a_replica_never_takes_damage_in_its_last_synced_batch_for_a_torn_end() {
-    // The journal restores a small batch. It only knows that a large one was synced.
+    // The journal holds a small batch and can restore it. For a large batch it holds only the durable end offset.
     for (value_bytes, syncs, is_damaged) in [(100, 1, false), (300 * 1024, 2, true)] {
         let mut world = World::new(1, LogDirOptions::JOURNAL_BYTES);
         world.logs[0].set_has_other_replicas(true);

@@ -22,7 +22,7 @@ fn a_replay_restores_the_bytes_that_were_journaled_in_whole_blocks() {
         log.complete_sync(plan, result).unwrap()
     };
     commit(100);
-    // This one is synced in its own file, and leaves an unsynced note in the journal.
+    // This large append is synced in its segment, and leaves an unsynced `Durable` frame in the journal.
     commit(300 * 1024);
     let synced = std::fs::read(&segment).unwrap();
     let end = [1, 3_900, 4_096, 16_000, 7, 70_000, 200].map(commit)[6];

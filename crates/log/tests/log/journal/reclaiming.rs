@@ -34,8 +34,8 @@ fn the_syncs_of_many_logs_are_spread_and_no_commit_waits_for_them() {
         let (of_commit, of_tasks) = rounds(&mut world, start..start + 700, true);
         // Switching journal files takes two syncs in addition to the commit's own.
         assert!(of_commit <= 3, "{of_commit}");
-        // A new log needs up to four syncs. The opening frames fill 5 % of such a small journal file, so 5 % of the
-        // syncs are due at once.
+        // A new log needs up to four syncs. The preamble fills 5 % of such a small journal file, so 5 % of the syncs
+        // are due at once.
         assert!((1..=4 * LOGS as u64 / 20).contains(&of_tasks), "{of_tasks}");
         assert_a_power_cut_takes_nothing(&world);
     }

@@ -1,4 +1,4 @@
-//! The plain commands.
+//! The wire encoding of the commands that are not extensions.
 
 use super::{Wire, WireError, message, narrow, read_all, required, write_all};
 use crate::command::{

@@ -126,7 +126,7 @@ fn warnings_depend_on_the_size_of_the_cluster() {
     assert_eq!(told, [""; 0], "one node reports to itself");
 }
 
-/// Three such nodes would begin three clusters.
+/// Three nodes without a controller listener would each start a separate cluster.
 #[test]
 fn bootstrap_servers_without_a_controller_listener_cause_a_warning() {
     let servers = "controller.quorum.bootstrap.servers=h1:9093,h2:9093,h3:9093";

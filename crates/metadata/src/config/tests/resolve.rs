@@ -1,4 +1,4 @@
-//! Which value is in force, layer by layer.
+//! Tests of which config layer supplies the effective value.
 
 use super::{Broker, overrides};
 use crate::config::{

@@ -105,7 +105,7 @@ fn decide_each<T>(
     Ok(Reply::Items(results))
 }
 
-/// A record must be no larger than a config, because a piece of a snapshot holds a fixed number of records.
+/// A record must be no larger than a config value, because snapshots are split by record count and not by size.
 fn check_record_size(record: Record) -> ItemResult<Record> {
     match record.stored_value().len() {
         ..=CONFIG_VALUE_BYTES_MAX => Ok(record),

@@ -49,7 +49,7 @@ pub(super) fn handle(call: &mut Call<'_>, request: FetchRequest) -> HandlerResul
     let session = SessionRequest {
         principal: &call.context.principal,
         id: request.session_id,
-        // An empty response cannot begin a session.
+        // A throttled fetch gets an empty response, which must not create a session.
         epoch: if quota_bytes.is_none() && request.session_epoch == 0 {
             -1
         } else {
@@ -154,7 +154,7 @@ fn respond_or_wait(
         .iter()
         .flatten()
         .for_each(|partition| partition.wait_for_high_watermark(ticket));
-    // Read again after registering, so that records committed in between are not missed.
+    // Read again after registering, so that records committed since the first read are not missed.
     let pass = fetch.read(call, ColdData::Read);
     let pass = fetch.await_downloads(call, pass, ticket);
     if pass.is_satisfied(&fetch.limits) {
@@ -210,9 +210,9 @@ struct ConsumerFetch {
     limits: Limits,
     /// The consumer's rack, if this broker selects preferred read replicas by rack.
     rack: Option<Str>,
-    /// For each entry of the plan, the partition on which this fetch is registered as a waiter.
+    /// For each requested partition in `plan`, the `Partition` on which this fetch is registered as a waiter.
     registered: Vec<Option<Arc<Partition>>>,
-    /// For each entry of the plan, its result of the last pass if that had no records.
+    /// For each requested partition in `plan`, the result of its last read if that returned no records.
     empty: Vec<Option<PartitionResult>>,
 }
 
@@ -225,7 +225,8 @@ impl ConsumerFetch {
         }
     }
 
-    /// Registers a fetch that is about to wait for the downloads that it needs. It reads again if one has ended meanwhile.
+    /// Before the fetch is parked, registers it for the tiered storage downloads that it needs. Reads again if a
+    /// download has finished since `pass` was read.
     fn await_downloads(&self, call: &mut Call<'_>, pass: ReadPass, ticket: Ticket) -> ReadPass {
         if !self.register_downloads(call, &pass, ticket) {
             return pass;
@@ -256,7 +257,8 @@ impl Parked for ConsumerFetch {
     fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<FetchResponse> {
         let (is_over, last) = (matches!(wake, Wake::Deadline), std::mem::take(&mut self.empty));
         let ticket = call.ticket().filter(|_| !is_over);
-        // Each partition is registered before it is read, so a move after the read wakes this request again.
+        // Register on each partition before reading it, so that this request wakes again if the high watermark moves
+        // after the read.
         let empty = self.registered.iter().zip(last).map(|(partition, last)| {
             let has_moved = partition.as_ref()?.wait_for_next_high_watermark(ticket?);
             last.filter(|_| !has_moved)

@@ -14,8 +14,8 @@ impl ConsumerFetch {
         self.read_with_cache(call, cold, std::iter::empty())
     }
 
-    /// Reads the partitions that have no cached result. `cached` has an item for each entry of the plan: a still valid
-    /// result without records, or `None`.
+    /// Reads the partitions that have no cached result. `cached` has an item for each requested partition: a still
+    /// valid result without records, or `None`.
     pub(super) fn read_with_cache(
         &self,
         call: &Call<'_>,
@@ -35,8 +35,8 @@ impl ConsumerFetch {
             let result = match find_partition(call, &requested.key) {
                 Ok(partition) if cold == ColdData::Skip && partition.is_cold(offset, bytes_max) => {
                     pass.needs_disk.push((partition, Condition::Warm(offset, bytes_max)));
-                    // This pass produces no response, but count the bytes so that the tasks do not read beyond the
-                    // fetch's limit.
+                    // This pass produces no response. Still count the bytes, so that the disk tasks that load the cold
+                    // data stay within the fetch's limit.
                     pass.bytes += bytes_max;
                     continue;
                 }
@@ -85,7 +85,7 @@ impl Limits {
     }
 }
 
-/// The results of one pass over the partitions, in the order of the plan.
+/// The results of reading each requested partition once, in the order of the `SessionPlan`.
 pub(super) struct ReadPass {
     pub results: Vec<PartitionResult>,
     pub bytes: usize,

@@ -197,7 +197,8 @@ fn append_batch(
     }
 }
 
-/// During a cut-over the error is retriable, because the topic takes writes soon.
+/// The error for a write to a mirrored topic. It is retriable while the mirror is stopping, because the topic will soon
+/// accept writes.
 fn refused_by_mirror(MirrorTopic { name, mirror, state, .. }: &MirrorTopic) -> ProduceRefusal {
     let error = match state {
         MirrorState::Stopping => ErrorCode::NotEnoughReplicas,

@@ -26,7 +26,7 @@ impl ProduceBounds {
         Self { decompressed_before: decompressed_bytes(), record_errors_left: RECORD_ERRORS_MAX }
     }
 
-    /// Whether the batches so far have used all that one request may decompress.
+    /// Whether the request has reached its limit of decompressed bytes.
     pub fn is_spent(&self) -> bool {
         decompressed_bytes().wrapping_sub(self.decompressed_before) >= DECOMPRESSED_BYTES_MAX
     }

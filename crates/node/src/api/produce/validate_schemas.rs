@@ -27,8 +27,8 @@ const IDS_IN_BATCH_MAX: usize = 1_000;
 /// The limit on schema ids for a whole request. Further batches get a retriable error.
 const IDS_IN_REQUEST_MAX: usize = 100_000;
 
-/// A batch looks up at most this many ids at a time, because payloads without ids may look like very many different
-/// ids.
+/// A batch looks up at most this many ids at a time, because payloads that have no schema id can be misread as very
+/// many different ids.
 const PENDING_LOOKUPS_MAX: usize = 8;
 
 const LIMIT_BYTES: usize = DECOMPRESSED_BYTES_MAX as usize;
@@ -51,7 +51,7 @@ pub(super) fn start(call: &mut Call<'_>, produce: &mut Produce) -> ControlFlow<B
     Continue(())
 }
 
-/// Returns whether all batches are decided.
+/// Returns whether the schema check of every batch has a result.
 pub(super) fn poll(
     call: &mut Call<'_>,
     produce: &mut Produce,
@@ -88,7 +88,7 @@ enum State {
 /// The different ids of a batch's keys or values.
 #[derive(Default)]
 struct Ids {
-    /// The magic byte and the id of the record before. Nearly all records repeat them.
+    /// The magic byte and schema id of the previous record. Nearly all records repeat them.
     last: Option<[u8; 5]>,
     all: BTreeSet<SchemaId>,
     has_payload_without_id: bool,
@@ -196,7 +196,7 @@ impl ScannedBatch {
         partition: &Partition,
         data: &PartitionProduceData,
     ) -> Result<Self, ProduceRefusal> {
-        // The leader may know an id that a follower cannot look up.
+        // Check leadership first, because the leader may have cached a schema id that a follower cannot look up.
         let (image, id) = (&call.view.image, partition.id());
         let state = image.topic(id.topic).and_then(|topic| topic.partition(id.partition));
         if state.is_none_or(|state| state.leader != Some(call.node.me())) {
@@ -205,7 +205,7 @@ impl ScannedBatch {
         let mut batch = one_batch(data.records.clone(), call.api_version)?;
         let subjects = Subjects::of(partition.name(), &partition.config());
         let (mut keys, mut values) = (Ids::default(), Ids::default());
-        // One loop for each case, so that no record pays for the choice.
+        // Use a separate loop for each case, to avoid a branch for each record.
         let scanned = match &subjects {
             [None, _] => batch.scan_schema_ids(LIMIT_BYTES, |[_, value]| values.add(value)),
             [_, None] => batch.scan_schema_ids(LIMIT_BYTES, |[key, _]| keys.add(key)),

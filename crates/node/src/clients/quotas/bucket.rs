@@ -7,7 +7,8 @@
 use headwater_metadata::config::BrokerConfig;
 use headwater_metadata::extension::QuotaKey;
 
-/// The longest delay. A larger excess is forgiven, or a tiny quota would hold the socket of a dead client for days.
+/// The longest throttle time. Usage beyond it is ignored, or a tiny quota would keep a dead client's socket open for
+/// days.
 const DELAY_MS_MAX: f64 = 300_000.0;
 
 /// A quota with the broker's settings for it.
@@ -107,7 +108,7 @@ impl Bucket {
         delay_ms as u64
     }
 
-    /// Adds the amount if the client is within its quota so far. Otherwise returns the delay.
+    /// Adds the amount if the client is currently within its quota. Otherwise returns the throttle time.
     pub fn try_add(&mut self, amount: f64) -> Result<(), u64> {
         match self.delay_ms() {
             0 => self.add(amount),
@@ -116,7 +117,7 @@ impl Bucket {
         Ok(())
     }
 
-    /// The rest of the burst, and at least the quota of one sample.
+    /// The amount that the client may use now: the unused part of its burst, but at least the quota of one sample.
     pub fn capacity(&self) -> f64 {
         let Limit { per_ms, burst_ms, sample_ms, .. } = self.limit;
         (per_ms * burst_ms - self.level).max(per_ms * sample_ms)

@@ -70,7 +70,8 @@ impl Meters {
         meter.clone()
     }
 
-    /// A meter outlives its connections until it is empty, so a client gains nothing by connecting again.
+    /// Removes unused meters. A meter outlives its connections until its bucket has drained, so a client gains nothing
+    /// by reconnecting.
     fn sweep(&mut self, now: Now) {
         if now.monotonic_ms.saturating_sub(self.swept_ms) >= SWEEP_EVERY_MS {
             self.swept_ms = now.monotonic_ms;
@@ -85,7 +86,8 @@ impl Node {
     /// Counts a new connection.
     ///
     /// # Errors
-    /// Its address is above its `connection_creation_rate`. The shell closes the connection after this time.
+    /// The peer's address has exceeded its `connection_creation_rate`. The shell closes the connection after the
+    /// returned delay.
     pub fn admit_connection(&self, peer: IpAddr, now: Now) -> Result<(), Duration> {
         let (view, key) = (self.view(), QuotaKey::Connection);
         if view.image.quotas().is_empty() {

@@ -1,8 +1,8 @@
 //! The quotas of one connection.
 //!
-//! A client above its quota gets its answer at once, with the delay in `throttle_time_ms`. The broker then reads nothing
-//! from the connection for that time (KIP-219). A delay always starts when a request begins. So the bytes of a response
-//! and the time of a request delay the next request.
+//! A client above its quota gets its response at once, with the delay in `throttle_time_ms`. The broker then reads
+//! nothing from the connection for that time (KIP-219). A delay always starts when a request begins, so a response's
+//! bytes and a request's handling time delay the next request.
 
 use super::Meter;
 use crate::call::Call;
@@ -23,7 +23,7 @@ use std::time::Duration;
 
 #[derive(Debug)]
 pub(crate) struct Throttle {
-    /// The meters were chosen for these three.
+    /// The meters were chosen for these quotas, this principal and this client id.
     quotas: Quotas,
     principal: Arc<str>,
     client_id: Option<Str>,
@@ -35,7 +35,8 @@ pub(crate) struct Throttle {
     until_ms: u64,
     /// The end of the delay for request time. `None` if the newest request is exempt.
     time_until_ms: Option<u64>,
-    /// The last fetch was delayed. The next one is served, or others with the same quota could starve this connection.
+    /// Whether the last fetch was throttled. The next fetch is then served, or other clients that share the quota could
+    /// starve this connection.
     has_fetch_waited: bool,
 }
 
@@ -98,12 +99,13 @@ impl Throttle {
         }
     }
 
-    /// The rest of the delay.
+    /// The remaining throttle time.
     pub fn delay_ms(&self, now: Now) -> u64 {
         self.until_ms.max(self.time_until_ms.unwrap_or(0)).saturating_sub(now.monotonic_ms)
     }
 
-    /// If there is a delay, returns a ticket that expires at its end, so that the shell needs no extra timer.
+    /// If the connection is throttled, parks a placeholder until the throttle time ends, and returns its ticket. The
+    /// shell then needs no extra timer.
     pub fn mute(
         &self,
         id: ConnectionId,

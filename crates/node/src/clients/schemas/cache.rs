@@ -73,7 +73,7 @@ struct State {
     queued: VecDeque<SchemaQuery>,
     /// The lookups that are queued or in flight.
     pending: BTreeSet<SchemaQuery>,
-    /// Each lookup result wakes all of these.
+    /// The waiting requests. Each completed lookup wakes all of them.
     waiters: Vec<Ticket>,
 }
 

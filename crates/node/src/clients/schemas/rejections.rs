@@ -30,7 +30,7 @@ pub struct Rejection {
     pub unlogged: u64,
     /// The producer of the last batch.
     pub client: String,
-    /// The message that it got.
+    /// The error message that this producer got.
     pub message: String,
     next_log_ms: u64,
 }

@@ -1,8 +1,8 @@
 //! Decides when this broker fetches from one other broker, and which partitions each fetch includes.
 //!
-//! A followed partition is *due* (the next fetch must include it), *standing* (the leader's session has its position),
-//! or both if its position has changed. A partition in a response stops standing and is due again: see
-//! [`crate::replication::replica_session`]. If a response is lost, all are due for a new session.
+//! A followed partition is *due* (the next fetch must include it), *outstanding* (the leader's session has its
+//! position), or both if its position has changed. A partition in a response is no longer outstanding and is due again:
+//! see [`crate::replication::replica_session`]. If a response is lost, all partitions are due for a new session.
 
 use super::PartitionRef;
 use super::request::{LocalIdentity, Topics, forgotten};
@@ -127,11 +127,11 @@ pub(crate) struct Fetcher {
     records: RequestState,
     /// When the last fetch for records was sent.
     sent_ms: u64,
-    /// Whether that fetch replaced another one. It is not replaced in turn, so that responses arrive even if partitions
-    /// are added all the time.
+    /// Whether the last fetch replaced one that was in flight. Such a fetch is never replaced itself, so that responses
+    /// arrive even if partitions are added all the time.
     has_replaced: bool,
     reports: RequestState,
-    /// The positions in the report that is in flight.
+    /// The positions in the in-flight report, a fetch that only sends this follower's positions.
     reported: Positions,
     last_number: u64,
     /// Partitions whose position has changed without a fetch response, mostly through a sync.
@@ -361,7 +361,8 @@ impl Fetcher {
             let request = topics.into_request(me, 0, 0);
             self.reports = self.send(leader, PeerConnection::Reports, request, out);
         } else if !self.changed.is_empty() {
-            // Only busy partitions are left, and a producer may wait for them.
+            // Only partitions that another thread has locked are left. Retry soon, because a producer may be waiting
+            // for them.
             let at_ms = now.map(|now| now.monotonic_ms.saturating_add(BUSY_MS));
             out.schedule(Timer::Replication(leader), at_ms);
         }

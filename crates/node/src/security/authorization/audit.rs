@@ -1,5 +1,5 @@
-//! Collects authorization decisions for the audit log. The first of its kind is reported at once. Its repeats allocate
-//! nothing, and are reported together at the end of the minute.
+//! Collects authorization decisions for the audit log. A new decision is reported at once. Identical later decisions
+//! allocate nothing, and are reported together at the end of the minute.
 
 use headwater_security::acl::{Access, Decision, Operation, ResourceType};
 use parking_lot::Mutex;

@@ -76,7 +76,7 @@ impl Node {
         &self.security.authorization.denied
     }
 
-    /// The accesses that the ACLs have allowed. The node notes none until the shell enables that.
+    /// The accesses that the ACLs have allowed. The node records them only once the shell enables this audit.
     #[doc(hidden)]
     pub fn allowed_accesses(&self) -> &Audit {
         &self.security.authorization.allowed

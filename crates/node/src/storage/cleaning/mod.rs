@@ -349,8 +349,8 @@ impl Cleaner {
             Some(Taken::More) => return,
             Some(Taken::Finished) => {
                 self.manager.record_done(job, view, now);
-                // Housekeeping skips a log that is being compacted, and might never find this one free. An error can be
-                // ignored here, because the cause persists and housekeeping reports it.
+                // Apply retention now, because housekeeping skips a log that is being compacted and might never find
+                // this log idle. Ignore an error, because its cause persists and housekeeping reports it.
                 let _ = job.partition.apply_retention(now, out);
             }
             Some(Taken::Outdated) | None => {}

@@ -23,7 +23,7 @@ pub(crate) struct FutureReplica(Option<FutureLog>);
 pub(crate) struct Chunk {
     response: LeaderResponse,
     read: Option<Read>,
-    /// A snapshot of the producers before the copy's start, if a tiered replica's copy starts with this piece.
+    /// A snapshot of the producers before the copy's start, if a tiered replica's copy starts with this chunk.
     producers: Option<Bytes>,
     config: Arc<LogConfig>,
     source: TruncationWatch,
@@ -36,7 +36,7 @@ impl Chunk {
 }
 
 impl FutureReplica {
-    /// Reads the next piece from the replica's log. `None` if the copy has all of it.
+    /// Reads the next chunk from the replica's log. `None` if the copy has caught up.
     pub fn fetch(&mut self, source: &Log, is_tiered: bool) -> Result<Option<Chunk>, MoveError> {
         let is_first = self.0.is_none();
         let piece = |response: LeaderResponse, read: Option<Read>| {
@@ -82,7 +82,7 @@ impl FutureReplica {
                 .insert(create(read.as_ref().map_or(Offset(0), |read| read.first), config)?)
                 .log(),
         };
-        // The replica has checked the epochs against its leader's.
+        // Accept any epoch, because the source replica has already checked the epochs against its leader's.
         let mut follower = Follower::new(LeaderEpoch(i32::MAX), EndOffset(0));
         let fetch =
             follower.next_fetch(LogPosition { log_end: log.log_end(), ..LogPosition::default() });
@@ -94,8 +94,8 @@ impl FutureReplica {
                 }
                 for slice in read.into_iter().flat_map(|read| read.slices) {
                     let bytes = bytes_of(slice)?;
-                    // The bytes may be newer records that do not follow the copy's. The next fetch detects the
-                    // truncation.
+                    // If the source was truncated meanwhile, these bytes may be newer records that do not continue the
+                    // copy. The next fetch detects the truncation.
                     if source.was_truncated() {
                         break;
                     }
@@ -166,7 +166,7 @@ mod tests {
     use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord};
     use headwater_types::{BrokerId, PartitionIndex, Uuid};
 
-    /// Appends batches of one size, each so large that a piece holds one, as a slice of the file.
+    /// Appends batches of one size, each so large that a chunk holds only one, as a slice of the file.
     fn append(log: &mut Log, epoch: i32, count: usize) {
         for _ in 0..count {
             let (mut batch, value) = (BatchBuilder::new(BatchOptions::default()), vec![0; 600_000]);

@@ -146,7 +146,7 @@ pub fn lead(broker: &mut Broker) -> TierLeadership {
     partition(broker).tier_leadership(broker.now, &mut Outbox::new()).expect("it leads an open log")
 }
 
-/// Ends a step of the uploader.
+/// Applies the result of an uploader step to the partition: its manifest and its local start offset.
 pub fn record(broker: &mut Broker, manifest: &Manifest, local_start: i64) {
     let (lead, mut out) = (lead(broker), Outbox::new());
     let manifest = Arc::new(manifest.clone());

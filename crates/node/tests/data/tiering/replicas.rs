@@ -106,7 +106,7 @@ fn a_moved_replica_keeps_its_manifest_and_the_producers_of_uploaded_records() {
     assert!(partition(&broker).tier_status().expect("tiered").manifest.is_some());
     let local = partition(&broker).tier_local_state(&lead).expect("it leads");
     assert_eq!((local.start, local.end), (Offset(2), EndOffset(3)));
-    // A truncation loads the snapshot at the start.
+    // A later truncation needs the producer snapshot at the local start offset, so the move must copy it.
     let first = format!("{to}/t-0/{:020}.snapshot", 2);
     let bytes = headwater_log::read_whole(&broker.disk, first.as_ref(), 1_000).expect("readable");
     // Ten bytes of header, and then the first producer's id.

@@ -14,7 +14,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 impl<T: Clone> Producer<T> {
-    /// Applies a response's verdict to a batch.
+    /// Completes, fails, splits or retries a batch, according to the broker's response.
     pub(super) fn apply_verdict(
         &mut self,
         now_ms: u64,

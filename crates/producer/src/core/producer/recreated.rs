@@ -14,7 +14,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 impl<T: Clone> Producer<T> {
-    /// No batch of the topic may be in flight.
+    /// Moves the topic's queued records to their new partitions. No batch of the topic may be in flight.
     pub(super) fn repartition(&mut self, topic: usize) {
         let Some(known) = self.topics.get_mut(topic) else { return };
         if known.partitions.iter().all(|partition| partition.batches.is_empty()) {
@@ -39,8 +39,8 @@ impl<T: Clone> Producer<T> {
             self.incomplete.remove(&batch.key);
             let Some(token) = batch.token.take() else { continue };
             let mut records = batch.range();
-            // A batch in doubt may already be in the new topic, because older Produce versions identify topics by name
-            // only.
+            // Fail a batch whose earlier attempt has an unknown outcome. It may already be in the new topic, because
+            // older Produce versions identify topics by name only.
             if batch.is_in_doubt || self.move_records(from, batch, &token, &mut records).is_err() {
                 self.actions.push(Action::Settle { token, records, outcome: Err(error.clone()) });
             }

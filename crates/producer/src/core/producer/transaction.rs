@@ -24,11 +24,11 @@ pub enum TransactionProtocol {
 pub(super) struct Transaction {
     pub id: Str,
     pub protocol: TransactionProtocol,
-    /// The error for each further record.
+    /// Once the transaction has failed, the error with which further records are rejected.
     pub failure: Option<ProduceError>,
     /// The partitions that have records in this transaction.
     partitions: BTreeSet<PartitionSlot>,
-    /// Those that the coordinator has yet to add, oldest first.
+    /// The partitions that the coordinator has yet to add, oldest first.
     pending_partitions: Vec<PartitionSlot>,
 }
 

@@ -167,7 +167,7 @@ pub struct Harness {
     pub now_ms: u64,
     /// Requests that a broker has not read yet, oldest first.
     pub sent: BTreeMap<i32, VecDeque<Dispatch>>,
-    /// Answers that have not arrived yet, oldest first.
+    /// Responses that have not reached the producer yet, oldest first.
     pub responses: BTreeMap<i32, VecDeque<(Dispatch, ProduceResponse)>>,
     /// The outcome reported for each record, by token and index.
     pub outcomes: BTreeMap<(u64, u32), Result<Written, ProduceError>>,
@@ -176,7 +176,7 @@ pub struct Harness {
     pub next_token: u64,
     pub next_ms: u64,
     next_id: i64,
-    /// Whether metadata and ids are answered at once.
+    /// Whether metadata and producer id requests get a response at once.
     pub auto_respond: bool,
 }
 
@@ -293,7 +293,7 @@ impl Harness {
         true
     }
 
-    /// The oldest answer of a broker arrives.
+    /// Delivers a broker's oldest response to the producer.
     pub fn deliver_response(&mut self, broker: i32) -> bool {
         let Some((dispatch, response)) =
             self.responses.get_mut(&broker).and_then(VecDeque::pop_front)
@@ -310,7 +310,7 @@ impl Harness {
         true
     }
 
-    /// The connection to a broker breaks: answers are lost, and so are requests that were not read.
+    /// Breaks the connection to a broker, which loses its pending responses and unread requests.
     pub fn disconnect(&mut self, broker: i32) {
         let answers = self.responses.remove(&broker).unwrap_or_default();
         let lost = answers.into_iter().map(|(dispatch, _)| dispatch);

@@ -165,7 +165,7 @@ fn a_producer_that_the_broker_forgot_resets_its_sequence() {
         harness.push(0, 1).unwrap();
         assert!(harness.read(1) && harness.deliver_response(1));
         assert!(harness.outcomes.len() == 1, "it is sent again");
-        // `heal` would clear the errors that are left: there must be none.
+        // Check that the broker has returned the injected error, because `heal` would clear it.
         assert!(harness.brokers.errors.is_empty());
         harness.heal();
         assert_eq!(numbers(&harness, 0), [0, 1], "{error}");

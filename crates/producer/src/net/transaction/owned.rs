@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 #[derive(Debug)]
 pub struct OwnedTransaction {
     producer: TransactionalProducer,
-    /// Whether all earlier transactions have ended, and this one takes records.
+    /// Whether all earlier transactions have ended, so that the current transaction accepts records.
     is_ready: bool,
 }
 

@@ -48,7 +48,8 @@ fn cluster(api: ApiKey, code: Option<ErrorCode>) -> Box<MemoryTransport> {
     Box::new(brokers.with("broker:2", handler(|received| answer(2, received, 0))))
 }
 
-/// A broker's id is also its port, its leader epoch, and the offset of each record that it takes.
+/// Builds the response of broker `id`. The id also serves as the broker's port, its leader epoch, and the offset of
+/// each record that it accepts.
 fn answer(id: i32, received: &ReceivedRequest, error_code: i16) -> Reply {
     match received.api {
         ApiKey::Metadata => {

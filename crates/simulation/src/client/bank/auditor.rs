@@ -1,4 +1,5 @@
-//! Reads the bank topic with `read_committed`, and verifies all transfers once the tellers have stopped.
+//! Reads the bank topic with `read_committed`, and verifies all transfers once the tellers (the transactional
+//! producers) have stopped.
 
 use super::{
     GROUP, IDS, PARTITIONS, RETRY_MS, TOPIC, TRANSACTION_TIMEOUT_MS, coordinator_in,
@@ -17,13 +18,13 @@ use headwater_protocol::records::ReceivedBatches;
 use headwater_protocol::wire::Records;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A transaction ends at most 10 s after its timeout (I15).
+/// How long a transaction may stay open: at most 10 s beyond its timeout (invariant I15).
 const OPEN_MAX: Micros = (TRANSACTION_TIMEOUT_MS + 10_000) * MS;
 
 /// Pause between two requests while the tellers work, in ms.
 const PAUSE_MS: u64 = 300;
 
-/// The auditor.
+/// A `read_committed` consumer that verifies the bank's transfers.
 #[derive(Debug, Default)]
 pub struct Auditor {
     partitions: BTreeMap<i32, FetchState>,
@@ -33,7 +34,7 @@ pub struct Auditor {
     in_flight: Option<Task>,
     /// The coordinator of the next group whose offset is compared.
     coordinator: Option<MachineId>,
-    /// How many groups have the right offset.
+    /// The number of groups whose committed offset was checked and found correct.
     compared: usize,
     /// The reason why the final audit has not finished.
     pending_reason: Option<String>,
@@ -53,7 +54,7 @@ enum Task {
         partition: i32,
         is_last: bool,
     },
-    /// A fetch with `read_uncommitted`, whose records do not count.
+    /// A fetch with `read_uncommitted`, whose records are not added to the ledger.
     FetchUncommitted,
     FindCoordinator,
     OffsetFetch(&'static str),
@@ -66,7 +67,7 @@ impl Auditor {
             .find(|index| self.partitions.get(index).is_none_or(|state| !state.is_settled));
         let is_last = self.winding_down && open_item.is_none();
         if is_last && context.oracle.ledger().is_empty() {
-            // The topic may not exist.
+            // No transfer has begun, so skip the audit: the topic may not exist.
             self.compared = IDS.len();
             return None;
         }

@@ -1,4 +1,5 @@
-//! The bank's transfers: the outcome that each teller saw, and the records that were read.
+//! The ledger of the bank's transfers: the outcome that each teller (transactional producer) saw, and the records that
+//! were read.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +21,7 @@ struct Transfer {
     outcome: TransferOutcome,
 }
 
-/// Checks that a transaction has the same outcome in all its partitions and offsets (I9).
+/// Checks that a transaction has the same outcome in all its partitions and offsets (invariant I9).
 #[derive(Debug, Default)]
 pub struct Ledger {
     /// Indexed by transfer number.
@@ -48,7 +49,7 @@ impl Ledger {
         }
     }
 
-    /// Whether a transactional id has got a newer producer id than this one.
+    /// Whether the transactional id has received a newer producer id than `producer`.
     pub(super) fn has_replaced(&self, id: &str, producer: i64) -> bool {
         self.producers.get(id).is_some_and(|known| known.last() != Some(&producer))
     }

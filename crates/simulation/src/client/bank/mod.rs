@@ -1,7 +1,8 @@
 //! A bank whose transfers are transactions: each writes to several partitions, and commits an offset with them.
 //!
-//! [`Teller`]s make the transfers, and two of them fence each other. The [`Auditor`] reads with `read_committed`. The
-//! [`Ledger`] know how each transfer has ended for its teller. The [`OneShotProducer`] checks the expiry of producers.
+//! [`Teller`]s are the transactional producers that make the transfers, and two of them fence each other. The
+//! [`Auditor`] reads with `read_committed`. The [`Ledger`] records the outcome that each teller saw. The
+//! [`OneShotProducer`] checks that producer ids expire.
 
 mod auditor;
 mod ledger;
@@ -40,7 +41,8 @@ const TRANSACTION_TIMEOUT_MS: u64 = 4_000;
 /// events. So only its open transaction keeps a teller from expiring.
 const EVENT_AGE_MS: i64 = 2 * 24 * 60 * 60 * 1_000;
 
-/// A transfer commits its number as the offset of both partitions. The second may hold an offset that expires meanwhile.
+/// Each transfer commits its own number as the group's offset for both of these partitions. The second may also hold a
+/// non-transactional offset that expires during the transaction.
 const OFFSET_PARTITIONS: [i32; 2] = [0, 1];
 
 /// Pause after an error, in ms.

@@ -13,7 +13,7 @@ use headwater_types::{ProducerEpoch, ProducerId};
 /// Higher than any producer id that a run allocates.
 const FIRST_ID: i64 = 1 << 40;
 
-/// The partition of the bank that it writes to.
+/// The partition of the bank topic that this producer writes to.
 const PARTITION: i32 = 0;
 
 /// Pause between two requests, in ms.

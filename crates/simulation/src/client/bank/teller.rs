@@ -110,7 +110,7 @@ pub struct Teller {
     /// When the teller sent its last request.
     sent_at: Micros,
     transfer: usize,
-    /// When the transfer began, unless the teller has given a reason to fence it since.
+    /// When the current transfer began. `None` if the teller may legitimately be fenced during it.
     valid_since: Option<Micros>,
     /// When the coordinator began to respond with `CONCURRENT_TRANSACTIONS`.
     blocked_since: Option<Micros>,
@@ -158,7 +158,7 @@ impl Teller {
         let partitions: BTreeSet<i32> = (0..PARTITIONS).map(&mut draw).collect();
         let adds = !self.is_v2;
         let first = partitions.first().copied().unwrap_or(0);
-        // A partition that joins the transaction, and may get no record.
+        // Sometimes add a partition to the transaction that may receive no record.
         self.steps
             .extend((adds && context.random.per_mille(100)).then_some(Step::Add(PARTITIONS - 1)));
         for partition in &partitions {
@@ -185,7 +185,7 @@ impl Teller {
 
     /// Randomly chooses how the transfer ends. `partition` is one that it writes to.
     fn plan_end(&mut self, partition: i32, context: &mut WorkloadContext<'_>) {
-        // Make the rare endings more likely just before the epoch overflows.
+        // Make the rare ways to end a transaction more likely just before the producer epoch overflows.
         let weight = if self.producer.1 == LAST_EPOCH { 6 } else { 1 };
         if context.random.per_mille(30 * weight) {
             self.steps.push_back(Step::Stall);
@@ -386,7 +386,7 @@ impl Teller {
         Some(ProduceRequest { transactional_id: Some(self.id().into()), ..request })
     }
 
-    /// An abort marker for the transaction before this one.
+    /// Builds an abort marker for the previous transaction.
     fn late_marker(&self, partition: i32) -> WriteTxnMarkersRequest {
         let partition_indexes = vec![partition];
         let topic =
@@ -486,7 +486,8 @@ impl Teller {
                 }
                 0
             }
-            // Before the marker the batch is a duplicate, and after the marker its epoch is stale.
+            // Both results are valid: before the transaction marker the late batch is a duplicate, and after it the
+            // batch's epoch is stale.
             Step::WriteLate(_) => match code_of(&context.read(answer)?)? {
                 code if code == ErrorCode::InvalidProducerEpoch.code() => 0,
                 code => code,
@@ -613,7 +614,8 @@ impl Teller {
                 self.restart();
                 return self.pause(FENCED_PAUSE_MAX_MS, context);
             }
-            // The log does not keep the epoch from before a timeout, as in Apache Kafka.
+            // A new coordinator fences the resuming teller, because the transaction log does not store the epoch from
+            // before a timeout, as in Apache Kafka.
             Some(ErrorCode::ProducerFenced)
                 if step == Step::Resume
                     && self.valid_since.is_some_and(|since| {

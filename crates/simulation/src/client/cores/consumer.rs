@@ -26,8 +26,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-/// How long an operation may take in the absence of faults. A client may have several connections to a machine that
-/// vanished silently, and it detects each dead one only when it uses it.
+/// How long an operation may take in the absence of faults. It is long because a client may have several connections to
+/// a machine that vanished silently, and detects each dead one only when it uses it.
 const OPERATION_TIME_MAX: Micros = 12 * SECOND;
 /// How long a commit or a close may take. Each has its own timeout of 30 s, and retries until then.
 const COMMIT_TIME_MAX: Micros = 80 * SECOND;
@@ -64,10 +64,11 @@ pub struct ConsumerPlan {
     pub work: Micros,
 }
 
-/// The longest wait for records. A poll that outlasts the faults must end early enough for the run to settle.
+/// The longest wait for records. A poll that is still waiting when the faults stop must end early enough for the
+/// simulation to finish.
 const POLL_TIME_MAX: Micros = 60 * SECOND;
 
-/// What the program does with its consumer.
+/// The program's current activity.
 #[derive(Debug)]
 enum Activity {
     /// Waits for records, at most until `until`.
@@ -78,7 +79,7 @@ enum Activity {
     Committing { id: CommitId, since: Micros },
     /// Waits for the consumer to be closed.
     Closing { since: Micros },
-    /// Has ended.
+    /// The program has ended.
     Finished,
 }
 
@@ -100,7 +101,7 @@ struct PendingCommit {
     floor: i64,
 }
 
-/// The program.
+/// A simulated application that uses the consumer library.
 pub struct ConsumerProgram {
     plan: ConsumerPlan,
     connections: ConnectionPool,
@@ -341,7 +342,8 @@ impl ConsumerProgram {
                 true
             }
             Next::Error(error) => {
-                // If the cluster was never reached, it may not exist, so the consumer reports that to the program.
+                // Retriable errors are allowed during faults, because the consumer reports them if it has never reached
+                // the cluster.
                 let passes = error.disposition() == Disposition::Retriable
                     || (context.oracle.is_cluster() && is_unknown_partition(&error))
                     || (context.oracle.may_report_damage() && is_corrupt(&error));
@@ -558,14 +560,15 @@ fn settings(plan: &ConsumerPlan, seed: u64) -> Settings {
         poll_records_max: plan.records_max,
         poll_interval_max_ms: plan.poll_interval_max_ms,
         metadata_age_max_ms: 10_000,
-        // No broker is in the last of these racks.
+        // Choose one of four racks. No broker is in `rack-3`.
         rack: (plan.machines > 1).then(|| format!("rack-{}", seed % 4)),
         seed,
         ..Settings::default()
     }
 }
 
-/// A broker that is cut off from its controller does not know new topics and partitions.
+/// Whether the error is an unknown topic or partition. It can occur because a broker that is cut off from its
+/// controller does not learn of new ones.
 fn is_unknown_partition(error: &ConsumerError) -> bool {
     let ConsumerError::Call(AdminError::Call(CallError::Unroutable(cause))) = error else {
         return false;

@@ -43,7 +43,7 @@ pub trait Program {
     /// Stops starting new work.
     fn wind_down(&mut self);
 
-    /// Its connections.
+    /// The program's connection pool.
     fn wires(&self) -> &ConnectionPool;
 
     /// Does all work that is possible now, and schedules the next wake-up with the `ConnectionPool`.

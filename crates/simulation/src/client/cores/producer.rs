@@ -28,8 +28,8 @@ use super::connections::PooledConnection;
 const BEGIN_WALL_MS: i64 = 1_700_000_000_000;
 /// How long after its deadline an outcome may be reported, because cores count whole milliseconds.
 const SLACK: Micros = 5 * MS;
-/// How long an operation may take beyond its configured waits in the absence of faults. A client may have several
-/// connections to a machine that vanished silently, and it detects each dead one only when it uses it.
+/// How long an operation may take beyond its configured waits in the absence of faults. It is long because a client may
+/// have several connections to a machine that vanished silently, and detects each dead one only when it uses it.
 const OPERATION_TIME_MAX: Micros = 12 * SECOND;
 
 /// The settings of a producer program.
@@ -114,7 +114,7 @@ struct PendingRecord {
     accepted_at: Micros,
 }
 
-/// What the program does with its producer.
+/// The program's current activity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Activity {
     /// Sends now and then.
@@ -132,14 +132,14 @@ struct BlockedRecord {
     since: Micros,
 }
 
-/// The program.
+/// A simulated application that uses the producer library.
 pub struct ProducerProgram {
     plan: ProgramPlan,
     connections: ConnectionPool,
     core: Producer<u64>,
     queues: BTreeMap<BrokerId, SendQueue>,
     in_flight: InFlightCalls<Completion>,
-    /// The number of dispatches that have not been returned to the core.
+    /// The number of Produce requests whose outcome has not been passed back to the core.
     dispatched: usize,
     /// Keyed by batch token and index in the batch.
     pending: BTreeMap<(u64, u32), PendingRecord>,
@@ -312,7 +312,7 @@ impl ProducerProgram {
                 self.blocked = Some(blocked);
                 false
             }
-            // The partition was added a moment ago.
+            // The partition was just created, so the producer's metadata does not have it yet.
             Err(Refused::Error(ProduceError::UnknownPartition { .. })) => true,
             Err(Refused::Error(error)) => {
                 context

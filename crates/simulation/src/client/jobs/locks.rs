@@ -13,12 +13,12 @@ use std::collections::BTreeMap;
 const GAP: i8 = 0;
 const RENEW: i8 = 4;
 
-/// More offsets than any run writes to a partition.
+/// An upper bound on valid offsets: no simulation run writes this many records to a partition.
 const RANGE_MAX: i64 = 1 << 20;
 
-/// Every worker releases the multiples of this, so they reach the delivery limit.
+/// Every worker releases jobs whose number is a multiple of this, so those jobs reach the delivery limit.
 const POISON_EVERY: u64 = 37;
-/// Every worker rejects the multiples of this.
+/// Every worker rejects jobs whose number is a multiple of this.
 const INVALID_EVERY: u64 = 41;
 
 /// An acquired offset.
@@ -26,7 +26,7 @@ const INVALID_EVERY: u64 = 41;
 pub(super) struct Lock {
     pub offset: i64,
     pub count: i16,
-    /// `None` for a marker.
+    /// The job at this offset; `None` for a transaction marker.
     pub job: Option<Value>,
 }
 

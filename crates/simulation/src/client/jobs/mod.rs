@@ -48,7 +48,7 @@ pub struct JobsPlan {
 }
 
 impl JobsPlan {
-    /// A plan whose topics survive a hazard.
+    /// Draws random settings with which the topics survive the faults of `hazard`.
     pub fn draw(hazard: Hazard, machines: usize, random: &mut Random) -> Self {
         Self {
             workers: *random.pick(&[2, 3, 4, 6]).unwrap_or(&3),

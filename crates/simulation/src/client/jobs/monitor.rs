@@ -33,7 +33,7 @@ enum Task {
     Lag(bool),
 }
 
-/// The monitor.
+/// A client that reads the dead letters and the share group's lag.
 #[derive(Debug)]
 pub struct Monitor {
     plan: JobsPlan,

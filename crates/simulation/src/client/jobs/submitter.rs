@@ -69,7 +69,7 @@ impl Batch {
     }
 }
 
-/// The submitter.
+/// A client that sets up the share group and produces its jobs.
 #[derive(Debug)]
 pub struct Submitter {
     plan: JobsPlan,
@@ -108,7 +108,8 @@ impl Submitter {
         }
     }
 
-    /// Each transaction has an epoch of its own, and at most one batch in a partition. So all sequences are 0.
+    /// Queues the steps that write the next jobs. All base sequences are 0, because each transaction has its own epoch
+    /// and at most one batch per partition.
     fn plan_jobs(&mut self, context: &mut WorkloadContext<'_>) {
         let is_transactional = context.random.per_mille(400);
         for partition in 0..self.plan.partitions {

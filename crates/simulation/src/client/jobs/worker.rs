@@ -94,7 +94,7 @@ pub struct Worker {
     sessions: BTreeMap<MachineId, Session>,
     held: Option<HeldRecords>,
     in_flight: Option<Task>,
-    /// The end of its work or pause. Heartbeats go on meanwhile.
+    /// When the worker's current processing or pause ends. It keeps sending heartbeats until then.
     busy_until: Micros,
     winding_down: bool,
     is_drained: bool,
@@ -268,7 +268,7 @@ impl Worker {
         send_request(&request, context)
     }
 
-    /// The next fetch opens a new session.
+    /// Drops the share session and the held records. The next fetch opens a new session.
     fn lose_session(&mut self, machine: MachineId, context: &WorkloadContext<'_>) {
         self.sessions.remove(&machine);
         (self.held, self.busy_until) = (None, context.now() + RETRY_MS * MS);
@@ -287,7 +287,8 @@ impl Worker {
         let InFlightRequest { machine, kind, sent_at, .. } = *sent;
         check_code(code, &[], "a request of a share session", context);
         let held = self.held.take();
-        // In a cluster, any new leader epoch ends the locks.
+        // The locks are only certain to be valid with a single broker, because in a cluster any new leader epoch ends
+        // them.
         let is_in_time = held.as_ref().is_some_and(|held| {
             let age = context.now() - held.locked_at;
             age < self.plan.lock * 9 / 10

@@ -102,7 +102,7 @@ pub struct Member {
     is_in_flight: bool,
     sent_at: Micros,
     /// The send time of the last heartbeat whose response required no revocation. The coordinator removes a member that
-    /// revokes too late, however often it sends heartbeats.
+    /// does not revoke within the rebalance timeout, even if it keeps sending heartbeats.
     reconciled_at: Micros,
     /// The time until which the membership is certain, according to the coordinator's last confirmation.
     member_until: Micros,
@@ -208,7 +208,8 @@ impl Member {
         }
         match self.phase {
             Phase::FindingCoordinator => self.find_coordinator(context),
-            // A member without an assignment starts again with a join, because a leader needs the member list.
+            // Retry a failed SyncGroup from JoinGroup, because a group leader needs the member list from the join
+            // response.
             Phase::Joining | Phase::Syncing => match self.plan.protocol {
                 Protocol::Classic => self.join(context),
                 Protocol::Consumer => self.join_consumer_group(context),
@@ -335,7 +336,8 @@ impl Member {
                 committed.insert(owned, partition.committed_offset);
             }
         }
-        // A deposed coordinator does not know the commits that its successor has taken, as in Apache Kafka.
+        // Skip the lower-bound check: as in Apache Kafka, a deposed coordinator does not know the commits that its
+        // successor has accepted.
         if !context.oracle.coordinates(self.coordinator, &self.group) {
             self.floors.clear();
         }

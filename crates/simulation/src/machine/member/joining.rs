@@ -91,7 +91,8 @@ impl Member {
         })
     }
 
-    /// The controller has answered the command of a step, or the answer is lost.
+    /// Handles the outcome of the command that the broker submitted for its current join step. The response may have
+    /// been lost.
     pub(super) fn handle_join_result(
         &mut self,
         outcome: OpenOutcome,

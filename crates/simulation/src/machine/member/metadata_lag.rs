@@ -1,4 +1,5 @@
-//! Tells the node whether a full or hanging disk has made it miss metadata, as the broker's shell does.
+//! Reports to the node whether a full or hung disk has made it fall behind the metadata log, as the broker's shell
+//! does.
 
 use super::{Member, Stage};
 use headwater_node::quorum::{QuorumSource, QuorumStatus};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 /// The health probe of a node's disk, and its result.
 pub(crate) struct Probe {
-    /// Whether the probe is stuck. Otherwise it completes between two checks.
+    /// Whether the probe's disk operation is stuck. If not, it always completes before the next check.
     pub hangs: bool,
     /// The result of the last check.
     pub health: DiskHealth,

@@ -25,7 +25,8 @@ impl Process {
         endpoints: Vec<Endpoint>,
         context: &mut MemberContext<'_>,
     ) -> Result<Member, String> {
-        // A cluster that begins at the first level raises it when it records its members.
+        // Choose the initial feature level at random. A cluster that starts at `version::FIRST` raises the level when
+        // it records its quorum members.
         let level = context.random.pick(&[version::FIRST, version::MEMBERS]).copied();
         let own = options.initialize.features.iter_mut().find(|(name, _)| name == version::FEATURE);
         if let Some(((_, own), level)) = own.zip(level) {
@@ -82,7 +83,8 @@ impl Process {
         }
     }
 
-    /// Calls `act` on the controller if it has peers, and delivers the resulting effects and responses.
+    /// Calls `act` on the controller if it has peers. Then carries out the resulting effects, and passes command
+    /// results to their parked requests.
     pub(super) fn with_member(
         &mut self,
         clock: &Clock,
@@ -96,7 +98,7 @@ impl Process {
         act(member, &mut MemberContext { node, now, local_now: told, random, out, step });
         self.metadata_lag.update(member);
         let answers = member.take_results();
-        // Deliver a new image's effects before the responses that depend on it.
+        // Carry out the effects of the new metadata image before sending the responses that depend on it.
         self.deliver(clock, now, step);
         for (ticket, outcome) in answers {
             self.post_wake(ticket, Wake::Command(Box::new(outcome)), step);
@@ -130,8 +132,8 @@ impl Process {
         }
     }
 
-    /// Whether the broker's requests depend on this connection. They do not depend on the `Reports` connection, because
-    /// a fetch repeats a lost report.
+    /// Whether requests that the broker serves may wait on this connection. They never wait on the `Reports`
+    /// connection, because the follower's next fetch carries the same information as a lost message on it.
     pub(crate) fn waits_on(&self, pipe: PipeId) -> bool {
         self.peers.key_of(pipe).is_some_and(|(_, purpose)| purpose != PeerConnection::Reports)
     }

@@ -9,7 +9,7 @@ use headwater_metadata::internal::OpenCommand;
 use headwater_node::internal::{OutboundRequest, Shell, Wake};
 use headwater_node::{Pool, Requester, Task, Ticket, Timer};
 
-/// One delivery of the outbox.
+/// Implements the node's `Shell` for one pass over the effects in its outbox.
 pub(super) struct Delivery<'a> {
     pub process: &'a mut Process,
     pub clock: &'a Clock,
@@ -55,7 +55,7 @@ impl Shell for Delivery<'_> {
 
     fn schedule(&mut self, due: Timer, at_ms: Option<u64>) {
         let delay = at_ms.map_or(0, |at_ms| self.clock.when(at_ms).saturating_sub(self.now));
-        // Traces name these two kinds.
+        // These two timers have their own task kinds, so that traces show them by name.
         let task = match due {
             Timer::Groups(partition) => ScheduledTask::Attend(partition),
             Timer::Replication(leader) => ScheduledTask::Replicate(leader),

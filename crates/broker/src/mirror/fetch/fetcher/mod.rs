@@ -25,7 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-/// How long a fetch waits for records. Any change takes effect within this time.
+/// How long a fetch waits for records. This also bounds how long a change to the fetched partitions takes to apply.
 const WAIT_MS_MAX: u64 = 500;
 pub(super) const WAIT_MAX: Duration = Duration::from_millis(WAIT_MS_MAX);
 /// How long a fetch waits when another partition will soon need a request.
@@ -37,7 +37,7 @@ const BACKOFF_MS_MAX: u64 = 5_000;
 const QUIET_ERRORS_MAX: u32 = 5;
 /// This many consecutive responses confirm a missing topic, a truncation, a gap or a stale epoch.
 const CONFIRMATIONS: u32 = 3;
-/// A topic must also be missing for this long, because a broker's metadata may lag.
+/// A topic must also be missing for this long before it counts as deleted, because a broker's metadata may lag.
 const MISSING_MS_MIN: u64 = 5_000;
 /// The most partitions in one command, unless a single topic has more.
 const CHANGED_PARTITIONS_MAX: usize = 5_000;
@@ -89,7 +89,7 @@ pub(super) enum CallResponse {
     Range { earliest: ListOffsetsResponse, latest: ListOffsetsResponse },
 }
 
-/// The partitions of a call, as they were when it began.
+/// An in-flight call, with each partition's log position and source leader at the time it was sent.
 pub(super) struct InFlightCall {
     kind: CallKind,
     partitions: BTreeMap<TopicPartition, (MirrorPosition, Leader)>,
@@ -124,7 +124,7 @@ struct Topic {
     failure: Option<String>,
 }
 
-/// The evidence that the source has no batch from our log end to its own.
+/// Evidence of an offset gap: the source has no batch between our log end offset and its own.
 #[derive(Clone, Copy)]
 struct Gap {
     from: EndOffset,
@@ -250,7 +250,7 @@ impl Fetcher {
         self.partitions.is_empty()
     }
 
-    /// The ids and the names of the wanted topics.
+    /// The ids and the names of the assigned topics.
     pub fn topics(&self) -> (Vec<TopicId>, Vec<String>) {
         self.by_name.iter().map(|(name, id)| (*id, name.clone())).unzip()
     }
@@ -343,8 +343,9 @@ impl Fetcher {
         }
     }
 
-    /// Returns one command for all failures, or else for all epoch bumps. Failures are returned until they are stored.
-    /// An epoch bump is returned again when the next metadata or batch needs it.
+    /// Returns the next controller command: all pending failures, or else all pending epoch bumps. A failure is
+    /// returned until our metadata stores it. An epoch bump is returned again only if later metadata or a later batch
+    /// still needs it.
     pub fn next_change(&mut self) -> Option<MirrorChange> {
         let of_topics = self.topics.iter().filter_map(|(&topic, state)| {
             let key = TopicPartition { topic, partition: MirrorTopic::ALL_PARTITIONS };
@@ -373,7 +374,8 @@ impl Fetcher {
         (!epochs.is_empty()).then_some(MirrorChange::RaiseEpochs(epochs))
     }
 
-    /// Clears a failure that our metadata now records. If the partition is still wanted, it has been resumed.
+    /// Clears a pending failure once our metadata records it. A failed partition is unassigned, so one that is still
+    /// assigned has been resumed.
     pub fn failure_stored(&mut self, key: TopicPartition) {
         if let Some(state) = self.partitions.get_mut(&key) {
             (state.failure, state.leader) = (None, None);

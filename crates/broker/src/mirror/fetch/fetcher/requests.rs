@@ -23,7 +23,7 @@ const LAST_EPOCH_FROM: i16 = 12;
 const NAMES_UNTIL: i16 = 12;
 /// The replica id of a consumer.
 const CONSUMER: i32 = -1;
-/// The timestamps of ListOffsets.
+/// The special ListOffsets timestamps for the earliest and the latest offset.
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
 
@@ -61,7 +61,7 @@ impl Fetcher {
                 None => wait_ms = wait_ms.min(state.not_before_ms.saturating_sub(now_ms)),
             }
         }
-        // The partition that has waited longest chooses the call, so no kind of call starves.
+        // Send the kind of call that the longest-waiting partition needs, so that no kind starves.
         let Some(kind) = ready.iter().min_by_key(|one| one.requested_seq).map(|one| one.kind)
         else {
             return Next::Wait(wait_ms);
@@ -82,7 +82,8 @@ impl Fetcher {
                 earliest: self.offsets_request(&ready, EARLIEST),
                 latest: self.offsets_request(&ready, LATEST),
             },
-            // A small limit could cut off a new batch that follows an old one.
+            // Ignore `bytes_max`, because with a small limit an already copied batch could crowd out a new one behind
+            // it.
             CallKind::GapCheckOf(_) => self.fetch(&ready, version, RESPONSE_BYTES_MAX, wait_ms),
             CallKind::Records | CallKind::GapCheck => {
                 // The source fills the response in order, so the partitions that it has just served go last.
@@ -94,7 +95,7 @@ impl Fetcher {
         Next::Send(call, InFlightCall { kind, partitions })
     }
 
-    /// The runs of partitions that have the same topic.
+    /// Groups consecutive partitions by topic.
     fn by_topic<'a>(
         &'a self,
         ready: &'a [ReadyPartition],
@@ -181,7 +182,8 @@ impl Partition {
             self.not_before_ms = now_ms + BACKOFF_MS_FIRST;
             return None;
         };
-        // Our disk and our followers set the pace while we catch up.
+        // Backpressure while catching up: wait until our high watermark is at most two appends behind, so that our disk
+        // and followers keep up.
         let [older_end, _] = self.earlier_ends;
         if at.log_end < self.source_end && at.high_watermark < older_end {
             (self.not_before_ms, self.last_fetch_ms) = (now_ms + WAIT_MS_MIN, now_ms);
@@ -189,7 +191,7 @@ impl Partition {
         }
         let is_unsure = self.unsure_epoch_at == Some(at.log_end);
         let last_epoch = if is_unsure { LeaderEpoch::NONE } else { at.latest_epoch };
-        // A log without an epoch has nothing to compare.
+        // A log without a leader epoch needs no validation against the source.
         self.is_validated |= last_epoch == LeaderEpoch::NONE;
         self.gap = self.gap.filter(|gap| gap.from == at.log_end);
         let kind = match self.gap {

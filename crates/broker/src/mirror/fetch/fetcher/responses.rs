@@ -272,18 +272,21 @@ impl<L: Logs> PartitionHandler<'_, L> {
         false
     }
 
-    /// The source does not have all of our last epoch. The last epoch that it shares with us ends at `end`.
+    /// Handles a source that lacks some or all of our last leader epoch. The last epoch that both logs share ends at
+    /// `end`.
     fn handle_divergence(&mut self, end: EndOffset) {
         let MirrorPosition { log_start, log_end, latest_epoch, .. } = self.at;
         if end >= log_end && log_start.as_end() == log_end {
-            // All records are deleted, so our epoch may be a local one that never had any.
+            // Our log is empty, so its latest epoch may be a local one in which no record was written. Fetch again
+            // without the epoch.
             self.state.unsure_epoch_at = Some(log_end);
         } else if end >= log_end {
             self.state.failure = Some(format!(
                 "the source lacks the records of leader epoch {latest_epoch}, up to our end at {log_end}"
             ));
         } else if self.logs.is_gap(self.key, end) {
-            // A placeholder has the epoch of the batch before it, which may have ended earlier.
+            // Only placeholder batches differ. A placeholder inherits the epoch of the batch before it, and that epoch
+            // may have ended earlier at the source. Fetch again without the epoch.
             self.state.unsure_epoch_at = Some(log_end);
         } else {
             self.state.failure = Some(local_only_message(end, log_end));
@@ -297,7 +300,8 @@ impl<L: Logs> PartitionHandler<'_, L> {
             self.append(MirrorFetchData { records, source_start, source_end, fills_gap: false });
             return;
         }
-        // A new leader's high watermark may lag, and an old leader may not know of its successor.
+        // Confirm the truncation several times, because a new leader's high watermark may lag, and an old leader may
+        // not know that it was replaced.
         self.state.truncation_confirmations += 1;
         if self.state.truncation_confirmations < CONFIRMATIONS {
             (self.state.awaits_metadata, self.state.not_before_ms) =
@@ -310,7 +314,7 @@ impl<L: Logs> PartitionHandler<'_, L> {
     }
 }
 
-/// The source may have lost these records. In a reverse mirror it has never had them.
+/// Describes records that only this cluster has. The source may have lost them, or in a reverse mirror never had them.
 fn local_only_message(from: EndOffset, log_end: EndOffset) -> String {
     format!(
         "the source lacks the records that this cluster has from offset {from} to its end at {log_end}"

@@ -54,7 +54,8 @@ impl Operation for ListGroupOffsets {
         VERSION_BY_NAME
     }
 
-    /// Brokers before Kafka 3.0 accept one group per request, and requests are pipelined anyway.
+    /// One group per request, because brokers before Kafka 3.0 accept no more. This costs little, because requests are
+    /// pipelined.
     fn keys_per_request_max(&self) -> usize {
         1
     }

@@ -58,7 +58,8 @@ impl Operation for ListShareOffsets {
 
     keyed_by_group!();
 
-    /// The coordinator asks other brokers about each partition, and limits their number in a request.
+    /// One group per request, because the coordinator queries other brokers for each partition and limits the
+    /// partitions per request.
     fn keys_per_request_max(&self) -> usize {
         1
     }

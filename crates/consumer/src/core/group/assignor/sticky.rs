@@ -62,8 +62,8 @@ pub(super) fn without_moves(mut assignments: Assignments, members: &Members) -> 
     assignments
 }
 
-/// The previous owner of each partition. The claim with the latest generation wins; if two share that generation, both
-/// are ignored.
+/// The previous owner of each partition. If several members report owning it, the latest generation wins; if two share
+/// that generation, both are ignored.
 fn previous_owners(topics: &Topics, members: &Members) -> BTreeMap<TopicPartition, Str> {
     let mut subscriptions: BTreeMap<&TopicPartition, (i32, Option<&Str>)> = BTreeMap::new();
     for (member, subscription) in members {

@@ -26,7 +26,7 @@ pub(super) fn decide(
     change: MirrorChange,
     context: &mut DecideContext<'_>,
 ) -> Result<Reply, CommandError> {
-    // A mirror may hold every partition of the cluster.
+    // Lift the record limit, because a mirror may hold every partition of the cluster.
     out.lift_limit();
     let mirror = out.image().mirror(name).cloned().ok_or_else(|| {
         CommandError::new(ErrorCode::ResourceNotFound, format!("There is no mirror '{name}'."))
@@ -96,7 +96,8 @@ fn put_topic(out: &mut Emitter, topic: MirrorTopic) -> Result<(), CommandError> 
     emit(out, &check_record_size(Record::MirrorTopic(topic))?)
 }
 
-/// Returns the topic if it belongs to this mirror and has not stopped. A late command may refer to any other topic.
+/// Returns the topic if it belongs to this mirror and has not stopped. A delayed command may name a topic for which
+/// that is not true.
 fn read_only(image: &Image, mirror: &Mirror, id: TopicId) -> Option<MirrorTopic> {
     image
         .mirror_topic_by_id(id)
@@ -128,7 +129,8 @@ fn create(
     check_capacity(out.image().mirrors().len(), MIRRORS_MAX, "mirrors")?;
     let (name, state) = (name.to_owned(), MirrorState::Mirroring);
     put_mirror(out, Mirror { name, source_cluster_id, settings, state, fences_source: false })?;
-    // Both clusters count producer ids from 0. A batch of a new producer with a mirrored id could pass for a duplicate.
+    // Both clusters count producer ids from 0, so skip ahead. If a new producer got an id from a mirrored log, its
+    // batch could be mistaken for a duplicate.
     let next = out.image().next_producer_id();
     if next < MIRROR_PRODUCER_ID_STEP {
         let [.., high, middle, low] = (context.ids)();

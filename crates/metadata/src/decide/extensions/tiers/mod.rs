@@ -24,7 +24,7 @@ pub(super) fn decide(
     change: TierChange,
     context: &mut DecideContext<'_>,
 ) -> Result<Reply, CommandError> {
-    // A topic may have as many partitions as a command has records.
+    // Lift the record limit, because the partitions of one topic alone may reach it.
     out.lift_limit();
     match change {
         TierChange::Uploaded(partitions) => mark_uploaded(out, &partitions)?,
@@ -57,7 +57,7 @@ pub(super) fn decide(
     Ok(Reply::Items(vec![Ok(())]))
 }
 
-/// Refuses the configs of a tiered topic while a node is too old for it.
+/// Rejects the configs of a tiered topic while any node is too old for tiered storage.
 pub(in crate::decide) fn check_level(image: &Image, configs: &Configs) -> ItemResult<()> {
     if is_tiered(configs) { check_nodes_support(image, version::TIERS) } else { Ok(()) }
 }
@@ -122,7 +122,7 @@ fn mark_uploaded(out: &mut Emitter, partitions: &[(TopicId, Uuid, i32)]) -> Item
     changed.into_values().try_for_each(|topic| put(out, topic))
 }
 
-/// Whether the topic of that name has this tier id. Fails if the id has another use.
+/// Whether the topic `name` has this tier id. Fails if another topic has the id, or if its data is being deleted.
 fn is_restored(image: &Image, name: &str, tier_id: Uuid) -> ItemResult<bool> {
     if is_being_deleted(image, tier_id) {
         return Err(invalid(format!("The stored data of '{name}' is being deleted.")));

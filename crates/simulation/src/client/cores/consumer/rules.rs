@@ -11,7 +11,8 @@ use headwater_types::Offset;
 use std::collections::BTreeSet;
 
 impl ConsumerProgram {
-    /// Checks that a commit passes no record that this program is still processing, or that no member has processed.
+    /// Checks that a committed offset does not skip a record that this program is still processing, or that no member
+    /// has processed.
     pub(super) fn check_commit(
         &mut self,
         commit: &CommitOffsets,
