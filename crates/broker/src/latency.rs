@@ -123,8 +123,8 @@ impl Latencies {
     }
 
     fn of(&self, api_key: i16) -> Option<&ApiLatencies> {
-        let index = usize::try_from(api_key).ok().and_then(|key| self.0.get(key))?;
-        Some(index.get_or_init(Box::default))
+        let cell = usize::try_from(api_key).ok().and_then(|key| self.0.get(key))?;
+        Some(cell.get_or_init(Box::default))
     }
 
     /// Sums the counters of all workers, by API name.

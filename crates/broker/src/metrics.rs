@@ -145,7 +145,7 @@ fn partitions(page: &mut Page, statuses: &Statuses) {
     if statuses.len() > LISTED_PARTITIONS_MAX {
         return;
     }
-    let stats: [(&str, PartitionMetric); 5] = [
+    let gauges: [(&str, PartitionMetric); 5] = [
         ("kafka_log_log_size", |status| i64::try_from(status.size_bytes?).ok()),
         ("kafka_log_log_numlogsegments", |status| i64::try_from(status.segments?).ok()),
         ("kafka_log_log_logstartoffset", |status| Some(status.ends?.log_start.0)),
@@ -154,7 +154,7 @@ fn partitions(page: &mut Page, statuses: &Statuses) {
             status.ends.map(|ends| ends.high_watermark.0 - ends.last_stable.0)
         }),
     ];
-    for (name, figure) in stats {
+    for (name, figure) in gauges {
         let family = page.family(name);
         for (topic, partition, status) in statuses {
             if let Some(value) = figure(status) {
@@ -268,11 +268,11 @@ fn groups(page: &mut Page, statuses: &GroupStatuses) {
     }
     let with_offsets =
         || statuses.groups.iter().filter_map(|group| Some((&group.group, group.offsets.as_ref()?)));
-    let stats: [(&str, OffsetMetric); 2] = [
+    let gauges: [(&str, OffsetMetric); 2] = [
         ("kafka_consumergroup_current_offset", |offset| Some(offset.committed)),
         ("kafka_consumergroup_lag", |offset| offset.lag),
     ];
-    for (name, figure) in stats {
+    for (name, figure) in gauges {
         let family = page.family(name);
         for (group, offset) in
             with_offsets().flat_map(|(group, offsets)| offsets.iter().map(move |one| (group, one)))

@@ -300,8 +300,9 @@ impl Machine for Transactions {
             }
             Request::Change(id, change) => {
                 // A copy, because a slice would keep its request in memory.
-                let current = self.by_id.get_key_value(&id).map(|(current, _)| current.clone());
-                let id = current.unwrap_or_else(|| Str::from(&*id));
+                let stored_id =
+                    self.by_id.get_key_value(&id).map(|(stored_id, _)| stored_id.clone());
+                let id = stored_id.unwrap_or_else(|| Str::from(&*id));
                 let until_ms =
                     turn.now.monotonic_ms.saturating_add(turn.world.settings().hold_max_ms);
                 self.handle_change(turn, &id, HeldChange { ticket, change, until_ms });

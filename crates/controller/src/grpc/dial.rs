@@ -191,18 +191,18 @@ impl Target {
         &self,
         addresses: Vec<SocketAddr>,
     ) -> Result<(OpenConnection, Report), DialError> {
-        let attempt = |(permit, at)| {
+        let attempt = |(index, at)| {
             let target = self.clone();
-            async move { (permit, target.dial_at(at).await) }
+            async move { (index, target.dial_at(at).await) }
         };
         let mut attempts: JoinSet<_> =
             addresses.into_iter().take(ADDRESSES_MAX).enumerate().map(attempt).collect();
         let (mut others, mut problem) = (Vec::new(), None);
-        while let Some(Ok((permit, outcome))) = attempts.join_next().await {
+        while let Some(Ok((index, outcome))) = attempts.join_next().await {
             match outcome {
                 Ok((open, report)) if self.is_best(&report) => return Ok((open, report)),
                 Ok((open, report)) => {
-                    others.push(((Reverse(report.view.members.len()), permit), (open, report)))
+                    others.push(((Reverse(report.view.members.len()), index), (open, report)))
                 }
                 Err(error) => problem = problem.max(Some(error)),
             }

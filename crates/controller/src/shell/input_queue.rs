@@ -139,16 +139,16 @@ impl InputQueue {
 
     /// Queues a small input. If the queue is full, the response channel closes and the peer retries.
     fn offer(&self, input: Input) {
-        if let Some((index, _)) = self.reserve(0) {
-            index.send(input);
+        if let Some((permit, _)) = self.reserve(0) {
+            permit.send(input);
         }
     }
 }
 
 impl Service for InputQueue {
     fn raft_message(&self, message: RaftMessage) -> bool {
-        let Some((index, bytes)) = self.reserve(message.encoded_len()) else { return false };
-        index.send(Input::Message(message, bytes));
+        let Some((permit, bytes)) = self.reserve(message.encoded_len()) else { return false };
+        permit.send(Input::Message(message, bytes));
         true
     }
 
@@ -195,7 +195,7 @@ impl Service for InputQueue {
 
     fn submit(&self, request: CommandRequest, reply: Reply<CommandResponse>) {
         match self.reserve(request.encoded_len()) {
-            Some((index, bytes)) => index.send(Input::Command(request, reply, bytes)),
+            Some((permit, bytes)) => permit.send(Input::Command(request, reply, bytes)),
             None => refuse(reply, overloaded()),
         }
     }

@@ -86,11 +86,11 @@ impl GroupCoordinator {
             Some((it, topics.cloned().collect::<Vec<Str>>()))
         });
         let unused = group.unused_expressions().map(|it| (it.clone(), None));
-        let notification = found.filter(|(it, topics)| group.resolved(it) != Some(topics));
-        let notification: Vec<(Str, Option<Vec<Str>>)> =
-            notification.map(|(it, topics)| (it.clone(), Some(topics))).chain(unused).collect();
-        let changed = notification.iter().any(|(_, topics)| topics.is_some());
-        for (regular_expression, topics) in notification {
+        let updates = found.filter(|(it, topics)| group.resolved(it) != Some(topics));
+        let updates: Vec<(Str, Option<Vec<Str>>)> =
+            updates.map(|(it, topics)| (it.clone(), Some(topics))).chain(unused).collect();
+        let changed = updates.iter().any(|(_, topics)| topics.is_some());
+        for (regular_expression, topics) in updates {
             let group_id = group_id.clone();
             let key = ConsumerGroupRegularExpressionKey { group_id, regular_expression };
             let timestamp = turn.now.wall_ms;

@@ -70,13 +70,13 @@ impl Plan {
             BTreeMap::new(),
             Self { assignments: Vec::new(), processes: Vec::new(), previous: BTreeMap::new() },
         );
-        for (assignment, member) in members.iter().enumerate() {
+        for (index, member) in members.iter().enumerate() {
             let process = *numbers.entry(member.process_id).or_insert(plan.processes.len());
             plan.processes.resize(numbers.len(), Process::default());
             plan.processes.get_mut(process).into_iter().for_each(|process| process.members += 1);
             plan.assignments.push(MemberAssignment { process, tasks: Tasks::new() });
             for task in member.previous.into_iter().flatten() {
-                plan.previous.entry(task.clone()).or_default().push(assignment);
+                plan.previous.entry(task.clone()).or_default().push(index);
             }
         }
         plan
@@ -165,10 +165,8 @@ mod tests {
         counts: &[TaskCount],
         standbys: usize,
     ) -> Vec<Tasks> {
-        let member = |(assignment, process_id)| MemberSpec {
-            process_id,
-            previous: previous.get::<usize>(assignment),
-        };
+        let member =
+            |(index, process_id)| MemberSpec { process_id, previous: previous.get::<usize>(index) };
         assign(&processes.iter().enumerate().map(member).collect::<Vec<_>>(), counts, standbys)
     }
 

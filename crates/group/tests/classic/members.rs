@@ -313,11 +313,11 @@ fn a_rejoin_by_the_leader_or_with_new_metadata_starts_a_rebalance() {
     let ticket = coordinator.join(joining(&leader.member_id));
     assert_eq!(coordinator.joined(ticket).expect("alone").generation_id, 2);
 
-    let notification = JoinGroupRequest {
+    let request = JoinGroupRequest {
         protocols: vec![protocol("range", "more topics")],
         ..joining(&leader.member_id)
     };
-    let ticket = coordinator.join(notification);
+    let ticket = coordinator.join(request);
     assert_eq!(coordinator.joined(ticket).expect("alone").generation_id, 3);
 }
 

@@ -60,9 +60,9 @@ fn a_member_recovers_from_a_lost_response() {
     // Subscribing to another topic bumps the epoch. The member misses the response, and sends its previous epoch.
     let more = ["a".into(), "b".into()].to_vec();
     coordinator.cluster.put_topic("b", 1);
-    let notification =
+    let request =
         ConsumerGroupHeartbeatRequest { subscribed_topic_names: Some(more), ..alive("m1", 1) };
-    assert_eq!(coordinator.beat(notification).0, 2);
+    assert_eq!(coordinator.beat(request).0, 2);
     let mut again = ConsumerGroupHeartbeatRequest {
         topic_partitions: coordinator.owned(&[("a", &[0, 1])]),
         ..alive("m1", 1)

@@ -249,8 +249,8 @@ impl<'a> Walker<'a> {
             let base = base.map(i64::to_be_bytes);
             let base = base.as_ref().map(|bytes| (0, bytes.as_slice()));
             for (at, bytes) in patches.iter().copied().chain(base) {
-                let locations = header.iter_mut().skip(at);
-                locations.zip(bytes).for_each(|(location, byte)| *location = *byte);
+                let targets = header.iter_mut().skip(at);
+                targets.zip(bytes).for_each(|(target, byte)| *target = *byte);
             }
             ParsedHeader::parse(&header)
         };

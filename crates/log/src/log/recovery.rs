@@ -531,7 +531,7 @@ impl Log {
                 Err(error) => return Err(error.into()),
             };
             let mut producers = std::mem::take(&mut self.producers);
-            let scan_state = self.walk(base, position, |batch, scanner| {
+            let result = self.walk(base, position, |batch, scanner| {
                 if batch.head.base >= end {
                     return Ok(Walk::Stop);
                 }
@@ -541,7 +541,7 @@ impl Log {
                 Ok(Walk::Continue)
             });
             self.producers = producers;
-            scan_state?;
+            result?;
         }
         Ok(())
     }

@@ -108,8 +108,8 @@ impl ConstraintChecker<'_> {
 
     /// The source location of the first of these settings that is set.
     fn location_of(&self, names: &[&str]) -> SourceLocation {
-        let merged = names.iter().find(|name| self.merged.text(name).is_some());
-        merged.map_or(SourceLocation::Program, |name| self.merged.location(name))
+        let first_set = names.iter().find(|name| self.merged.text(name).is_some());
+        first_set.map_or(SourceLocation::Program, |name| self.merged.location(name))
     }
 
     /// Returns `None` if either value is not a number. That error is reported elsewhere.

@@ -77,8 +77,8 @@ impl<'a> Transition<'a> {
     /// Sets the log directory of a replica.
     pub(super) fn set_directory(&mut self, broker: BrokerId, directory: DirectoryId) {
         let mut places = self.new.replicas.iter().zip(&mut self.new.directories);
-        if let Some((_, topic_partition)) = places.find(|(replica, _)| **replica == broker) {
-            *topic_partition = directory;
+        if let Some((_, assigned)) = places.find(|(replica, _)| **replica == broker) {
+            *assigned = directory;
         }
     }
 

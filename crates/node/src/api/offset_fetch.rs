@@ -116,8 +116,8 @@ fn deduplicate(groups: Vec<OffsetFetchRequestGroup>) -> Vec<OffsetFetchRequestGr
     let mut all: BTreeMap<Str, OffsetFetchRequestGroup> = BTreeMap::new();
     for group in groups {
         match all.entry(group.group_id.clone()) {
-            Entry::Vacant(index) => {
-                index.insert(group);
+            Entry::Vacant(entry) => {
+                entry.insert(group);
             }
             Entry::Occupied(mut first) => match (&mut first.get_mut().topics, group.topics) {
                 (Some(topics), Some(more)) => topics.extend(more),

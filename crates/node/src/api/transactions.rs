@@ -41,8 +41,8 @@ pub(super) fn list(
     let is_broker = !request.producer_id_filters.is_empty()
         && call.has_cluster_permission(Operation::ClusterAction);
     let hosted = call.node.transactions.coordinator.all();
-    let requested = hosted.iter().map(|one| (one.index(), Request::List(Arc::clone(&filter))));
-    send_to_shards(call, requested.collect(), move |call, responses| {
+    let requests = hosted.iter().map(|one| (one.index(), Request::List(Arc::clone(&filter))));
+    send_to_shards(call, requests.collect(), move |call, responses| {
         for response in responses {
             let listed = match response.outcome {
                 Ok(Told::Listed(listed)) => listed,
@@ -75,7 +75,7 @@ pub(super) fn describe(
     call: &mut Call<'_>,
     request: DescribeTransactionsRequest,
 ) -> HandlerResult<DescribeTransactionsResponse> {
-    let (mut seen, mut refused, mut requested) = (BTreeSet::new(), Vec::new(), Vec::new());
+    let (mut seen, mut refused, mut requests) = (BTreeSet::new(), Vec::new(), Vec::new());
     let ids = request.transactional_ids.into_iter().take(RESPONSE_ITEMS_MAX);
     for id in ids.filter(|id| seen.insert(id.clone())) {
         let error = if !call.allows(Operation::Describe, Resource::TransactionalId(&id)) {
@@ -85,7 +85,7 @@ pub(super) fn describe(
         } else if call.view.image.topic_named(TRANSACTIONS_TOPIC).is_none() {
             ErrorCode::TransactionalIdNotFound
         } else {
-            requested.push((
+            requests.push((
                 partition_in(&call.view.image, TRANSACTIONS_TOPIC, &id),
                 Request::Describe(id),
             ));
@@ -93,7 +93,7 @@ pub(super) fn describe(
         };
         refused.push(Response { id, outcome: Err(error) });
     }
-    send_to_shards(call, requested, move |call, responses| {
+    send_to_shards(call, requests, move |call, responses| {
         let states = responses
             .into_iter()
             .chain(refused)

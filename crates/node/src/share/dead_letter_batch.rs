@@ -148,9 +148,9 @@ impl Source<'_> {
             return Err(Delay::Short);
         }
         let (slices, mut found) = (slices.unwrap_or_default(), None);
-        let walked = walk(&slices, |header, index| {
+        let walked = walk(&slices, |header, batch_range| {
             if header.last_offset() >= offset {
-                (self.end, found) = (header.end_offset(), index.extract(&slices));
+                (self.end, found) = (header.end_offset(), batch_range.extract(&slices));
             }
             found.is_none()
         });

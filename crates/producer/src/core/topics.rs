@@ -101,23 +101,23 @@ impl<T> Topics<T> {
             batch_bytes,
             sticky: StickyPartition::default(),
         };
-        let partition_slot = self.free.pop().unwrap_or(self.all.len());
-        match self.all.get_mut(partition_slot) {
+        let topic_index = self.free.pop().unwrap_or(self.all.len());
+        match self.all.get_mut(topic_index) {
             Some(free) => *free = Some(topic),
             None => self.all.push(Some(topic)),
         }
-        self.names.insert(name, partition_slot);
+        self.names.insert(name, topic_index);
     }
 
     /// Forgets topics that have been idle for `idle_ms` and have no queued batches. Returns the producer ids and epochs
     /// that their partitions used.
     pub fn forget_idle(&mut self, now_ms: u64, idle_ms: u64) -> Vec<ProducerIdAndEpoch> {
         let mut used = Vec::new();
-        for (partition_slot, slot) in self.all.iter_mut().enumerate() {
+        for (topic_index, slot) in self.all.iter_mut().enumerate() {
             if let Some(topic) = slot.take_if(|topic| topic.is_idle(now_ms, idle_ms)) {
                 used.extend(topic.partitions.iter().filter_map(Partition::identity));
                 self.names.remove(&topic.name);
-                self.free.push(partition_slot);
+                self.free.push(topic_index);
             }
         }
         used
@@ -139,7 +139,7 @@ impl<T> Topics<T> {
         random: &mut SplitMix64,
     ) -> Vec<usize> {
         let mut resized = Vec::new();
-        for (partition_slot, topic) in self.all.iter_mut().enumerate() {
+        for (topic_index, topic) in self.all.iter_mut().enumerate() {
             let Some(topic) = topic else { continue };
             let described = cluster.topic(&topic.name);
             let is_recreated = described
@@ -163,7 +163,7 @@ impl<T> Topics<T> {
             topic.count = described.partitions.len();
             if std::mem::replace(&mut topic.last_count, topic.count) != topic.count && is_recreated
             {
-                resized.push(partition_slot);
+                resized.push(topic_index);
             }
             // Partitions are numbered from 0 without gaps.
             while topic.partitions.len() < topic.count {

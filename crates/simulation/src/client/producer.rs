@@ -261,8 +261,8 @@ impl Producer {
         let is_unknown = self.plan.idempotent
             && context.oracle.is_cluster()
             && target.queue.front().is_some_and(|oldest| oldest.number == 0);
-        for partition in 0..if is_unknown { 1 } else { target.queue.len() } {
-            let Some(batch) = target.queue.get_mut(partition).filter(|batch| !batch.sent) else {
+        for position in 0..if is_unknown { 1 } else { target.queue.len() } {
+            let Some(batch) = target.queue.get_mut(position).filter(|batch| !batch.sent) else {
                 continue;
             };
             if target.in_flight >= IN_FLIGHT_MAX {
@@ -274,7 +274,7 @@ impl Producer {
                     return;
                 }
                 // With `acks=0` no response follows, so the send is complete.
-                let Some(batch) = target.queue.remove(partition) else { return };
+                let Some(batch) = target.queue.remove(position) else { return };
                 let seen = vec![Seen::Sent(None); usize::try_from(batch.count).unwrap_or(0)];
                 context.oracle.complete(batch.operation, Outcome::ok(seen));
                 return;
@@ -307,10 +307,10 @@ impl Producer {
                 batch.sent = false;
             }
             context.wake_after_ms(RETRY_MS);
-        } else if let Some(partition) =
+        } else if let Some(position) =
             target.queue.iter().position(|one| one.operation == operation)
         {
-            target.queue.remove(partition);
+            target.queue.remove(position);
             context.oracle.complete(operation, Outcome::info());
         }
     }
@@ -330,8 +330,8 @@ impl Producer {
         match code {
             Some(ErrorCode::None) => {
                 target.in_flight = target.in_flight.saturating_sub(1);
-                let partition = target.queue.iter().position(|one| one.operation == operation);
-                let Some(batch) = partition.and_then(|partition| target.queue.remove(partition))
+                let position = target.queue.iter().position(|one| one.operation == operation);
+                let Some(batch) = position.and_then(|position| target.queue.remove(position))
                 else {
                     return;
                 };

@@ -226,10 +226,10 @@ impl Member {
     /// Queues a command for the active controller.
     pub fn submit(&mut self, waiter: Waiter, command: OpenCommand, now: Micros) {
         let mut not_before = now;
-        if let OpenCommand::Plain(Command::AlterPartition(in_flight)) = &command
+        if let OpenCommand::Plain(Command::AlterPartition(alter_partition)) = &command
             && waiter == Waiter::AlterPartition
         {
-            self.pending_alter_partition = Some(in_flight.clone());
+            self.pending_alter_partition = Some(alter_partition.clone());
             not_before = now.max(self.alter_partition_delayed_until);
         }
         self.requests.push_back(Request { waiter, command, until: now + LEADER_WAIT, not_before });
@@ -447,9 +447,9 @@ impl Member {
             Waiter::Nobody => {}
             Waiter::Request(ticket) => self.results.push((ticket, outcome)),
             Waiter::AlterPartition => {
-                if let Some(in_flight) = self.pending_alter_partition.take() {
+                if let Some(alter_partition) = self.pending_alter_partition.take() {
                     context.node.handle_command_reply(
-                        Requester::InSync(in_flight),
+                        Requester::InSync(alter_partition),
                         outcome,
                         context.out,
                     );

@@ -351,14 +351,14 @@ impl Cleaning {
                 continue;
             }
             self.keys.clear();
-            let scan_state = batch.records(DECOMPRESSED_BYTES_MAX).and_then(|records| {
+            let result = batch.records(DECOMPRESSED_BYTES_MAX).and_then(|records| {
                 records.walk(|record, _| {
                     let key = record.key.filter(|_| record.offset.0 >= self.dirty.start);
                     self.keys.extend(key.map(|key| (map.hash(key), record.offset.0)));
                     true
                 })
             });
-            scan_state.map_err(|error| reader.error(position, error))?;
+            result.map_err(|error| reader.error(position, error))?;
             self.stats.map_records_read += u64::from(head.count.unsigned_abs());
             map.prefetch(self.keys.iter().map(|(hash, _)| *hash));
             let full_at = self.keys.iter().find(|(hash, offset)| !map.put(*hash, *offset));

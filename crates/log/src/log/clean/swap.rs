@@ -164,11 +164,11 @@ impl Swap {
     /// Durably rolls back to the old segments.
     fn roll_back(&self) -> Result<(), DiskError> {
         let LogLocation { disk, dir, .. } = &*self.location;
-        for (location, base) in self.bases().enumerate() {
+        for (index, base) in self.bases().enumerate() {
             remove_swapped(&**disk, dir, base)?;
             // Durably remove the first new segment before the others, because recovery accepts the others only while
             // the first exists.
-            if location == 0 {
+            if index == 0 {
                 self.sync_dir()?;
             }
         }

@@ -332,8 +332,8 @@ impl Member {
         let mut committed = BTreeMap::new();
         for topic in &group.topics {
             for partition in &topic.partitions {
-                let owned = (topic.name.to_string(), partition.partition_index);
-                committed.insert(owned, partition.committed_offset);
+                let topic_partition = (topic.name.to_string(), partition.partition_index);
+                committed.insert(topic_partition, partition.committed_offset);
             }
         }
         // Skip the lower-bound check: as in Apache Kafka, a deposed coordinator does not know the commits that its

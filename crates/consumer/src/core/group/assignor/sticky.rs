@@ -65,7 +65,7 @@ pub(super) fn without_moves(mut assignments: Assignments, members: &Members) -> 
 /// The previous owner of each partition. If several members report owning it, the latest generation wins; if two share
 /// that generation, both are ignored.
 fn previous_owners(topics: &Topics, members: &Members) -> BTreeMap<TopicPartition, Str> {
-    let mut subscriptions: BTreeMap<&TopicPartition, (i32, Option<&Str>)> = BTreeMap::new();
+    let mut owners: BTreeMap<&TopicPartition, (i32, Option<&Str>)> = BTreeMap::new();
     for (member, subscription) in members {
         for partition in &subscription.owned {
             let exists = topics.get(&partition.topic).is_some_and(|&count| {
@@ -75,7 +75,7 @@ fn previous_owners(topics: &Topics, members: &Members) -> BTreeMap<TopicPartitio
             if !exists {
                 continue;
             }
-            let best = subscriptions.entry(partition).or_insert((i32::MIN, None));
+            let best = owners.entry(partition).or_insert((i32::MIN, None));
             if subscription.generation > best.0 {
                 *best = (subscription.generation, Some(member));
             } else if subscription.generation == best.0 {
@@ -83,7 +83,7 @@ fn previous_owners(topics: &Topics, members: &Members) -> BTreeMap<TopicPartitio
             }
         }
     }
-    let believed = subscriptions.into_iter().filter_map(|(partition, (_, member))| {
+    let believed = owners.into_iter().filter_map(|(partition, (_, member))| {
         member.map(|member| (partition.clone(), member.clone()))
     });
     believed.collect()
