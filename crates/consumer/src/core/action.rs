@@ -87,7 +87,8 @@ pub enum Next {
     /// Fetched records. Read them with [`Fetched::take`], then return them through
     /// [`Consumer::read`](super::Consumer::read).
     Records(BrokerId, Box<Fetched>),
-    /// The assignment is changing. The caller must confirm with [`Consumer::heard`](super::Consumer::heard).
+    /// The assignment is changing. The caller must confirm with
+    /// [`Consumer::confirm_rebalance`](super::Consumer::confirm_rebalance).
     Rebalance(Rebalance),
     /// Something went wrong; the next call may go on with other partitions.
     Error(ConsumerError),

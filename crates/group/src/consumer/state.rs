@@ -375,7 +375,7 @@ impl Member {
     }
 }
 
-/// Copies all fields that are slices of a request or log batch; see [`replace_with_copy`](crate::replace_with_copy).
+/// Copies all fields that are slices of a request or log batch; see [`crate::copy`].
 fn copy_metadata(mut value: ConsumerGroupMemberMetadataValue) -> ConsumerGroupMemberMetadataValue {
     replace_with_copy(&mut value.client_id);
     replace_with_copy(&mut value.client_host);

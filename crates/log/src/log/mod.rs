@@ -1,7 +1,7 @@
 //! The log of one partition.
 //!
-//! [`Log`] holds all state, and each operation has its own file: [`open`], [`recovery`], [`find_recovery_start`] and [`epochs`],
-//! [`append`], [`follow_chain`], [`lead`], [`mirror`], [`read`], [`lookup`], [`verified`], [`damage`], [`resync`] and
+//! [`Log`] holds all state, and each operation has its own file: [`open`], [`recovery`], [`resume`] and [`epochs`],
+//! [`append`], [`follow`], [`lead`], [`mirror`], [`read`], [`lookup`], [`verified`], [`damage`], [`resync`] and
 //! [`scrub`], [`sync`], [`roll`], [`retention`], [`truncate`], [`clean`], [`tiering`]. The file formats are in
 //! [`offset_index`], [`time_index`], [`txn_index`], [`producer_state`], [`epoch_cache`] and [`coverage`].
 

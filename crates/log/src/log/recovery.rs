@@ -1,7 +1,7 @@
 //! Recovers a log after an unclean shutdown.
 //!
 //! Everything below the recovery point was synced in the log's own files, and is trusted up to the last checkpoint (see
-//! [`find_recovery_start`](super::find_recovery_start)). From there on, each batch must have a valid checksum and be in order. A bad batch below
+//! [`resume`](super::resume)). From there on, each batch must have a valid checksum and be in order. A bad batch below
 //! the known durable end is damage ([`damage`](super::damage)), and is never truncated. After that end it is a torn
 //! tail, and is truncated with everything that follows.
 //!

@@ -5,7 +5,7 @@
 //! times, and `--from S` sets the first run. `--protocol NAME` and `--seed S` choose a run, and
 //! `--replay NAME:SEED:STEP:FATES` replays one crash. `--failing-syncs OPERATIONS`, `--flips COUNT` and
 //! `--chains COUNT` run only that check, and `--failing-sync NUMBER` shows one failing sync. Start reading at
-//! [`enumerate`], then [`world`] and [`segment`].
+//! [`enumerate`], then [`world`] and [`model`].
 
 #![allow(
     clippy::unwrap_used,

@@ -1,6 +1,6 @@
 //! This broker as the coordinator of groups.
 //!
-//! [`crate::coordinators`] hosts the groups of each `__consumer_offsets` partition that this broker leads. [`ask`]
+//! [`crate::coordinators`] hosts the groups of each `__consumer_offsets` partition that this broker leads. [`routing`]
 //! routes a request there, and parks it until the response is ready.
 
 mod cluster_view;

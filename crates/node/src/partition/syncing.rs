@@ -1,4 +1,4 @@
-//! A partition's part in the syncs of its log directory: see [`crate::folder`].
+//! A partition's part in the syncs of its log directory: see [`crate::storage::log_dir`].
 
 use super::phase::{LongTask, OpenLog, Phase};
 use super::{Partition, State};

@@ -1,4 +1,4 @@
-//! Joins a broker's two roles for share groups: partition leader ([`crate::per_cleaner`]) and share coordinator
+//! Joins a broker's two roles for share groups: partition leader ([`crate::share`]) and share coordinator
 //! ([`crate::share_state`]). The members belong to the group coordinator.
 
 use super::Shares;

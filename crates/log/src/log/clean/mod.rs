@@ -2,7 +2,7 @@
 //!
 //! A [`Cleaning`] is one compaction of one log. It is created under the log's lock ([`Log::begin_cleaning`]), and then
 //! runs independently in steps. It first records the newest offset of each key in the dirty range ([`key_map`]). Then
-//! it rewrites the segments from the start with the retained records ([`validator`], [`output`]), merging small ones. After
+//! it rewrites the segments from the start with the retained records ([`rules`], [`output`]), merging small ones. After
 //! each group of segments, [`Log::take_cleaned`] swaps the result in ([`swap`]). If the keys do not fit into the map,
 //! the next compaction handles the rest.
 //!
