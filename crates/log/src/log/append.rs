@@ -407,6 +407,21 @@ mod tests {
     }
 
     #[test]
+    fn a_sync_stays_due_after_a_roll_whose_files_were_closed() {
+        let mut log = log();
+        log.sync_now().unwrap();
+        log.roll(0).unwrap();
+        for is_due in [true, false] {
+            log.append_as_leader(vec![batch()], LeaderEpoch(0), 0, AppendOptions::default())
+                .unwrap();
+            log.sync_and_close_files().unwrap();
+            assert_eq!(log.sync_due(0), is_due);
+            log.sync_now().unwrap();
+            assert_eq!(log.durable_end(), log.log_end);
+        }
+    }
+
+    #[test]
     fn a_sync_that_misses_its_file_makes_nothing_durable() {
         let mut log = log();
         log.active.as_mut().unwrap().file = None;

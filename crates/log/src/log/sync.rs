@@ -47,6 +47,8 @@ pub(crate) struct SyncState {
     pub indexed_end: Option<EndOffset>,
     /// The log end at which [`Log::sync_and_close_files`] last synced the active segment.
     closed_end: Option<EndOffset>,
+    /// Whether [`Log::sync_and_close_files`] has emptied `files` since the last sync began. A sync is then still due.
+    has_closed_files: bool,
     /// Counts truncations.
     pub truncations: Arc<AtomicU64>,
     /// The appends kept for the journal.
@@ -91,6 +93,7 @@ impl SyncState {
     }
 
     fn mark_sync_started(&mut self) {
+        self.has_closed_files = false;
         self.records = 0;
         self.since_ms = None;
     }
@@ -132,6 +135,7 @@ impl Log {
         self.is_dirty()
             && (self.sync.records >= self.config.flush_messages
                 || waited_ms.is_some_and(old)
+                || self.sync.has_closed_files
                 || !self.sync.files.is_empty())
     }
 
@@ -194,6 +198,7 @@ impl Log {
     pub(super) fn sync_and_close_files(&mut self) -> Result<(), DiskError> {
         // Otherwise the next sync would open this file. It tries again if this fails.
         let _ = self.write_epochs();
+        self.sync.has_closed_files |= !self.sync.files.is_empty();
         let segment = self.active.as_mut().and_then(|active| active.file.take());
         for file in std::mem::take(&mut self.sync.files).into_iter().chain(segment) {
             file.sync().map_err(|error| self.fail(error))?;
