@@ -135,6 +135,8 @@ fn reset_outcome(broker: &mut Broker) -> Option<ErrorCode> {
 
 /// Takes the only request in flight, and checks its partitions.
 fn sent(broker: &mut Broker, partitions: &[i32]) -> OutboundRequest {
+    // A broker that has lost a leadership also fetches from the new leader.
+    broker.asks.retain(|request| !matches!(request.body, PeerRequest::Fetch(_)));
     assert_eq!(broker.asks.len(), 1, "{:?}", broker.asks);
     let ask = broker.asks.remove(0);
     let named = match &ask.body {
