@@ -19,7 +19,8 @@ use tokio::sync::{Notify, Semaphore};
 /// The backoff while the broker is out of file descriptors, memory or connection slots.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Slots reserved beyond `max.connections` for each broker: six for its connections, and six for those it is replacing.
+/// Connection slots reserved beyond `max.connections` for each broker of the cluster: six for its connections to this
+/// broker, and six for old connections that it is replacing.
 const SLOTS_PER_BROKER: usize = 12;
 
 /// The most connections per listener that wait for a delayed close because their IP address exceeded its quota. Further
@@ -84,7 +85,7 @@ pub(crate) fn bind(
 
 fn open(address: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
-    // A restarted broker takes its port back at once.
+    // Set SO_REUSEADDR, so that a restarted broker can bind its port again at once.
     socket.set_reuse_address(true)?;
     if address.is_ipv6() && address.ip().is_unspecified() {
         socket.set_only_v6(false)?;
@@ -155,12 +156,14 @@ pub(crate) async fn accept(shared: Arc<Shared>, listener: BoundListener, stop: A
                     && shared.node.server().listeners.len() == 1
                     && shared.node.server().uses_quorum_network()
                 {
-                    // Another broker may be behind this connection in the backlog.
+                    // Let this connection wait in a separate task and keep accepting, because a connection from another
+                    // broker may be next in the listener's backlog.
                     admission_queue.push(
                         pending.wait_unless_broker(admission_queue.turn(), Arc::clone(&reserved)),
                     );
                 } else {
-                    // Further connections stay in the listener's backlog, as in Kafka.
+                    // Stop accepting until a connection slot is free. Meanwhile, further connections stay in the
+                    // listener's backlog, as in Kafka.
                     wait_for_slot(&shared, &name).await;
                     pending.admit();
                 }
@@ -181,7 +184,7 @@ pub(crate) async fn accept(shared: Arc<Shared>, listener: BoundListener, stop: A
     }
 }
 
-/// Delays the close, because the client would otherwise reconnect at once (KIP-612).
+/// Closes a rejected connection after `delay`. Without the delay, the client would reconnect at once (KIP-612).
 fn close_after(delay: Duration, stream: tokio::net::TcpStream, permits: &Arc<Semaphore>) {
     if let Ok(permit) = Arc::clone(permits).try_acquire_owned() {
         tokio::spawn(async move {
@@ -218,8 +221,8 @@ impl PendingConnection {
         );
     }
 
-    /// A client waits until it is first in the queue (`turn`) and a slot is free. Another broker takes a `reserved`
-    /// slot at once.
+    /// Admits the connection once it is first in the queue (`turn`) and a slot is free. A connection from another
+    /// broker skips the queue and takes a `reserved` slot.
     async fn wait_unless_broker(self, turn: impl Future, reserved: Arc<ConnectionQuotas>) {
         let slot = async {
             let _turn = turn.await;

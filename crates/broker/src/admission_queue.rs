@@ -1,7 +1,8 @@
 //! The connections that wait for `max.connections` on a listener which clients and brokers share.
 //!
-//! They cannot wait in the listener's backlog, because replication would wait behind them. So the broker accepts them,
-//! and checks the `client.id` of their first request. A forged id gains only one of a few reserved slots.
+//! These connections cannot wait in the listener's backlog, because replication connections would be stuck behind them.
+//! So the broker accepts them, and recognises other brokers by the `client.id` of their first request. A client that
+//! forges this id gains only one of a few reserved slots.
 
 use crate::dial::CLIENT_ID_PREFIXES;
 use headwater_security::tls::NODE_MARK;
@@ -12,13 +13,15 @@ use tokio::net::TcpStream;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::task::{AbortHandle, JoinSet};
 
-/// The maximum number of waiting connections. One more closes the oldest.
+/// The maximum number of waiting connections. When the queue is full, a new connection causes the oldest one to be
+/// closed.
 const WAITING_MAX: usize = 256;
 
 /// Bytes of a frame before the text of its client id: length, API, version, correlation id, and the text's length.
 const CLIENT_ID_AT: usize = 14;
 
-/// Enough bytes for the longest prefix of a broker's client id, or for its TLS ClientHello.
+/// How many bytes of a new connection are peeked at to recognise a broker. They cover the longest prefix of a broker's
+/// client id, or its TLS ClientHello.
 const PEEKED_BYTES: usize = 2048;
 
 /// The first byte of a TLS handshake.
@@ -64,8 +67,8 @@ pub(crate) async fn is_from_broker(stream: &TcpStream) -> bool {
     let mut bytes = [0; PEEKED_BYTES];
     let mut length = stream.peek(&mut bytes).await.unwrap_or(0);
     if bytes.starts_with(&[TLS_HANDSHAKE]) {
-        // The ClientHello spans two packets. Sleep for the second one, because a peek returns at once while the first
-        // is unread.
+        // The ClientHello spans two packets, and `NODE_MARK` may be in the second. Wait for that packet with a sleep,
+        // because `peek` returns at once while the first packet is unread.
         let is_marked =
             |bytes: &[u8]| bytes.windows(NODE_MARK.len()).any(|window| window == NODE_MARK);
         if !is_marked(&bytes) {

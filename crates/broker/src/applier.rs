@@ -1,8 +1,9 @@
 //! Applies committed metadata to the node, on a dedicated thread.
 //!
-//! The node locks each changed partition, and a partition may hold its lock while it truncates its log. The
-//! controller's thread must not wait for that, because a leader that sends no heartbeats loses its leadership. The
-//! controller's responses use the same queue as its metadata, so a resumed request sees the result of its own command.
+//! To apply metadata, the node locks each changed partition, and that lock may be held during a log truncation. The
+//! controller's thread must not wait for it, because a quorum leader that sends no heartbeats loses its leadership. The
+//! controller's responses pass through the same queue as the metadata, so a request resumes only after the node has
+//! applied the result of its command.
 
 use crate::replica_changes::ReplicaChanges;
 use crate::shared::Shared;
@@ -58,7 +59,8 @@ impl Applier {
         if let Some((sender, _)) = &*self.thread.lock()
             && let Some(work) = self.work_for(committed)
         {
-            // The thread ends only when it is stopped, or after a panic that it has reported.
+            // Ignore a failed send. The metadata thread ends only when it is stopped, or after a panic that it has
+            // already reported.
             let _ = sender.send(work);
         }
     }

@@ -94,7 +94,7 @@ impl Broker {
         }
         starting.stop.take();
         if let Some(control) = starting.control.take() {
-            // This also stops a broker that has just finished starting.
+            // Wait for the control thread to exit. It stops the broker even if the start has just succeeded.
             let _ = tokio::task::spawn_blocking(move || control.join()).await;
         }
         Ok(None)

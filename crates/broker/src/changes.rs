@@ -4,7 +4,8 @@ use headwater_metadata::config::{ConfigTable, Status};
 use headwater_metadata::image::{ConfigResource, ConfigResourceKind, Configs, Delta, Image};
 use std::fmt::Write;
 
-/// One line for each topic created, grown or deleted, and for each resource whose configs changed.
+/// Logs one line for each topic that was created, deleted or given more partitions, and for each resource whose configs
+/// changed.
 pub(crate) fn log_changes(old: &Image, new: &Image, delta: &Delta) {
     for topic in &delta.topics_deleted {
         tracing::info!(
@@ -75,7 +76,8 @@ fn format_diff(before: &Configs, now: &Configs, kind: ConfigResourceKind) -> Str
     text
 }
 
-/// As in Kafka, a broker config that the table lacks may hold a secret.
+/// Whether a config's value may be logged. As in Kafka, an unknown broker config is hidden, because it may hold a
+/// secret.
 fn may_be_shown(name: &str, kind: ConfigResourceKind) -> bool {
     kind != ConfigResourceKind::Broker
         || ConfigTable::get().broker(name).is_some_and(|spec| !spec.sensitive())

@@ -36,8 +36,8 @@ impl Clock {
         self.elapsed_ms().saturating_add(self.ahead_ms())
     }
 
-    /// Real milliseconds since the start, for timing connections: no time passes for a peer when a test advances the
-    /// clocks.
+    /// Real milliseconds since the broker's start, unaffected by a test that advances the clocks. Connection timeouts
+    /// use this, because the skipped time has not passed for the peer.
     pub fn elapsed_ms(&self) -> u64 {
         self.elapsed_us() / 1_000
     }

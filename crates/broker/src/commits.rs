@@ -23,8 +23,8 @@ pub(crate) fn completion_sink(to: Arc<OnceLock<Weak<Shared>>>) -> CompletionSink
     })
 }
 
-/// Returns when nothing is left to sync. The thread holds no reference to the broker while it waits, because that would
-/// keep the directories of a stopped broker locked.
+/// Runs one group commit after another until nothing is left to sync. The thread holds no strong reference to the
+/// broker while it waits, because that would keep the log directories of a stopped broker locked.
 fn commit_while_dirty(broker: &Weak<Shared>, mut completion: Completion) -> Option<()> {
     let (token, mut took) = (completion.token, None);
     loop {
@@ -76,7 +76,8 @@ mod tests {
     /// Only a failing test reaches this timeout.
     const WAIT_MAX: Duration = Duration::from_secs(60);
 
-    /// Waits on another thread without a limit, and then sends whether the signal was set.
+    /// Spawns a thread that waits on `signal` without a timeout. When the wait ends, the returned channel reports
+    /// whether the signal was set.
     fn wait_for(signal: &Arc<Signal>) -> Receiver<bool> {
         let (signal, (sender, receiver)) = (Arc::clone(signal), channel());
         std::thread::spawn(move || {
@@ -91,7 +92,8 @@ mod tests {
     fn a_wake_ends_a_wait() {
         let signal = Arc::new(Signal::default());
         let ended = wait_for(&signal);
-        // This succeeds once the thread waits. It is a spurious wakeup, so the thread must wait again.
+        // Cause a spurious wakeup, after which the thread must wait again. `notify_one` returns true only once the
+        // thread is waiting.
         while !signal.changed.notify_one() {
             assert!(ended.try_recv().is_err(), "the wait has ended without a wake");
             std::thread::yield_now();

@@ -130,7 +130,7 @@ pub(crate) async fn serve(
     let disconnect_epoch = shell.faults().disconnect_epoch();
     let (stream, tls) = match tls {
         None => (stream, None),
-        // The box keeps the handshake's state out of the task of every other connection.
+        // Box the handshake future, so that its state does not enlarge the task of every connection.
         Some(tls) => match Box::pin(shell.accept_tls(id, stream, tls, peer)).await {
             Some((stream, session)) => (stream, Some(session)),
             None => return,
@@ -189,7 +189,8 @@ struct Connection<'a> {
     id: ConnectionId,
     /// Notified when there is work other than socket I/O.
     wakeup: Rc<Notify>,
-    /// How many times the broker had dropped all its connections when this connection opened.
+    /// The broker's count of "drop all connections" events when this connection opened. The connection closes once that
+    /// count changes.
     disconnect_epoch: u64,
     stream: TcpStream,
     tls: Option<Box<Session>>,
@@ -199,7 +200,7 @@ struct Connection<'a> {
     sending: SendQueue,
     /// The frames from the current read. Empty between reads.
     read: Vec<Bytes>,
-    /// Received requests that are not handled yet, in order. Reading pauses until they are.
+    /// Received requests that have not been handled yet, in order. The socket is not read until this queue is empty.
     frames: VecDeque<Bytes>,
     /// Whether the small requests in `frames` have been copied out of the read buffer.
     frames_copied: bool,
@@ -207,7 +208,8 @@ struct Connection<'a> {
     in_flight: VecDeque<RequestTimestamps>,
     /// The number of requests at the front of `in_flight` whose responses are ready.
     responses_ready: usize,
-    /// Set to stop reading. Received requests are still handled, and ready responses are still sent.
+    /// Why the connection will close. Once set, the socket is no longer read, but received requests are still handled
+    /// and ready responses are still sent.
     close_reason: Option<CloseReason>,
     /// When bytes last arrived, by [`WorkerShell::elapsed_us`].
     active_us: u64,
@@ -284,8 +286,9 @@ impl Connection<'_> {
                 tokio::task::yield_now().await;
                 continue;
             }
-            // Wait only for readiness that the next round consumes. Nothing is read while a response is blocked, so
-            // unread bytes (or EOF) would wake this task in a busy loop and starve the thread's other tasks.
+            // Wait only for the socket event that the next loop iteration will act on. Nothing is read while a response
+            // is blocked, so unread bytes (or EOF) would wake this task in a busy loop and starve the thread's other
+            // tasks.
             let wanted = match (self.sending.is_empty(), self.wants_to_read()) {
                 (false, _) => Interest::WRITABLE,
                 (true, true) => Interest::READABLE,
@@ -303,7 +306,8 @@ impl Connection<'_> {
                 },
             }
             if wanted == Interest::ERROR {
-                // A client is not idle while the broker does not read from it, for example because of a quota.
+                // Restart the idle timeout. A client does not count as idle while the broker has stopped reading from
+                // it, for example because of a quota.
                 self.last_response_ms = self.shell.elapsed_ms();
             }
             if let Some(end) = self.deadline_passed() {
@@ -320,16 +324,16 @@ impl Connection<'_> {
             && !self.must_defer_frame()
     }
 
-    /// Whether the incoming frame is large and cannot be handled yet. If read now, it would stay in memory until all
-    /// earlier requests complete. That may take minutes, and the budget does not count a complete frame.
+    /// Whether to postpone reading a large frame, because its request must wait for earlier ones. If read now, it could
+    /// stay in memory for minutes, outside the memory limit: `FrameBudget` counts only partly received frames.
     fn must_defer_frame(&self) -> bool {
         matches!(self.reservation, Reservation::NotRequested)
             && self.receiver.frame_bytes() > SMALL_FRAME_MAX
             && !self.shell.may_begin(self.id, self.receiver.partial_frame())
     }
 
-    /// Runs the frame's timeout while the client, not the broker, delays the frame. If the frame holds reserved memory,
-    /// the timeout also runs while the client does not read its responses.
+    /// Starts or stops the timeout for a partly received frame. It runs while the broker waits for the client's bytes.
+    /// If the frame holds reserved memory, it also runs while the client does not read its responses.
     fn update_frame_clock(&mut self, wanted: Interest) {
         let holds_room = matches!(self.reservation, Reservation::Granted { _permit: Some(_) });
         if holds_room || wanted == Interest::READABLE && self.receiver.is_within_frame() {
@@ -410,7 +414,8 @@ impl Connection<'_> {
         Ok(flushed)
     }
 
-    /// Reads once. Returns the next step if the read yielded no request.
+    /// Reads from the socket once. Returns `None` if a complete request has arrived, and otherwise whether to wait or
+    /// to try again.
     fn read(&mut self) -> Option<Next> {
         if !self.wants_to_read() {
             return Some(Next::Wait);
@@ -502,13 +507,14 @@ impl Connection<'_> {
     fn record_activity(&mut self) {
         self.active_us = self.shell.elapsed_us();
         if !self.read.is_empty() {
-            // Any bytes after the completed frames belong to a new frame.
+            // A frame is complete, so reset its timeout and release its reserved memory. Any remaining bytes belong to
+            // a new frame.
             self.frame_clock.stop();
             self.reservation = Reservation::NotRequested;
         }
     }
 
-    /// Collects the responses that are next in order. Calls `now_us` only if there are any.
+    /// Moves ready responses to the send queue, in request order. Calls `now_us` only if there are any.
     fn collect_responses(&mut self, now_us: impl FnOnce(&WorkerShell) -> u64) {
         let (left, is_closing) =
             self.shell.take_responses(self.id, |reply| self.sending.extend(reply.into_parts()));

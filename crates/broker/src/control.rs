@@ -120,7 +120,7 @@ async fn start(
     match running.start(options, prepared, stopped).await {
         Ok(started) => Ok((running, started)),
         Err(error) => {
-            // A thread that panicked has already reported it.
+            // Ignore whether a thread panicked, because that thread has already reported its panic.
             running.stop_threads().await;
             log_close_error(shared.node.close_refused());
             Err(error)
@@ -159,7 +159,7 @@ impl RunningBroker {
         stopped: &mut oneshot::Receiver<()>,
     ) -> Result<StartedBroker, StartError> {
         let is_member = prepared.is_member;
-        // Health probes must get a response while the node waits for its quorum.
+        // Start the admin port first, because health probes must get a response while the node waits for its quorum.
         let metrics = prepared.admin.as_ref().map(|listener| listener.address);
         if let Some(listener) = prepared.admin.take() {
             let log_level =
@@ -185,7 +185,8 @@ impl RunningBroker {
             headwater_node::start::check_directories(&prepared.shared.node)?;
             register(&prepared).await?;
         } else {
-            // The other voters may take a long time to start.
+            // Joining waits for the other voters, which may take a long time to start. So also watch for the timeout, a
+            // fatal error and a stop request.
             tokio::select! {
                 joined = join(&prepared) => joined?,
                 late = join_timeout(&prepared.shared) => return Err(late),
@@ -196,7 +197,8 @@ impl RunningBroker {
         let PreparedBroker { shared, listeners, cluster_id, server, temporary, .. } = prepared;
         let has_session = is_member && server.is_broker();
         let cluster_id = headwater_node::start::adopt_cluster(&shared.node, cluster_id)?;
-        // Dynamic configs in the metadata may name other key and trust stores than the static settings.
+        // Reload the TLS key and trust stores, because dynamic configs in the metadata may name other stores than the
+        // static settings.
         reload::refresh(&shared);
         crate::mirror::start(&shared);
         shared.tier.start(&shared, &cluster_id);
@@ -215,7 +217,8 @@ impl RunningBroker {
             let (shared, stop) = (Arc::clone(&shared), Arc::clone(&self.stop_accepting));
             tokio::task::spawn_local(async move {
                 if has_session {
-                    // A fenced broker's Metadata response may list no brokers, and librdkafka does not retry.
+                    // Wait for the broker to become active before accepting connections. A fenced broker's Metadata
+                    // response may list no brokers, and librdkafka does not retry then.
                     let _ = tokio::time::timeout(ACTIVE_TIMEOUT, until_active(&shared)).await;
                 }
                 accept(shared, listener, stop).await;
@@ -410,7 +413,8 @@ impl RunningBroker {
     /// logs.
     async fn stop(self) -> Result<(), StopError> {
         let shared = Arc::clone(&self.shared);
-        // Count the quorum's members, because the metadata of a new cluster may not list them yet.
+        // A controlled shutdown needs other nodes. Look for them in the quorum's members, because the metadata of a new
+        // cluster may not list them yet.
         let has_others =
             shared.controller.get().is_some_and(|own| own.quorum().members().count() > 1);
         if has_others && shared.fatal.get().is_none() && !shared.faults.is_killed() {
@@ -434,8 +438,8 @@ impl RunningBroker {
         for mailbox in &self.shared.mailboxes {
             mailbox.send([Message::Stop]);
         }
-        // The threads exit on their own. Waiting for them must not stall the controller, because their last requests
-        // may need its responses.
+        // Join the exiting threads on a blocking thread. The wait must not stall the controller, because the workers'
+        // last requests may need its responses.
         let joined = tokio::task::spawn_blocking(move || {
             workers.into_iter().map(JoinHandle::join).collect::<Vec<_>>()
         });

@@ -13,13 +13,14 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// How long the broker waits for the controller's decision.
+/// How long the broker waits for the controller to answer its controlled shutdown request.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long the broker waits for the other brokers to apply the controller's decision.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Added to both timeouts for each partition of the cluster, because every node applies the decision.
+/// The extra time per partition of the cluster that is added to `DECISION_TIMEOUT` and `PROPAGATION_TIMEOUT`, because
+/// every node must apply the resulting partition changes.
 const TIME_PER_PARTITION: Duration = Duration::from_micros(200);
 
 /// How often the broker polls the other brokers.
@@ -74,7 +75,8 @@ pub(crate) async fn controlled_shutdown(shared: &Arc<Shared>) {
     }
 }
 
-/// Waits until the active brokers have applied this broker's metadata. Returns the ids of those that are late.
+/// Waits up to `limit` until the active brokers' metadata has caught up with this broker's. Returns the ids of the
+/// brokers that did not confirm this in time.
 async fn wait_for_others(shared: &Arc<Shared>, limit: Duration) -> Vec<i32> {
     let view = shared.node.view();
     let end = view.image.position().end;
@@ -86,7 +88,8 @@ async fn wait_for_others(shared: &Arc<Shared>, limit: Duration) -> Vec<i32> {
     asked.join_all().await.into_iter().flatten().collect()
 }
 
-/// Waits until a broker has applied the metadata, or is stopping or fenced itself. A failed connection proves neither.
+/// Waits until `broker` has applied the metadata up to `end`, or is itself stopping or fenced. A failed connection is
+/// retried, because it proves neither.
 async fn until_confirmed(shared: Arc<Shared>, broker: BrokerId, end: EndOffset, limit: Duration) {
     while shared.node.view().image.is_active(broker) {
         if let Some(target) = Target::of(&shared, broker) {
@@ -173,7 +176,7 @@ mod tests {
         let (target, next) =
             (Target::of(&broker.shared(), BrokerId(1)).unwrap(), EndOffset(end().0 + 1));
         let waiting = async {
-            // A loaded machine may let a request time out.
+            // Retry on errors, because a request may time out on a loaded machine.
             while until_applied(&target, next, PROPAGATION_TIMEOUT).await.is_err() {}
             assert!(end() >= next);
         };

@@ -123,7 +123,8 @@ impl Target {
     ) -> Result<Connection, PeerError> {
         let config = ConnectionConfig {
             client_id: Some(client_id(self.me, kind).into()),
-            // No idle timeout: the node sends the next request only after it has processed the last response.
+            // Disable the idle timeout, because the connection is idle for as long as the node takes to process the
+            // last response.
             idle_ms_max: u64::MAX,
             response_bytes_max: answer_bytes_max,
             ..ConnectionConfig::default()

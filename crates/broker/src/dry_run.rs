@@ -24,8 +24,8 @@ use headwater_types::BrokerId;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Larger files in a log directory are copied without their content. Before it serves, a broker reads none of them
-/// except the journal, and it can start without that.
+/// The largest file whose content the dry run copies; larger files are copied as empty. The only larger file that
+/// startup reads is the journal, and a broker can start without it.
 const SMALL_FILE_BYTES_MAX: u64 = 1024 * 1024;
 /// The file that says which topic a partition belongs to.
 const PARTITION_IDENTITY: &str = "partition.metadata";
@@ -76,7 +76,7 @@ fn check_hosts(server: &ServerConfig) -> Result<(), StartError> {
     for (name, host) in
         listeners.chain(server.metrics_listener.iter().map(|one| ("metrics", &one.host)))
     {
-        // A name may resolve only once the node's container runs.
+        // Check only literal IP addresses, because a host name may not resolve until the node's container runs.
         if host.parse::<std::net::IpAddr>().is_ok() {
             bind(name, host, 0, 1)?;
         }
@@ -162,7 +162,7 @@ fn copy_for_start(disk: &dyn Disk, server: &ServerConfig) -> Result<MemoryDisk, 
 
 fn copy_dir(disk: &dyn Disk, copy: &MemoryDisk, dir: &Path) -> Result<(), DiskError> {
     let entries = match disk.list(dir) {
-        // Startup creates a missing directory.
+        // A missing directory is no error, because startup would create it.
         Err(error) if error.is_not_found() => return Ok(()),
         entries => entries?,
     };

@@ -6,8 +6,8 @@ use headwater_types::{ErrorCode, PartitionIndex};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A recovery that read fewer bytes and truncated nothing is logged only at debug level, because after a crash ten
-/// thousand partitions may each have one.
+/// A log recovery that read fewer bytes than this and truncated nothing is logged only at debug level, because ten
+/// thousand partitions may be recovered after a crash.
 const LOGGED_RECOVERY_BYTES_MIN: u64 = 1 << 20;
 
 fn is_small(recovered: Recovered) -> bool {

@@ -2,8 +2,8 @@
 //!
 //! A failed sync takes a log directory offline until the next start. The broker reports its remaining directories to
 //! the controller. If none remains, the broker hands over its leaderships and stops, as Apache Kafka does. A standalone
-//! broker cannot hand over, so it continues with what it has. A broker that cannot notify the controller within
-//! `log.dir.failure.timeout.ms` also stops, because only then do others take over.
+//! broker cannot hand over, so it keeps running. A broker that cannot notify the controller within
+//! `log.dir.failure.timeout.ms` also stops, because other brokers would otherwise not take over its partitions.
 
 use crate::controlled_shutdown::controlled_shutdown;
 use crate::metadata::submit;
@@ -12,7 +12,8 @@ use headwater_node::start::{registration, registration_command};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How often the log directories are checked. Each check also retries a failed command.
+/// How often the broker checks for failed log directories. Each check also retries a report that has not reached the
+/// controller.
 const CHECK_EVERY: Duration = Duration::from_millis(200);
 
 /// How long the controller may take to answer.
@@ -49,7 +50,7 @@ pub(crate) async fn watch(shared: Arc<Shared>) {
         }
         if let Some(controller) = shared.controller.get() {
             let telling = submit(controller, registration_command(node, left));
-            // After a failure, the next check retries.
+            // Ignore the result. If the report did not reach the controller, the next loop iteration sends it again.
             let _ = tokio::time::timeout(RESPONSE_TIMEOUT, telling).await;
         }
     }

@@ -41,7 +41,7 @@ fn read(path: &Path) -> Result<Vec<ScramChange>, String> {
     FirstUser::from_file(&bytes).ok_or_else(|| "it is damaged".to_owned())
 }
 
-/// Warns about initial users that the cluster lacks. The node must have current metadata.
+/// Warns about SCRAM users from `--add-scram` that do not exist in the cluster. The node must have current metadata.
 pub(crate) fn warn_of_missing(node: &Node) {
     for ScramChange { user, hash, .. } in &node.server().first_credentials {
         if node.view().image.scram(*hash, user).is_none() {

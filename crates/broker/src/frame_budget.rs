@@ -16,7 +16,7 @@ pub(crate) const MEDIUM_FRAME_MAX: usize = 2 * 1024 * 1024;
 const POOL_BYTES: usize = 128 * 1024 * 1024;
 /// How many frames above [`MEDIUM_FRAME_MAX`] may be received at once.
 const HUGE_FRAMES_MAX: usize = 4;
-/// The minimum rate of a sender that holds a reservation.
+/// The minimum rate at which a client must send a frame for which the broker has reserved memory.
 const MIN_RATE_BYTES_PER_S: u64 = 256 * 1024;
 /// The base time allowed for receiving any frame, however small.
 const GRACE_MS: u64 = 30_000;

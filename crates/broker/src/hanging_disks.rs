@@ -17,7 +17,8 @@ const PROBE_FILE: &str = ".headwater-probe";
 /// The state of a node's disks, as its threads share it.
 #[derive(Default)]
 pub(crate) struct HangingDisks {
-    /// The sequence number and directory of the in-flight probe.
+    /// The sequence number and directory of the in-flight probe, a test write and sync that shows whether the disk
+    /// responds.
     probe: Mutex<Option<(u64, PathBuf)>>,
     /// The file or directory that hung. Cleared when the disks work again.
     hung_path: Mutex<Option<PathBuf>>,
@@ -44,8 +45,8 @@ pub(crate) async fn watch(shared: Arc<Shared>, disk: Arc<dyn Disk>) {
         let (probe, sync) = (probe.lock().clone(), disk.oldest_sync());
         let sync = sync.filter(|(_, path)| !is_offline(&shared, path));
         let health = watch.check(number(&probe), number(&sync));
-        // Report a sync's path only if the sync was already in flight at the last check. A newer sync may be on a
-        // healthy disk.
+        // Name a sync's path as the hung one only if that sync was already in flight at the previous check. A newer
+        // sync may be on a healthy disk.
         let is_old = std::mem::replace(&mut last_sync, number(&sync)) == number(&sync);
         let sync = sync.filter(|(_, path)| is_old && !path.ends_with(PROBE_FILE));
         // Notify the controller before logging, because the log output may be on the same disk.
@@ -76,14 +77,15 @@ pub(crate) async fn probe(shared: Arc<Shared>, disk: Arc<dyn Disk>) {
     let mut number = 0;
     loop {
         tokio::time::sleep(DiskWatch::PROBE_EVERY).await;
-        // A single node cannot hand over to another, so let its disks sleep.
+        // Skip the probe on a single node, so that its disks can sleep. No other node could take over if a disk hung.
         if !shared.controller.get().is_some_and(has_others) {
             continue;
         }
         for (dir, file) in files.iter_mut().filter(|(path, _)| !is_offline(&shared, path)) {
             number += 1;
             *shared.disks.probe.lock() = Some((number, PathBuf::clone(dir)));
-            // An error also shows that the disk does not hang. The logs detect a full or broken disk themselves.
+            // Ignore errors, because even a failed write shows that the disk does not hang. The partition logs detect a
+            // full or broken disk themselves.
             *file = write_and_sync(&*disk, dir, file.take(), number).ok();
             *shared.disks.probe.lock() = None;
         }

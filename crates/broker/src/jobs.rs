@@ -159,7 +159,7 @@ mod tests {
                 let sender = sender.clone();
                 let task = move |_: &mut Outbox| {
                     sender.send(()).expect("heard");
-                    // Returns when the gate is dropped.
+                    // Block this job until the test drops `go`.
                     let _ = wait.recv();
                 };
                 jobs.run_task(Box::new(task), |_| {});

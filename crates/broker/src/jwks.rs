@@ -18,7 +18,8 @@ const BYTES_MAX: usize = 1 << 20;
 /// How often the broker rereads a key file, or checks whether a fetch is due.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// The minimum time between two fetches for unknown keys, because any unauthenticated client can trigger them.
+/// The minimum time between two key set fetches caused by tokens with an unknown key. The limit is needed because any
+/// unauthenticated client can send such tokens.
 const EXTRA_FETCH_PAUSE: Duration = Duration::from_secs(10);
 
 /// The lower bound on the first backoff after a failure.
@@ -71,7 +72,8 @@ pub(crate) async fn refresh_loop(listener: String, server: Arc<Server>) {
     }
 }
 
-/// Even a set without usable keys replaces the old one, because the provider has withdrawn the old keys.
+/// Replaces the server's keys with the key set `jwks`. A set without usable keys returns an error but still replaces
+/// the old one, because the provider has withdrawn the old keys.
 fn install(server: &Server, jwks: io::Result<Vec<u8>>) -> Result<(), String> {
     let problem = match jwks.and_then(|jwks| server.set_keys(&jwks).map_err(io::Error::other)) {
         Ok(0) => "it has no signing key of RSA with 2048 bits or more, P-256, P-384 or Ed25519"
@@ -107,7 +109,7 @@ async fn fetch(server: &Server, url: &str) -> io::Result<Vec<u8>> {
 }
 
 fn read(path: &str) -> io::Result<Vec<u8>> {
-    // Opening a pipe would wait for a writer.
+    // Check for a regular file before opening it, because opening a named pipe would block until a writer appears.
     let metadata = std::fs::metadata(path)?;
     if !metadata.is_file() || metadata.len() > BYTES_MAX as u64 {
         return Err(io::Error::other(format!("it is not a file of at most {BYTES_MAX} bytes")));

@@ -11,13 +11,13 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 const SUB_BUCKETS_LOG2: u32 = 3;
 /// The number of buckets for 32-bit times in us, which reach 71 minutes. Longer times go into the last bucket.
 const BUCKETS: usize = ((u32::BITS - SUB_BUCKETS_LOG2 + 1) << SUB_BUCKETS_LOG2) as usize;
-/// Percentiles cover the last one to two windows of this length.
+/// The length of a histogram's time window. Percentiles cover the current window and the previous one.
 const WINDOW_US: u64 = 120_000_000;
 /// The upper bound on Kafka's API keys. Headwater's own APIs are not measured.
 const API_KEY_MAX: usize = 127;
 
-/// The times measured for each request, under the exporter's names. The first is the sum of the others. Kafka also has
-/// ResponseQueueTimeMs, but here the thread that has a response sends it.
+/// The times measured for each request, named as in Kafka's Prometheus exporter. The first is the sum of the others.
+/// Kafka's ResponseQueueTimeMs is missing, because here the thread that builds a response also sends it.
 pub(crate) const TIME_METRICS: [&str; 5] =
     ["totaltimems", "requestqueuetimems", "localtimems", "remotetimems", "responsesendtimems"];
 
@@ -35,7 +35,7 @@ pub(crate) struct RequestTimestamps {
     pub begun_us: u64,
     /// When its handler returned, either with a response or to park the request.
     pub handled_us: u64,
-    /// When its response was ready and next in order.
+    /// When the request's response was ready and no earlier response on the connection was outstanding.
     pub ready_us: u64,
 }
 
@@ -59,10 +59,10 @@ struct ApiLatencies {
     count: AtomicU64,
     /// The number of requests that wait for a response.
     waiting: AtomicU64,
-    /// The number of the time window that each entry of [`Histogram::windows`] holds. One entry holds the even windows, and
-    /// the other the odd ones.
+    /// Which time window (time divided by `WINDOW_US`) each entry of [`Histogram::windows`] currently holds. Entry 0 is
+    /// reused for even-numbered windows, and entry 1 for odd-numbered ones.
     window_numbers: [AtomicU64; 2],
-    /// In the order of [`TIME_METRICS`].
+    /// One histogram per measured time, in the order of [`TIME_METRICS`].
     histograms: [Histogram; TIME_METRICS.len()],
 }
 
@@ -80,11 +80,11 @@ pub(crate) struct Summary {
     pub count: u64,
     /// Requests that currently wait for a response.
     pub waiting: u64,
-    /// In the order of [`TIME_METRICS`].
+    /// One histogram per measured time, in the order of [`TIME_METRICS`].
     pub histograms: [HistogramSnapshot; TIME_METRICS.len()],
 }
 
-/// One of the [`TIME_METRICS`] times.
+/// The distribution of one of the [`TIME_METRICS`] times, summed over all workers.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct HistogramSnapshot {
     /// The average since the start, in ms.
@@ -169,7 +169,8 @@ impl ApiLatencies {
             && of_span.load(Ordering::Relaxed) != number
         {
             of_span.store(number, Ordering::Relaxed);
-            // A concurrent scrape may see some old counts. That is harmless, because they are real samples too.
+            // A new time window begins, so clear the buckets that it reuses. A concurrent scrape may still see some old
+            // counts, which is harmless because they are real samples too.
             let buckets = self
                 .histograms
                 .iter()

@@ -35,8 +35,8 @@
 //! ## Memory
 //!
 //! - Frames of up to 64 KiB are slices of their worker's buffer (`receive.rs`). A larger frame gets its own buffer,
-//!   once earlier requests let it begin and the pool has room. A frame over 2 MiB needs one of four slots
-//!   (`frame_budget.rs`).
+//!   once no earlier request on its connection blocks it and the shared memory pool has room. At most four frames over
+//!   2 MiB are received at once (`frame_budget.rs`).
 //! - A produced batch of 16 KiB or more is never copied in user space, except by TLS. Its first 16 bytes (base
 //!   offset, length and epoch, which the CRC does not cover) are written from a patched copy. So a frame can be
 //!   frozen and shared as soon as it is complete.
@@ -46,8 +46,8 @@
 //!
 //! - Fetches over TLS cannot use `sendfile`.
 //! - Reloading a key store makes a new immutable `ListenerTls`. Each new connection takes the current one.
-//! - Only `dial.rs` connects to other brokers. It also compares the ids of log directories, in tag 10000 of
-//!   DescribeCluster, because two clusters may have a copied id.
+//! - Only `dial.rs` connects to other brokers. To verify a peer's identity, it also checks the peer's log directory ids
+//!   (tag 10000 of DescribeCluster), because two clusters may share a copied cluster id.
 //! - Connections to brokers and controllers take their TLS settings and credentials from `trust`.
 
 mod acceptor;
@@ -119,7 +119,7 @@ pub use start::StartError;
 pub use trust::check_security;
 pub use volumes::use_kafka_volume;
 
-// Former names, which released programs use.
+// Former names, kept for programs written against earlier releases.
 pub use self::check_log_dirs as check_log_folders;
 
 /// For our own crates. Any release may change it.

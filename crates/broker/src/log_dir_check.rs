@@ -5,8 +5,8 @@ use headwater_metadata::config::ServerConfig;
 use headwater_node::start::{self, OpenLogDirsError};
 use std::path::{Path, PathBuf};
 
-/// Gives a warning if the metadata log is in another directory than the settings say. That is an error for a single
-/// node. A node with other controllers may start, because it can copy the metadata from them.
+/// Checks the log directories. If the metadata log is not in the configured directory but in another one, a single node
+/// gets an error. A node with other controllers gets only a warning, because it can copy the metadata from them.
 pub(crate) fn check(
     server: &ServerConfig,
     disk: &dyn Disk,

@@ -63,7 +63,8 @@ impl Logins {
         self.0.get(listener)
     }
 
-    /// Makes a new connection log in, if its listener asks for that. After an error the caller must close it.
+    /// Requires SASL authentication on a new connection, if its listener uses SASL. After an error, the caller must
+    /// close the connection.
     pub fn require_login(&self, connection: &mut Connection) -> Result<(), getrandom::Error> {
         if let Some(listener) = self.of(&connection.context.listener) {
             let mut random = Random::default();

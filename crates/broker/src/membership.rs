@@ -51,7 +51,8 @@ pub(crate) async fn heartbeat_loop(shared: Arc<Shared>) {
         drop(view);
         loop {
             tokio::time::sleep(RETRY_INTERVAL).await;
-            // A broker that was frozen learns from its metadata that it is fenced, and sends a heartbeat at once.
+            // Send the next heartbeat early if the metadata shows that this broker is fenced, for example after its
+            // process was frozen.
             if Instant::now() >= next || is_fenced(&shared) {
                 break;
             }
@@ -59,8 +60,8 @@ pub(crate) async fn heartbeat_loop(shared: Arc<Shared>) {
     }
 }
 
-/// Closes all connections of a broker that cannot apply its own fencing. It still believes that it is a leader, so its
-/// consumers would wait in vain, and records with acks=1 would be lost.
+/// Closes all client connections, when the broker has been fenced but cannot apply that metadata change. It still acts
+/// as a leader, so its consumers would wait in vain, and records with acks=1 would be lost.
 fn disconnect_clients(shared: &Shared) {
     shared.faults.disconnect_all();
     for mailbox in &shared.mailboxes {

@@ -125,7 +125,8 @@ pub(crate) fn start_controller(
         }
         Some(member) => {
             let apply = move |shared: &Arc<Shared>, committed: &Committed| {
-                // Wait for the handle, because the node may send the controller a command at once.
+                // Wait until the controller handle is set, because applying metadata may make the node send a command
+                // to the controller.
                 shared.controller.wait();
                 // Do not log changes until this broker has registered, because it is only catching up on old metadata.
                 let should_log = is_registered(shared);
@@ -141,7 +142,7 @@ pub(crate) fn start_controller(
         }
     };
     let directory = shared.node.log_dirs().first().map_or(DirectoryId::ZERO, |one| one.id());
-    // Set once: this is the only place that starts a controller.
+    // `set` cannot fail, because this is the only place that starts a controller.
     let _ = quorum.source.set(Source {
         controller: controller.clone(),
         me: server.node_id,
@@ -256,8 +257,8 @@ pub(crate) async fn register(prepared: &PreparedBroker) -> Result<(), StartError
 pub(crate) async fn join(prepared: &PreparedBroker) -> Result<(), StartError> {
     let PreparedBroker { shared, endpoints, incarnation_id, cluster_id, server, .. } = prepared;
     let Some(controller) = shared.controller.get() else { return Err(StartError::Panicked) };
-    // The response may arrive before the metadata has caught up. The log directories must not be checked against stale
-    // metadata.
+    // Get the quorum's high watermark, and wait until the local metadata has reached it. The log directories must not
+    // be checked against stale metadata.
     let committed = match submit_with_retries(shared, controller, Command::DescribeQuorum).await? {
         OpenReply::Plain(CommandReply::Quorum(quorum)) => quorum.high_watermark,
         other => return Err(StartError::CannotJoin(format!("the controller answers {other:?}"))),
@@ -292,10 +293,11 @@ pub(crate) async fn join(prepared: &PreparedBroker) -> Result<(), StartError> {
     }
     let mut registration = start::registration(&shared.node, endpoints.clone(), *incarnation_id);
     registration.fenced = !is_alone;
-    // The same incarnation may register twice, so a lost response is harmless.
+    // Retrying the registration after a lost response is safe, because the same incarnation may register twice.
     let command = || start::registration_command(&shared.node, registration.clone());
     while let Err(error) = submit_with_retries(shared, controller, command()).await {
-        // A delayed registration from an earlier process may have arrived first.
+        // Retry only on STALE_BROKER_EPOCH, which can mean that a delayed registration from this broker's earlier
+        // process reached the controller first.
         if !matches!(&error, StartError::Refused(refusal) if refusal.code == ErrorCode::StaleBrokerEpoch)
         {
             return Err(error);
@@ -312,7 +314,8 @@ pub(crate) async fn join(prepared: &PreparedBroker) -> Result<(), StartError> {
     for problem in start::missing_copies(&shared.node) {
         tracing::error!("{problem}");
     }
-    // The broker is fenced, so no replica in an empty log directory can have been elected yet.
+    // Report lost log directories to the controller. The broker is still fenced, so no replica in an empty log
+    // directory can have been elected leader yet.
     if let Some(lost) = start::lost_directories(&shared.node).filter(|_| !is_alone) {
         submit_with_retries(shared, controller, Command::LoseDirectories(lost)).await?;
     }

@@ -116,8 +116,8 @@ fn append(text: &mut String, mut page: Page) {
 
 type Statuses = [(Arc<str>, headwater_types::PartitionIndex, PartitionStatus)];
 
-/// The number of topics is unbounded, so each metric family gets its own page. A single page would double the peak
-/// memory.
+/// Appends the per-topic metrics to `text`, one metric family at a time. The number of topics is unbounded, and
+/// collecting all families in one `Page` would double the peak memory.
 fn topics(text: &mut String, statuses: &Statuses) {
     let mut all = TopicSums::default();
     let mut by_topic: BTreeMap<&str, TopicSums> = BTreeMap::new();
@@ -254,7 +254,8 @@ fn cleaning(page: &mut Page, shared: &Shared) {
 /// Reads one metric of a committed offset, if it is known.
 type OffsetMetric = fn(&OffsetStatus) -> Option<i64>;
 
-/// Per-group metrics use the names of the common lag exporters, and group counts use those of Kafka's MBeans.
+/// Adds the group metrics. Per-group metrics use the names of the common lag exporters, and group counts use those of
+/// Kafka's MBeans.
 fn groups(page: &mut Page, statuses: &GroupStatuses) {
     let family = page.family("kafka_consumergroup_members");
     for group in &statuses.groups {
@@ -293,7 +294,8 @@ fn groups(page: &mut Page, statuses: &GroupStatuses) {
         let sum: i64 = offsets.iter().filter_map(|offset| offset.lag).sum();
         family.add(&[("consumergroup", group)], sum);
     }
-    // These metrics come from Kafka's old group coordinator, which supports only the classic protocol.
+    // Count only classic groups here, because these metric names come from Kafka's old group coordinator, which
+    // supports only the classic protocol.
     let classic = || statuses.counts.iter().filter(|((kind, _), _)| *kind == "classic");
     let count = |state: &str| -> usize {
         classic().filter(|((_, one), _)| *one == state).map(|(_, count)| count).sum()
@@ -348,7 +350,8 @@ fn requests(page: &mut Page, shared: &Shared) {
         shared.failed_auto_creations.load(Relaxed),
     );
     page.add("kafka_network_requestchannel_requestqueuesize", &[], 0);
-    // One worker thread does the work of both Kafka's network threads and its request handlers.
+    // Report the same idle ratio under both names, because a worker thread does the work of both Kafka's network
+    // threads and its request handlers.
     let idle = shared.idleness.ratio(Duration::from_micros(shared.clock.elapsed_us()));
     for name in [
         "kafka_network_socketserver_networkprocessoravgidle_percent",
@@ -363,7 +366,7 @@ fn requests(page: &mut Page, shared: &Shared) {
     }
 }
 
-/// Percentiles of how long requests take, as the exporter spells them.
+/// The reported percentiles of request latency, each with the label text that Kafka's Prometheus exporter uses.
 const QUANTILES: [(&str, f64); 6] = [
     ("0.50", 0.5),
     ("0.75", 0.75),

@@ -1,6 +1,7 @@
 //! Warns if the cluster does not use the `min.insync.replicas` from this node's settings.
 //!
-//! The controller records its own value once, when the second broker registers. A later change of the files has no effect.
+//! The controller records its own `min.insync.replicas` as the cluster's value once, when the second broker registers.
+//! A later change of the configuration files has no effect.
 
 use headwater_metadata::config::ServerConfig;
 use headwater_metadata::image::{ConfigResource, Image};

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 /// The addresses of the named hosts, looked up whenever the setting changes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NamedHosts {
-    /// The setting that was looked up.
+    /// The value of `max.connections.per.ip.overrides` whose host names were last resolved.
     setting: BTreeMap<String, usize>,
     addresses: BTreeMap<IpAddr, usize>,
 }

@@ -22,7 +22,8 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// The threads. Their queues need no bound, because the node has one request in flight per connection.
+/// The threads that send requests to other brokers. Their queues need no bound, because the node has one request in
+/// flight per connection.
 #[derive(Default)]
 pub(crate) struct Peers(Mutex<Threads>);
 
@@ -62,7 +63,8 @@ impl Peers {
                 }
             },
         };
-        // The thread ends only when it is stopped, or after a panic that it has reported.
+        // Ignore a failed send. The receiving thread ends only when it is stopped, or after a panic that it has already
+        // reported.
         let _ = requests.send(request);
     }
 
@@ -151,8 +153,8 @@ async fn run_connection(
         let (weak, id) = (Weak::clone(&shared), request.id);
         let handle = move || handle_response(&weak, id, answer);
         if id.connection == PeerConnection::Markers {
-            // Handling this response may write further markers to disk. Requests to other brokers must not wait for
-            // that.
+            // Handle this response on a blocking thread, because it may write further transaction markers to disk.
+            // Requests to other brokers must not wait for that.
             drop(tokio::task::spawn_blocking(handle).await);
         } else {
             handle();
@@ -161,8 +163,8 @@ async fn run_connection(
     }
 }
 
-/// Returns the next request that is newer than `last`. Several threads deliver the node's requests, so one may arrive
-/// after its replacement. The node expects no response to such a request.
+/// Returns the next request whose number is above `last`, and drops older ones. Several threads queue requests, so a
+/// request may arrive after the one that replaced it. The node expects no response to a replaced request.
 ///
 /// Cancel-safe.
 async fn next_request(
@@ -250,8 +252,8 @@ async fn exchange(
     let mut response = pin!(send(&connection, request));
     let (kept, outcome) = tokio::select! {
         response = &mut response => (connection.clone(), response.map(Exchange::Response)),
-        // The other broker may hold the old request for a while, so a new connection is faster. Keep the old connection
-        // until the new one is open, because connecting may be slow or fail.
+        // A newer request replaces the one in flight. The other broker may delay its response to the old one, so open a
+        // new connection. Keep the old connection if that response comes first, because connecting may be slow or fail.
         newer = newer => tokio::select! {
             _ = response => (connection.clone(), Ok(Exchange::Replaced(newer))),
             Ok(opened) = dial() => (opened, Ok(Exchange::Replaced(newer))),

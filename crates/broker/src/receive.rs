@@ -150,9 +150,9 @@ fn read_once(
 
 /// Reads up to `capacity` bytes. `buffer` must have capacity for them.
 ///
-/// A short read has drained the socket, so this function clears the socket's readiness. Otherwise the next read would
-/// waste a system call, on top of the three that a small request needs. No readiness event can be lost between the read
-/// and the clearing, because only this thread receives them.
+/// A short read means that the socket is drained, so this function then clears tokio's readiness flag. Otherwise the
+/// next read would waste a system call, on top of the three that a small request needs. No readiness event can be lost
+/// before the flag is cleared, because only this thread polls for such events.
 pub(crate) fn read_socket(
     stream: &TcpStream,
     buffer: &mut BytesMut,

@@ -33,7 +33,7 @@ use std::sync::{Arc, OnceLock};
 /// Why a connection was refused.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct RefusalReason {
-    /// The category under which repeats are counted together.
+    /// The category of the rejection. Repeated warnings of one category are rate-limited together.
     pub kind: &'static str,
     /// The detailed message, which may include values that the client sent.
     pub reason: String,
@@ -151,7 +151,7 @@ impl Shared {
 
     /// Records a fatal error. The control thread then stops the broker.
     pub fn set_fatal_error(&self, why: &'static str) {
-        // The first reason is the one that counts.
+        // Keep the first fatal error, and ignore later ones.
         let _ = self.fatal.set(why);
     }
 }

@@ -20,7 +20,8 @@ pub(crate) const WRITE_PIECES_MAX: usize = 64;
 /// Bytes read into memory at once where sendfile cannot be used.
 const COPY_CHUNK_BYTES: usize = 256 * 1024;
 
-/// The longest range of a file that is copied, and how many bytes are copied for one write.
+/// File ranges up to this length are copied into a buffer instead of being sent with sendfile. `GATHERED_BYTES_MAX` is
+/// the size of that buffer.
 const SHORT_RANGE_BYTES_MAX: u32 = 32 * 1024;
 const GATHERED_BYTES_MAX: usize = 64 * 1024;
 
@@ -33,7 +34,8 @@ thread_local! {
 #[derive(Default)]
 pub(crate) struct SendQueue {
     parts: VecDeque<ReplyPart>,
-    /// Roughly the bytes that wait in the TLS session. It is 0 only if none do.
+    /// Roughly how many encrypted bytes the TLS session has not yet written to the socket. It is 0 only if there are
+    /// none.
     encrypted_bytes: usize,
 }
 
@@ -232,10 +234,11 @@ fn send_more(stream: &TcpStream, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
 }
 
 enum FileSent {
-    /// The slice was shortened by what was sent.
+    /// sendfile has sent some bytes, and the file slice has been advanced past them.
     #[cfg_attr(not(target_os = "linux"), expect(dead_code, reason = "only for sendfile"))]
     Some,
-    /// The slice was shortened by these bytes, which are to be sent from memory.
+    /// sendfile could not be used, so these bytes were read from the front of the file slice. The caller must send them
+    /// from memory.
     ReadInstead(Bytes),
 }
 

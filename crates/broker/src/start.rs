@@ -36,18 +36,18 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, OnceLock, Weak};
 use thiserror::Error;
 
-/// For jobs that may block: deleting, measuring.
+/// The thread pool for jobs that may block, such as deleting directories and measuring their size.
 const JOBS: JobOptions = JobOptions { threads: 1, name: "headwater-job", queued_max: 1024 };
-/// For opening logs, which reads a lot after a crash. The queue is unbounded because each partition queues at most one
-/// task, and none may run on a worker.
+/// The thread pool for opening logs, which reads a lot after a crash. Its queue has no limit, because a full queue
+/// would run the task on a worker. Each partition queues at most one task.
 const OPENING: JobOptions =
     JobOptions { threads: 4, name: "headwater-open", queued_max: usize::MAX };
 /// Threads for the disk's submitted operations, besides one for the commits of each log directory.
 const DISK_THREADS: usize = 2;
-/// For moves between log directories, each of which queues one task at a time.
+/// The thread pool for moving replicas between log directories. Each move queues one task at a time.
 const MOVING: JobOptions =
     JobOptions { threads: 1, name: "headwater-move", queued_max: usize::MAX };
-/// For compaction; its tasks queue one after the other.
+/// The thread pool for log compaction, whose tasks are queued one after the other.
 const CLEANING: JobOptions =
     JobOptions { threads: CLEANERS_MAX, name: "headwater-clean", queued_max: usize::MAX };
 /// More workers than this have never been measured to help.
@@ -101,9 +101,9 @@ pub(crate) struct StartedBroker {
     pub metrics: Option<SocketAddr>,
     pub log_dirs: Vec<PathBuf>,
     pub cluster_id: String,
-    /// Cannot be upgraded once the broker has stopped.
+    /// The broker's shared state. This weak reference cannot be upgraded once the broker has stopped.
     pub shared: Weak<Shared>,
-    /// Removed when the handle is dropped.
+    /// The temporary data directory, if any. It is deleted when the `Broker` handle is dropped.
     pub temporary: Option<tempfile::TempDir>,
 }
 
@@ -118,9 +118,9 @@ pub(crate) struct PreparedBroker {
     /// Whether this node connects to a quorum or listens for one.
     pub is_member: bool,
     pub endpoints: Vec<Endpoint>,
-    /// The cluster's id, if the metadata names no other.
+    /// The cluster id to use, unless the metadata already has a different one.
     pub cluster_id: String,
-    /// Differs from start to start.
+    /// A random id that identifies this run of the broker process.
     pub incarnation_id: Uuid,
     pub server: Arc<ServerConfig>,
     pub disk: Arc<dyn Disk>,
@@ -179,7 +179,8 @@ pub(crate) fn prepare(
         Some(wrap) => wrap(disk),
         None => disk,
     };
-    // Do these fallible steps before opening the log directories, because any later failure must restore them.
+    // Do these fallible steps before opening the log directories. Once the directories are open, a failed start must
+    // restore their previous state.
     let start_jobs = |options| JobPool::start(options).map_err(StartError::Thread);
     let (jobs, opening) = (start_jobs(JOBS)?, start_jobs(OPENING)?);
     let (moving, cleaning) = (start_jobs(MOVING)?, start_jobs(CLEANING)?);
@@ -233,7 +234,8 @@ pub(crate) fn prepare(
         fatal: OnceLock::new(),
     });
     shared.node.set_remote_tier(Arc::clone(&shared.tier) as _);
-    // The disk holds only a weak reference, so it does not keep the broker alive.
+    // Tell the disk where to deliver its completions. The reference is weak, so the disk does not keep the broker
+    // alive.
     let _ = completes_to.set(Arc::downgrade(&shared));
     let endpoints = endpoints(&server.advertised_listeners, &listeners);
     Ok(PreparedBroker {

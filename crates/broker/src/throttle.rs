@@ -2,14 +2,16 @@
 
 /// Unused quota accumulates for at most this long.
 const BURST_MS: u64 = 1_000;
-/// One fetch requests the rate divided by this.
+/// A mirror fetch requests at most the rate limit divided by this number, so that one second's quota is spread over
+/// this many fetches.
 const FETCHES_PER_SECOND: u64 = 10;
 
 #[derive(Default)]
 pub(crate) struct Throttle {
-    /// Bytes a second.
+    /// The rate limit in bytes per second, or `None` for no limit.
     rate: Option<u64>,
-    /// The time at which the rate will have covered all bytes charged. The caller is throttled until then.
+    /// The time at which all bytes charged so far would have been transferred at the limited rate. The caller is
+    /// throttled until then.
     paid_us: u64,
 }
 

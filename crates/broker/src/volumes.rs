@@ -24,7 +24,8 @@ const IMAGE_LOG_DIRS: [(&str, &str); 4] = [
 pub fn use_kafka_volume(
     settings: ServerConfigBuilder,
 ) -> Result<ServerConfigBuilder, ServerConfigError> {
-    // A mount from the same device as its parent shows only in mountinfo. That file may be missing.
+    // Read the mount table, because comparing device ids misses a mount from the same device as its parent directory.
+    // The file may be missing.
     let table = std::fs::read("/proc/self/mountinfo").unwrap_or_default();
     choose(settings, &mounted(&String::from_utf8_lossy(&table), begins_device))
 }

@@ -26,8 +26,8 @@ struct RecentWarning {
 
 impl WarningLimiter {
     /// Records an event, and returns whether the caller should log it now. Otherwise it is only counted. `what` names
-    /// the kind of event in the plural. It must contain nothing that a client chooses, because each distinct text gets
-    /// a line.
+    /// the kind of event in the plural. It must not contain client-supplied text, because each distinct value gets its
+    /// own log line.
     pub fn should_log(&self, what: &str, now_ms: u64) -> bool {
         let mut recent = self.recent.lock();
         let is_full = recent.len() >= KINDS_MAX && !recent.contains_key(what);

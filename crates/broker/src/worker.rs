@@ -217,7 +217,8 @@ impl WorkerShell {
             secured = handshake(&self.shared, &tls, stream, peer, time_max) => secured?.into_inner(),
             () = stop => return None,
         };
-        // On SASL_SSL only the login gives the principal.
+        // Take the principal from the certificate only if no SASL login is pending. On SASL_SSL, the login determines
+        // the principal.
         if self.login_frame_bytes_max(id).is_none() {
             let principal = tls.principal(session.peer_certificates()).inspect_err(|error| {
                 self.report_refused(
@@ -251,8 +252,8 @@ impl WorkerShell {
         handled
     }
 
-    /// Resets the timer only for an earlier deadline. Most requests complete before their deadline, and each new timer
-    /// costs system calls.
+    /// Moves the request deadline timer if the next deadline is earlier. It is not moved for a later one, because most
+    /// requests complete before their deadline and each new timer costs system calls.
     fn advance_timer(&self, worker: &Worker) {
         if let Some(due_ms) = worker.next_deadline().filter(|due_ms| *due_ms < self.timer_ms.get())
         {
@@ -280,7 +281,7 @@ impl WorkerShell {
             self.shared.deliver_on(worker, &mut out)
         }));
         ended.unwrap_or_else(|_| {
-            // The panic may have left anything undone, even a sync.
+            // Stop the broker, because the panic may have skipped required work, such as starting a disk sync.
             self.shared.set_fatal_error("a round of requests could not be ended");
             Vec::new()
         })

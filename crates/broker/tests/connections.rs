@@ -132,7 +132,8 @@ fn delete(topics: &[&str]) -> Vec<u8> {
     framed(&request, 1)
 }
 
-/// The broker has room for four requests of this size at a time.
+/// The broker can receive only four requests over 2 MiB at a time. Requests that wait behind earlier ones must not use
+/// up those slots.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_request_reserves_no_memory_before_its_turn() {
     const WAITING: usize = 4;
@@ -149,7 +150,7 @@ async fn a_large_request_reserves_no_memory_before_its_turn() {
     admin.write_all(&framed(&create, 5)).expect("sent");
     assert!(gets_response(&admin));
 
-    // These topics do not exist.
+    // Build a DeleteTopics request of over 2 MiB. Its topics do not exist, so it changes nothing.
     let large = delete(&vec!["x".repeat(200).as_str(); 12_000]);
     assert!(large.len() > 2 << 20);
     let begun_bytes = 1_000;
@@ -178,7 +179,8 @@ async fn a_large_request_reserves_no_memory_before_its_turn() {
     broker.shutdown().await.expect("stopped cleanly");
 }
 
-/// Both ends of every connection are in this process, and many systems allow only 1,024 open files by default.
+/// Raises the process's open files limit. Both ends of every connection are in this process, and many systems allow
+/// only 1,024 open files by default.
 fn raise_open_files_limit() {
     let limit = getrlimit(Resource::Nofile);
     let enough = Some(limit.maximum.unwrap_or(8_192).min(8_192)).max(limit.current);
@@ -250,6 +252,6 @@ fn a_listener_accepts_no_faster_than_its_own_rate() {
         stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
         assert!(is_served(&stream));
     }
-    // An idle listener accepts two connections at once. A slow machine only adds time.
+    // The first two connections are accepted at once, and the other five 100 ms apart. A slow machine only adds time.
     assert!(begun.elapsed() >= Duration::from_millis(500));
 }

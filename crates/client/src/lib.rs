@@ -11,9 +11,9 @@
 //! Start reading at `core/mod.rs`, then `calls/mod.rs`. The crate has no producer or consumer logic for records and
 //! groups.
 //!
-//! [`calls`] picks the broker and the version for a request, and updates the core from the response. Its async
-//! code names no runtime, so both tokio and the simulation run it. `net/names.rs` resolves host names, also for
-//! connections between nodes.
+//! [`calls`] picks the broker and the version for a request, and updates the core from the response. Its async code
+//! does not depend on a specific runtime, so both tokio and the simulation run it. `net/names.rs` resolves host names,
+//! also for connections between nodes.
 
 pub mod calls;
 mod compat;
@@ -43,7 +43,7 @@ pub use headwater_types::{
 #[cfg(feature = "net")]
 pub use net::*;
 
-/// For the other crates of Headwater. Any release may change it.
+/// Internal API for the other crates of Headwater. Any release may change it.
 #[doc(hidden)]
 pub mod internal {
     pub use crate::core::mirror::MirrorOrigin;

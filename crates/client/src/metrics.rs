@@ -33,7 +33,7 @@ pub struct Metric {
 }
 
 impl Metric {
-    /// Whether it only grows, so that its rate is of interest.
+    /// Whether the metric is a counter, which only grows.
     pub fn is_counter(&self) -> bool {
         self.name.ends_with("-total")
     }

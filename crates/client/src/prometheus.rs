@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Write};
 
-/// The content type of a page.
+/// The HTTP content type of Prometheus' text format.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// Metric families, in the order of their names. Samples may come in any order: each family gets one header.
@@ -51,7 +51,7 @@ impl Family {
         self
     }
 
-    /// Sets the type, if it does not follow from the name.
+    /// Overrides the metric type (`# TYPE`), which by default is derived from the name.
     pub fn kind(&mut self, kind: &'static str) -> &mut Self {
         self.kind = kind;
         self
@@ -87,7 +87,8 @@ impl Display for Page {
     }
 }
 
-/// Leaves quotes alone, because they must be escaped in label values but not in help text.
+/// Escapes backslashes and newlines. Leaves quotes alone, because they must be escaped in label values but not in help
+/// text.
 fn escape(text: &str) -> String {
     text.replace('\\', r"\\").replace('\n', r"\n")
 }

@@ -322,7 +322,7 @@ async fn unreachable_bootstrap_servers_are_named_in_the_error() {
     assert!(error.is_unreachable());
     let text = error.to_string();
     assert!(text.contains("one:1") && text.contains("two:2"), "{text}");
-    // Without that attempt limit, the client retries until the call times out, and reports the last error.
+    // Without a limit on bootstrap attempts, the client retries until the call times out, and reports the last error.
     let admin = AdminClient::on(client(&brokers, &["one:1"]));
     let error = admin.describe_cluster(DescribeCluster::default()).await.unwrap_err();
     let AdminError::Call(CallError::TimedOut { waited_ms, last, .. }) = error else {
@@ -385,7 +385,7 @@ async fn a_bootstrap_server_that_is_not_kafka_is_skipped() {
 
 #[tokio::test(start_paused = true)]
 async fn a_bootstrap_server_that_closes_the_connection_is_skipped() {
-    // A proxy in front of a dead broker behaves like this.
+    // Server `one:1` accepts the connection and then closes it, like a proxy in front of a dead broker.
     let brokers = MemoryTransport::default()
         .with("one:1", handler(|_| Reply::Close))
         .with("two:2", broker(&[ApiKey::Metadata], metadata));

@@ -39,7 +39,7 @@ pub(crate) async fn run(bootstrap: &str) -> Result<Vec<u32>, Box<dyn Error>> {
         producer.send(Record::to("images").value(job)).await?.await?;
     }
 
-    // By default, a new share group starts at the end of its topics.
+    // Start at the earliest offset, because by default a new share group starts at the end of its topics.
     let group = ConfigResource { kind: ConfigResourceKind::Group, name: "resizers".to_owned() };
     let earliest = ConfigChange {
         name: "share.auto.offset.reset".to_owned(),
@@ -60,7 +60,7 @@ pub(crate) async fn run(bootstrap: &str) -> Result<Vec<u32>, Box<dyn Error>> {
             Ok(())
         }
     };
-    // A service would wait for a signal here.
+    // Stop once all five valid jobs are done. A real service would wait for a shutdown signal here.
     let shutdown = async {
         let _ = progress.wait_for(|images: &Vec<u32>| images.len() == 5).await;
     };

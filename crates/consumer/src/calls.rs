@@ -16,7 +16,7 @@ use headwater_types::BrokerId;
 use std::sync::Arc;
 use std::time::Duration;
 
-// Former names, which released programs use.
+// Former names, kept for compatibility with existing programs.
 pub use self::Connections as Lanes;
 pub use self::execute as carry_out;
 
@@ -32,7 +32,7 @@ const HEARTBEAT_FROM: i16 = 1;
 #[derive(Clone, Debug)]
 #[doc(alias = "Lanes")]
 pub struct Connections<B> {
-    /// For requests that are answered at once.
+    /// The connections for requests that brokers answer at once, such as Metadata and ListOffsets.
     pub plain: B,
     /// For Fetch requests.
     pub fetching: B,

@@ -9,8 +9,8 @@
 //!
 //! Start reading at `core/mod.rs`. The crate does not know the producer, or any crate of the broker.
 //!
-//! - One state machine knows the position in each partition. The two group protocols only say which partitions the
-//!   consumer should have, and learn when it has them.
+//! - One state machine tracks the position in each partition. The two group protocols only supply the target
+//!   assignment, and are notified once the consumer has applied it.
 //! - A slow request delays all later ones on its connection. So a consumer has three connections: for long polls,
 //!   for its group (a JoinGroup may wait for minutes), and for the rest.
 //! - A classic group rejects commits between a member's JoinGroup and its SyncGroup. The consumer retries them, even
@@ -23,7 +23,7 @@ pub mod core;
 mod net;
 mod share_calls;
 
-/// For our own crates. Any release may change it.
+/// Internal API for the other crates of Headwater. Any release may change it.
 #[doc(hidden)]
 pub mod internal {
     /// The share consumer without I/O or clock, and the function that carries out its calls.

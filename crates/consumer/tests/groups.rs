@@ -131,7 +131,7 @@ async fn long_work_does_not_end_the_membership() {
     create(&client, "jobs", 1).await;
     let mut config = config(&broker.bootstrap(), "workers", GroupProtocol::Classic);
     let group = config.settings.group.as_mut().unwrap();
-    // A busy machine may hold up the heartbeats for seconds.
+    // Use a session timeout of 10 s, because a busy machine may delay the heartbeats for seconds.
     (group.session_timeout_ms, group.heartbeat_interval_ms) = (10_000, 200);
     let (done, mut doing) = watch::channel(0);
     let work = tokio::spawn(async move {
@@ -270,7 +270,7 @@ async fn groups_of_both_protocols(bootstrap: &str) {
         config.settings.fetch_max_bytes = 1;
         let group = config.settings.group.as_mut().unwrap();
         group.assignors = vec![Assignor::CooperativeSticky];
-        // The group waits one session timeout for a member whose first response was lost.
+        // Keep the session timeout short, because the group waits that long for a member whose first response was lost.
         (group.session_timeout_ms, group.heartbeat_interval_ms) = (6_000, 200);
         members_come_and_go(bootstrap, &name, config, 3_500).await;
     }

@@ -66,7 +66,7 @@ async fn interceptors_and_metrics_show_what_a_consumer_does() {
     broker.shutdown().await.unwrap();
 }
 
-/// Cannot be shared between threads.
+/// A rebalance listener that is not `Sync`.
 struct NonSyncListener(PhantomData<Cell<u8>>);
 
 impl RebalanceListener for NonSyncListener {}

@@ -17,13 +17,14 @@
 //! Start reading at [`driver::Driver`]. A quorum of one runs the same code as a larger one, but elects itself at
 //! once. `sessions.rs` tracks the brokers' heartbeats.
 //!
-//! A command travels as an `OpenCommand` from the handle to the core. `compat` converts the released `Command`.
+//! A command travels as an `OpenCommand` from `ControllerHandle` to the core. The module `compat` converts the
+//! `Command` type of the released API to it.
 //!
 //! The crate does not know partitions' data or clients' requests. One Raft entry is one batch of one record.
 //! `docs/contributing/metadata-log.md` describes the files and their rules.
 //!
-//! - Only `grpc/dial.rs` connects to a controller. Only introductions may reach a controller of another cluster, so
-//!   that a node learns of its mistake.
+//! - Only `grpc/dial.rs` connects to a controller. Only `Introduce` calls may reach another cluster's controller, so
+//!   that a misconfigured node can detect the mismatch.
 //! - The controller checks `CLUSTER_ACTION` at each read and write of a connection. So no gRPC call can forget the
 //!   check, and open streams end when the permission does.
 //! - A caller moves to a new connection after 4/5 of its SASL session.
@@ -62,7 +63,7 @@ pub use headwater_metadata as metadata;
 /// Offsets, epochs, ids and Kafka's error codes.
 pub use headwater_types as types;
 
-// Former names, which released programs use.
+// Aliases that keep the former names working for programs written against earlier releases.
 pub use self::ChunkJob as PieceJob;
 pub use self::DriverEnvironment as Surroundings;
 

@@ -19,10 +19,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// How far the term, the metadata offset and all leader, partition and broker epochs jump.
+/// How far a recovery advances the term, the metadata offset and all leader, partition and broker epochs.
 pub const EPOCH_JUMP: i32 = headwater_metadata::limits::RECOVERY_EPOCH_JUMP;
 
-/// How far producer ids jump.
+/// How far a recovery advances the next producer id.
 pub const PRODUCER_ID_JUMP: i64 = 1_000_000_000_000;
 
 /// The reason why a quorum cannot be recovered from a metadata directory.
@@ -38,7 +38,7 @@ pub enum RecoveryError {
     /// A counter is too close to the end of its range.
     #[error("an epoch or a producer id is too large to jump ahead")]
     Exhausted,
-    /// The metadata directory's record cannot be used.
+    /// The metadata directory's `voter-set` file is damaged, or cannot be read or written.
     #[error(transparent)]
     Record(#[from] RecordError),
     /// The log or a snapshot cannot be used.
@@ -121,7 +121,8 @@ impl Recovery {
         })
     }
 
-    /// The survivor's metadata. It includes the entries that are not known to be committed, because they may be.
+    /// The surviving node's metadata. It includes entries beyond its commit index, because the lost voters may have
+    /// committed them.
     pub fn image(&self) -> &Image {
         &self.image
     }
@@ -172,14 +173,16 @@ impl Recovery {
         let (index, term) = (jump(last_index)?, jump(term)?);
         let mut jumped = ImageBuilder::new(&Image::default());
         for kind in image.without_tier_deletions().to_records().filter_map(|record| record.kind) {
-            // A deletion may be one that was never committed, so it must not remove any files.
+            // Drop the old members and the topic deletions. A deletion may never have been committed, so it must not
+            // remove any files.
             if !matches!(kind, Kind::Member(_) | Kind::RemoveTopic(_)) {
                 let kind = (0..jumps).try_fold(kind, |kind, _| jump_ahead(kind));
                 let record = kind.ok_or(RecoveryError::Exhausted)?.into();
                 jumped.apply(&record).map_err(|error| CoreError::Apply { index, error })?;
             }
         }
-        // Write the record first, because the new log must never be sent under the old quorum name.
+        // Write the `voter-set` file before the snapshot. That file changes the quorum's name, and the recovered log
+        // must never be sent under the old name.
         let set = VoterSet {
             cluster_id: cluster_id.clone(),
             voters: vec![Voter { node, folder }],

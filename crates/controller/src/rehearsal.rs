@@ -9,7 +9,7 @@ use headwater_metadata::image::{Image, Vote};
 use headwater_types::Uuid;
 use std::sync::Arc;
 
-// Former names, which released programs use.
+// Aliases that keep the former names working for programs written against earlier releases.
 pub use self::DryRunError as RehearsalError;
 pub use self::dry_run as rehearse;
 

@@ -5,8 +5,7 @@
 //! knows how long it has been silent.
 //!
 //! A killed process is detected before its session expires, because its OS immediately refuses connections to its port.
-//! Every node tracks this for the others, because the next active controller needs it if the killed node was the active
-//! one.
+//! Every node tracks its peers' refused connections, because it may take over from a killed active controller.
 
 use headwater_metadata::command::CommandError;
 use headwater_metadata::image::Image;
@@ -80,7 +79,7 @@ pub(crate) struct Sessions {
     timeout_ticks: u32,
     /// Empty while this node is not the active controller.
     brokers: BTreeMap<BrokerId, Session>,
-    /// The processes of the other voters.
+    /// The liveness of each other voter's process.
     nodes: BTreeMap<BrokerId, Process>,
     /// The last other node that led the quorum. It sent Raft heartbeats to this node, so its silence counts towards its
     /// session timeout.
@@ -110,7 +109,8 @@ struct Process {
 impl Process {
     fn tick(&mut self) {
         self.silent_ticks = self.silent_ticks.saturating_add(1);
-        // Let the refusal expire, because a restarted process may never send anything to this node.
+        // Forget the refused connection after a while. The process may have restarted without ever sending this node a
+        // message that would clear it.
         self.refused_ticks =
             self.refused_ticks.map(|ticks| ticks + 1).filter(|&ticks| ticks < REFUSAL_TICKS);
     }
@@ -155,7 +155,8 @@ impl Sessions {
         self.brokers.retain(|&id, session| {
             image.broker(id).is_some_and(|known| known.epoch == session.epoch)
         });
-        // This node may have been the isolated one, so the last leader gets `FIRST_CONTACT_TICKS` to respond.
+        // Wait `FIRST_CONTACT_TICKS` before fencing the previous leader for its silence, because this node may have
+        // been the one that was cut off.
         let has_session_ended = |node: &Process| {
             self.active_ticks >= FIRST_CONTACT_TICKS && node.silent_ticks > self.timeout_ticks
         };

@@ -25,7 +25,8 @@
 //! written.
 //!
 //! - Applying a record returns the record that undoes it. So the shard undoes a failed step with the same `apply`.
-//! - Effects, and responses to reads, wait for the commit too.
+//! - Responses to read-only requests also wait until earlier records are committed. So do effects, the actions that a
+//!   machine requests from the broker.
 //! - When the partition's leadership moves, the shard answers all waiting requests.
 //! - State that is only in memory, such as waiting members and times of heartbeats, must be safe to lose at a
 //!   failover.

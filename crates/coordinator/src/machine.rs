@@ -71,9 +71,9 @@ pub trait Machine: Sized {
     /// When [`Machine::tick`] has something to do next, on the monotonic clock.
     fn next_deadline_ms(&self) -> Option<u64>;
 
-    /// Called after the records emitted for one input failed to append and were rolled back, newest first. Makes the
-    /// in-memory state consistent with the rollback, and returns responses for the requests that waited on that state.
-    /// The shard itself fails the responses that were produced with those records.
+    /// Called after an append failed and the shard has undone its records, newest first. The machine must bring its
+    /// in-memory state in line, and return responses for the waiting requests that depended on the undone state. The
+    /// shard itself fails the responses that the machine produced together with those records.
     fn reverted(
         &mut self,
         now: Now,

@@ -1,7 +1,7 @@
 //! The records of producers' transactions that have not ended yet.
 //!
-//! Such a record takes effect when its transaction commits, unless a later record with the same key has been applied by
-//! then. Compaction keeps the same record, so reloading gives the same state.
+//! A transactional record takes effect when its transaction commits, unless a later record with the same key has been
+//! applied by then. Compaction also keeps the later record, so reloading gives the same state.
 
 use bytes::Bytes;
 use headwater_types::ProducerId;

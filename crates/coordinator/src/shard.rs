@@ -12,7 +12,8 @@ const COMMIT_TIMEOUT_MS: u64 = 5_000;
 /// Responses, each with the ticket of its request.
 pub type Replies<R> = Vec<(Ticket, R)>;
 
-/// The result of one step, which the partition's owner must act on.
+/// The result of handling one input: records to append, responses to send and events to log. The partition's owner must
+/// act on it.
 #[must_use]
 #[derive(Debug)]
 pub struct Output<R, E> {
@@ -34,11 +35,13 @@ pub struct Shard<M: Machine> {
     high_watermark: EndOffset,
     /// Responses that depend on uncommitted records, in offset order.
     deferred: VecDeque<DeferredReplies<M::Response>>,
-    /// Effects, each with the end offset that must be committed first. They never time out.
+    /// Actions that the machine has requested from the broker, each with the end offset that must be committed first.
+    /// They never time out.
     effects: VecDeque<(EndOffset, M::Event)>,
-    /// When the last step was taken, on the monotonic clock.
+    /// When the machine last handled an input, on the monotonic clock.
     now_ms: u64,
-    /// The last step, while its records are being appended.
+    /// The undo records, responses and effects of the last input, held until the owner reports whether its records were
+    /// appended.
     pending_append: Option<PendingAppend<M>>,
 }
 
@@ -115,7 +118,8 @@ impl<M: Machine> Shard<M> {
         self.log_end = self.log_end.max(end);
     }
 
-    /// Takes the effects whose records are committed, oldest first.
+    /// Removes and returns the actions that the machine requested with `Turn::effect` and whose records are now
+    /// committed, oldest first.
     pub fn take_effects(&mut self) -> Vec<M::Event> {
         let ready = self.effects.partition_point(|(end, _)| *end <= self.high_watermark);
         self.effects.drain(..ready).map(|(_, effect)| effect).collect()

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Timers by name, at most one each.
 ///
-/// The caller stores a deadline that moves often, such as a member's session with every heartbeat. Its timer only
-/// reminds the caller to check that deadline again, so extending the deadline costs nothing.
+/// For a deadline that moves often, such as a session that each heartbeat extends, the caller stores the deadline
+/// itself and leaves the timer alone. When the timer fires, the caller checks the stored deadline and reschedules. So
+/// extending a deadline costs nothing.
 #[derive(Clone, Debug)]
 pub struct Timers<K> {
     by_deadline: BTreeSet<(u64, K)>,

@@ -26,7 +26,7 @@ pub struct Turn<'a, M: Machine> {
 }
 
 impl<'a, M: Machine> Turn<'a, M> {
-    /// An empty turn.
+    /// Creates the context for one input, with no records or responses yet.
     pub(crate) fn new(
         now: Now,
         cluster: &'a M::World,
@@ -68,7 +68,7 @@ impl<'a, M: Machine> Turn<'a, M> {
         }
     }
 
-    /// Whether the records of this turn belong to a producer's transaction.
+    /// Whether the records emitted for the current input belong to a producer's transaction.
     pub fn is_transactional(&self) -> bool {
         self.is_transactional
     }
@@ -78,8 +78,8 @@ impl<'a, M: Machine> Turn<'a, M> {
         self.pending.records()
     }
 
-    /// Requests an action from the broker once all records up to this turn's are committed. The effect is dropped if
-    /// they are rolled back, or if the machine is unloaded first.
+    /// Requests an action from the broker, to run once the records of this input and all earlier ones are committed.
+    /// The action is dropped if the records are rolled back, or if the machine is unloaded first.
     pub fn effect(&mut self, effect: M::Event) {
         self.effects.push(effect);
     }
@@ -90,7 +90,7 @@ impl<'a, M: Machine> Turn<'a, M> {
         self.events.push(event);
     }
 
-    /// How many records this turn has emitted.
+    /// The number of records emitted for the current input.
     pub fn records(&self) -> usize {
         self.records.len()
     }
@@ -100,7 +100,8 @@ impl<'a, M: Machine> Turn<'a, M> {
         self.replies.push((ticket, response));
     }
 
-    /// Runs this turn on the inner machine of an adapter.
+    /// Lets a machine that wraps another one pass the current input to it. Runs `step` with a `Turn` for the inner
+    /// machine, and converts its outputs back.
     #[doc(hidden)]
     pub fn delegate<Inner>(
         &mut self,
@@ -144,7 +145,8 @@ pub struct Conversions<Adapter: Machine, Inner: Machine> {
     pub event: fn(Inner::Event) -> Option<Adapter::Event>,
 }
 
-/// Unlike `extend`, `collect` can reuse the allocation of the vector that `items` come from.
+/// Appends `items` to `to`. If `to` is empty it uses `collect`, which unlike `extend` can reuse the allocation of the
+/// vector that `items` come from.
 fn append<T>(to: &mut Vec<T>, items: impl Iterator<Item = T>) {
     match to.is_empty() {
         true => *to = items.collect(),
@@ -155,7 +157,8 @@ fn append<T>(to: &mut Vec<T>, items: impl Iterator<Item = T>) {
 /// The records of open transactions.
 enum PendingRecords<'a, R> {
     Own(&'a OpenTransactions<R>),
-    /// An adapter's records in the type of its inner machine. The bounds keep the auto traits of [`Turn`].
+    /// The wrapping machine's records, converted to the inner machine's type. Without the `Sync` and `RefUnwindSafe`
+    /// bounds, [`Turn`] would lose its auto traits.
     Converted(&'a (dyn Deref<Target = Vec<R>> + Sync + RefUnwindSafe)),
 }
 

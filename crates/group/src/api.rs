@@ -222,7 +222,7 @@ impl Response {
                 }
                 return Self::OffsetCommit(response);
             }
-            // Drop the generated member id, because no record stores it.
+            // The error response omits any newly generated member id, because the log does not store that id.
             Self::JoinGroup(_) => Api::JoinGroup(JoinGroupRequest::default()),
             Self::SyncGroup(_) => Api::SyncGroup(SyncGroupRequest::default()),
             Self::Heartbeat(_) => Api::Heartbeat(HeartbeatRequest::default()),

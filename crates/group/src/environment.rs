@@ -99,7 +99,7 @@ pub struct ShareSettings {
     pub heartbeat_interval_ms: i32,
     /// The least time between two assignments.
     pub assignment_interval_ms: i32,
-    /// How long the group waits for the share coordinator.
+    /// How long the group waits for the share coordinator to initialise, reset or delete share state.
     pub initialize_retry_interval_ms: u64,
     /// The maximum number of members.
     pub max_size: usize,

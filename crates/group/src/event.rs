@@ -12,11 +12,12 @@ pub enum Notification {
     TopicsChanged,
     /// Topics were deleted, so their committed offsets must be deleted too.
     TopicsDeleted(Vec<(TopicId, Str)>),
-    /// All steps of the [`StateChange`] with this number have ended.
+    /// The broker has finished all share coordinator requests of the [`StateChange`] with this number, with these
+    /// failures.
     StatesChanged(u64, Failures),
 }
 
-/// An event or an effect that the coordinator passes to the broker.
+/// An output of the coordinator for the broker: an event to log, or an action to carry out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CoordinatorEvent {
     /// An event for the broker to log, so that an operator can see why a group is not consuming.

@@ -30,15 +30,16 @@ const SYNC_NAMES_PROTOCOL_FROM: i16 = 5;
 pub struct GroupCoordinator {
     /// The groups that commit offsets: classic, consumer and streams groups.
     pub(crate) groups: BTreeMap<Str, Group>,
-    /// Share groups have a table of their own, because a log may hold both a share group and another group with its id.
-    /// [`Self::find`] then returns the other group.
+    /// The share groups. They are separate from `groups`, because the log may hold a share group and a group of another
+    /// kind with the same id. [`Self::find`] then returns the other group.
     pub(crate) shares: ShareGroups,
     pub(crate) timers: Timers<Timer>,
     /// The group id at which an interrupted offset expiry scan resumes.
     pub(crate) expiry_cursor: Option<Bound<Str>>,
     /// Topics whose offsets are still to be removed: the ids that were deleted under each name.
     pub(crate) deleted_topics: BTreeMap<Str, BTreeSet<TopicId>>,
-    /// Responses for the requests that were waiting in a group when a record replaced it.
+    /// Error responses for the JoinGroup and SyncGroup requests that were waiting when their classic group was replaced
+    /// or deleted. They are sent once the current input has been handled.
     displaced_replies: Replies<Response>,
 }
 
@@ -127,8 +128,8 @@ impl GroupCoordinator {
         Self::default()
     }
 
-    /// Looks up a group of any kind. Share groups come last, because a release without them may have reused the id of a
-    /// share group adopted from Kafka.
+    /// Looks up a group of any kind. If a share group and another group have the same id, the other group wins. That
+    /// can happen if a Headwater release without share groups ran on a log from Kafka, and reused the id.
     pub(crate) fn find(&self, group_id: &str) -> Option<GroupRef<'_>> {
         match self.groups.get(group_id).map(|group| &group.members) {
             Some(Members::Classic(group)) => Some(GroupRef::Classic(group)),
@@ -402,7 +403,8 @@ impl Machine for GroupCoordinator {
     fn tick(&mut self, turn: &mut Turn<'_>) {
         self.shares.begin_turn();
         self.tick_share_groups(turn);
-        // A step writes one batch, so after a timer has emitted records the others wait for the next step.
+        // Stop after the first timer that emits records, because each tick writes only one batch. The other due timers
+        // run in the next tick.
         while turn.records() == 0
             && let Some(timer) = self.timers.pop_due(turn.now.monotonic_ms)
         {
@@ -431,7 +433,8 @@ impl Machine for GroupCoordinator {
         cluster: &dyn ClusterView,
         reverted: &[Record],
     ) -> Replies<Response> {
-        // The failed write may have come from the offset expiry scan, unless all its records belong to share groups.
+        // Move a running offset expiry scan past its current group, because the failed write may have been the scan's.
+        // The scan never writes share group records.
         if reverted.iter().any(|record| record.share_group().is_none()) {
             self.skip_failed_expiry();
         }

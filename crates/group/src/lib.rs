@@ -19,7 +19,7 @@
 //! - The machine's `Api`, `Response`, `Record` and `Notification` are exported from `internal`, and may gain variants. The
 //!   public enums of the same names cannot. They are in `compat` with [`Groups`], which adapts the machine to them and
 //!   ignores the records of share groups.
-//! - A streams group only names its missing topics. The node creates them.
+//! - A streams group only reports which of its internal topics are missing. The broker creates them.
 //! - If a member sends a second JoinGroup, the group responds to the first at once. Otherwise the first would block the
 //!   second, because a connection's responses are sent in order.
 //! - With KIP-848 a partition belongs to a member until a heartbeat says that it was revoked, or until the session
@@ -67,7 +67,7 @@ pub use streams::StreamsHeartbeatAnswer;
 
 use groups::GroupCoordinator;
 
-// Former names, which released programs use.
+// Aliases that keep the former names working for programs written against earlier releases.
 pub use self::ClusterView as World;
 pub use self::GroupStats as GroupFigures;
 
@@ -82,5 +82,5 @@ pub mod internal {
     pub use crate::share::{Failures, StateChange, Step};
 }
 
-/// The context of one step of a group.
+/// The context in which the group coordinator handles one request, notification or tick.
 pub(crate) type Turn<'a> = headwater_coordinator::Turn<'a, GroupCoordinator>;

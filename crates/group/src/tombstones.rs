@@ -1,18 +1,18 @@
 //! Batches the tombstones of background cleanup, for expired offsets and timed-out members.
 //!
-//! One step writes one batch, but the number of tombstones and the length of their keys are unbounded. So each step
-//! takes only some, because the log would reject an oversized batch on every retry.
+//! Each coordinator tick writes one batch, but the number of tombstones and the length of their keys are unbounded. So
+//! a tick writes only some of them, because the log would reject an oversized batch on every retry.
 
 use crate::record::Record;
 
-/// The maximum number of records per step, because other requests wait during it.
+/// The maximum number of tombstones per batch. Other requests wait while the batch is built.
 const RECORDS_MAX: usize = 1_000;
 
-/// The limit on a step's total key size. One more record adds at most 64 KiB, and the log accepts 1 MiB by Kafka's
-/// default (`max.message.bytes`).
+/// The total key size at which a batch counts as full. The last record may exceed it by up to 64 KiB, which still fits
+/// Kafka's default `max.message.bytes` of 1 MiB.
 const BYTES_MAX: usize = 512 << 10;
 
-/// The tombstones of one step.
+/// Tombstones that are written together as one batch of bounded size.
 #[derive(Debug, Default)]
 pub(crate) struct TombstoneBatch {
     tombstones: Vec<Record>,
@@ -20,7 +20,7 @@ pub(crate) struct TombstoneBatch {
 }
 
 impl TombstoneBatch {
-    /// Whether further tombstones must wait for the next step.
+    /// Whether further tombstones must wait for the next batch.
     pub fn is_full(&self) -> bool {
         self.tombstones.len() >= RECORDS_MAX || self.bytes >= BYTES_MAX
     }

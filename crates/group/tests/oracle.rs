@@ -45,13 +45,15 @@ use std::time::{Duration, SystemTime};
 /// How long to wait for Kafka's response if our coordinator has responded.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// How long to wait for Kafka's response if ours has not responded. Kafka must have processed the request by then.
+/// How long to wait for Kafka's response if our coordinator has not responded. It must be long enough for Kafka to
+/// process the request.
 const PAUSE: Duration = Duration::from_millis(60);
 
 /// The encoded subscription of a consumer of `orders`.
 const SUBSCRIPTION: &[u8] = b"\0\x01\0\0\0\x01\0\x06orders\xff\xff\xff\xff\0\0\0\0";
 
-/// Member ids in the order in which they were issued, because each side generates its own.
+/// Member ids in the order in which they were issued. Kafka and our coordinator generate different ids, so the test
+/// matches them by position.
 #[derive(Default)]
 struct Ids(Vec<Str>);
 
@@ -66,8 +68,8 @@ impl Ids {
         self.0.get(place).cloned().unwrap_or_default()
     }
 
-    /// The response as text, without the parts that may differ: ids, the order of members, and fields that one side
-    /// fills in versions that lack them.
+    /// Formats the response for comparison with Kafka's. It omits the parts that may differ: ids, the order of members,
+    /// and fields that do not exist in this version.
     fn normalize(&mut self, answer: &Response, version: i16) -> String {
         let mut answer = answer.clone();
         match &mut answer {
@@ -162,8 +164,8 @@ impl Random {
     }
 }
 
-/// A mostly valid random request, with its version. It is built twice from the same random numbers, once with each
-/// side's `ids`.
+/// Builds a mostly valid random request, and returns it with its version. It is called twice with the same random
+/// numbers: once with Kafka's member `ids`, and once with ours.
 fn request(random: &mut Random, group: &Str, ids: &Ids, generation: i32) -> (i16, Api) {
     let known = ids.0.len();
     let own = random.below(known + 1);
@@ -254,7 +256,7 @@ fn request(random: &mut Random, group: &Str, ids: &Ids, generation: i32) -> (i16
         14 => {
             let groups =
                 vec![OffsetFetchRequestGroup { group_id, topics: None, ..Default::default() }];
-            // Only a fetch of stable offsets sees what was just committed.
+            // Set `require_stable`, because otherwise the fetch may miss an offset that was just committed.
             let request = OffsetFetchRequest { groups, require_stable: true, ..Default::default() };
             (8 + newer.min(1), Api::OffsetFetch(request))
         }
@@ -283,7 +285,7 @@ struct Client {
     asked: Option<(Ticket, Api, i16)>,
 }
 
-/// Plays one history. Returns how many responses matched.
+/// Sends one random sequence of requests to both Kafka and our coordinator. Returns how many responses matched.
 fn play(oracle: &str, group: &Str, seed: u64) -> usize {
     let mut random = Random(SplitMix64::new(seed));
     let mut cluster = Cluster::with(&[("orders", 3)]);

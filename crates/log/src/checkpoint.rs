@@ -95,7 +95,8 @@ pub(crate) fn parse_topics(text: &str) -> Result<Topics, String> {
 
 /// Reads `leader-epoch-checkpoint`.
 pub(crate) fn parse_epochs(text: &str) -> Result<Vec<EpochEntry>, String> {
-    // The file is renamed before it is synced, so a power cut may leave only the first digits of its last offset.
+    // Require the final newline. The file is renamed before it is synced, so a power cut may leave only the first
+    // digits of its last offset.
     if !text.ends_with('\n') {
         return Err(String::from("its last line is cut short"));
     }

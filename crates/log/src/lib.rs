@@ -63,13 +63,14 @@
 //!
 //! - A batch that loses no record is copied byte for byte. In other batches the remaining records keep their
 //!   offsets, sequences and codec.
-//! - For a swap the log only renames files, in two steps. The compaction syncs before and between them, while the
-//!   log is in use.
+//! - To swap in a compacted segment, the log only renames files, in two steps. The cleaner runs the syncs before and
+//!   between those steps, while the log stays in use.
 //! - If segments are truncated or removed meanwhile, the log discards the compaction.
 //! - An unreadable or inconsistent batch stops the partition's compaction, with file, position and offset. If the
 //!   batch is damaged, the replica is repaired as after any other read.
-//! - A compacted log has no gaps: an empty batch of 61 bytes takes the offsets of removed ones. So after a crash
-//!   the new segment itself says how to finish its swap. This costs space if each record came in its own batch.
+//! - A compacted log has no offset gaps, because an empty batch of 61 bytes covers the offsets of removed batches.
+//!   After a crash, the new segment's offsets therefore show which old segments it replaces. The empty batches cost
+//!   space if each record came in its own batch.
 //! - Kafka's compaction drops the empty batches, so gaps before the offset in `cleaner-offset-checkpoint` are
 //!   accepted.
 //!

@@ -5,7 +5,8 @@ use crate::image::Image;
 use headwater_security::sasl::{ScramCredential, ScramHash, TokenCredential, Users, token_hmac};
 use headwater_security::{Principal, Secret};
 
-/// The maximum number of users that a login searches for a decoy credential with its mechanism.
+/// A SCRAM login for an unknown user gets a decoy credential that is modelled on a real one. This limits how many users
+/// are searched for one with the same mechanism.
 const DECOY_CANDIDATES_MAX: usize = 32;
 
 /// The credentials that a node knows at one position of the metadata log.
@@ -42,7 +43,8 @@ impl Users for KnownUsers<'_> {
         self.image.scram_users().take(DECOY_CANDIDATES_MAX).find_map(|user| self.scram(hash, user))
     }
 
-    /// The id of the first broker's first log directory. It is random, unlike many cluster ids, and survives restarts.
+    /// The secret from which decoy credentials for unknown users are derived: the id of the first broker's first log
+    /// directory. It is random, unlike many cluster ids, and survives restarts.
     fn decoy_key(&self) -> Secret {
         let log_dir = self.image.brokers().find_map(|broker| broker.log_dirs.first());
         log_dir.map(ToString::to_string).unwrap_or_default().into()

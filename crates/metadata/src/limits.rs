@@ -20,7 +20,7 @@ pub const PARTITIONS_PER_TOPIC_MAX: usize = 10_000;
 /// largest file that start-up reads in one piece.
 pub const PARTITIONS_PER_CLUSTER_MAX: usize = 1_000_000;
 
-/// Replicas of one partition. A record lists them all several times.
+/// The maximum number of replicas of one partition. It bounds the partition record, which has several replica lists.
 pub const REPLICAS_PER_PARTITION_MAX: usize = 1_000;
 
 /// The maximum size of a config value. It is the string limit of Kafka's older request versions, so that any value can
@@ -39,8 +39,8 @@ pub const CONFIGS_PER_RESOURCE_MAX: usize = 1_000;
 /// The maximum length of a topic name (Kafka's limit: the directory name `name-partition` must fit in 255 bytes).
 pub const TOPIC_NAME_CHARS_MAX: usize = 249;
 
-/// Deleted topics whose ids the metadata remembers. If more were deleted while a broker was down, it keeps the files of
-/// the oldest and lists them.
+/// The number of deleted topic ids that the metadata remembers. If more topics were deleted while a broker was down,
+/// that broker keeps the files of the forgotten ones and reports them.
 pub const DELETED_TOPICS_KEPT: usize = 10_000;
 
 /// The number of producer ids allocated to a broker at a time, as in Kafka.
@@ -72,7 +72,8 @@ pub const MIRROR_REASON_CHARS_MAX: usize = 300;
 /// epochs, or a reverse mirror would not see where the logs diverge.
 pub const MIRROR_STOP_EPOCH_JUMP: i32 = 1_000;
 
-/// The first mirror moves the next producer id to a random multiple of this.
+/// When the first mirror is created, the next producer id jumps to a random multiple of this, away from the ids that
+/// the source cluster uses.
 pub const MIRROR_PRODUCER_ID_STEP: i64 = 1 << 40;
 
 const _: () = assert!(PARTITIONS_PER_TOPIC_MAX <= RECORDS_PER_COMMAND_MAX);

@@ -5,20 +5,21 @@ use crate::image::FeatureRange;
 /// The feature's name.
 pub const FEATURE: &str = "headwater.version";
 
-/// The level of a new cluster. A single node stays at it until it needs a higher one, so that the first release can
-/// open its directories.
+/// The level of a new cluster. A single node stays at it until it needs a higher one, so that Headwater's first release
+/// can still open its directories.
 pub const FIRST: i16 = 1;
 
 /// The level that allows records about the members of the quorum.
 pub const MEMBERS: i16 = 2;
 
-/// The level that allows ACLs, SCRAM users, client quotas and delegation tokens. The first of them raises the level.
+/// The level that allows ACLs, SCRAM users, client quotas and delegation tokens. The cluster upgrades to it when the
+/// first of these is created.
 pub const SECURITY: i16 = 3;
 
-/// The level that allows mirrors. The first one raises the level.
+/// The level that allows mirrors. The cluster upgrades to it when the first mirror is created.
 pub const MIRRORS: i16 = 4;
 
-/// The level that allows tiered topics. The first one raises the level.
+/// The level that allows tiered topics. The cluster upgrades to it when tiering is first enabled.
 pub const TIERS: i16 = 4;
 
 /// The levels that this program supports.

@@ -18,7 +18,8 @@ pub(crate) fn create(call: &mut Call<'_>, missing: Vec<Str>) {
     if missing.is_empty() {
         return;
     }
-    // As in Kafka, the broker's own settings win over the controller's.
+    // As in Kafka, this broker's `num.partitions` and `default.replication.factor` take precedence over the
+    // controller's, if they are set.
     let (settings, unset) = (&call.view.settings, NewTopic::default());
     let has_partitions = call.node.server().given().contains_key("num.partitions");
     let usual = NewTopic {

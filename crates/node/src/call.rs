@@ -59,9 +59,9 @@ pub struct Call<'a> {
     pub(crate) out: &'a mut Outbox,
     pub(crate) tickets: &'a mut ParkedTable,
     pub(crate) ticket: Option<Ticket>,
-    /// The API whose requests may begin while this one waits.
+    /// The API whose later requests on this connection may begin while this request is parked.
     pub(crate) pipelined_api: Option<ApiKey>,
-    /// Whether this is a produce that waits for a sync.
+    /// Whether this is a Produce request that waits for its records to be synced to disk.
     pub(crate) waits_for_sync: bool,
     /// Name and version of the client software, if this request reports them.
     pub(crate) software: Option<(Str, Str)>,
@@ -108,8 +108,8 @@ impl<'a> Call<'a> {
     /// Lets later requests of one API on this connection begin while this request waits. All others begin after its
     /// response.
     ///
-    /// A handler may call this once its request has taken effect and only the confirmation is missing. The later
-    /// responses must report only their own outcome, because their content is decided before this request is answered.
+    /// A handler may call this once its request has taken effect and only waits for the commit. Responses of `api` must
+    /// not depend on this request's outcome, because they may be built before it is known.
     pub fn allow_pipelining(&mut self, api: ApiKey) {
         self.pipelined_api = Some(api);
     }
@@ -144,10 +144,12 @@ impl<'a> Call<'a> {
         self.out.submit(command, reply_to);
     }
 
-    /// Like `command`, for a command that is newer than [`Command`].
+    /// Like `command`, for a controller command that was added later as an `Extension` instead of a [`Command`]
+    /// variant.
     pub fn extension(&mut self, extension: Extension) {
         let reply_to = self.ticket();
-        // Check here, because an older controller could not decode the command or explain how to fix the problem.
+        // Check on this broker that all nodes support the command, because an older controller could neither decode it
+        // nor return a helpful error.
         if let Some(ticket) = reply_to
             && let Err(error) = check_nodes_support(&self.view.image, extension.level())
         {
@@ -193,8 +195,8 @@ impl<'a> Call<'a> {
     /// Encodes a response to this request. Returns `None` if the request's version cannot express it, which closes the
     /// connection.
     ///
-    /// A field that the version lacks must have its default, unless Kafka calls the field ignorable. So a
-    /// handler leaves such a field alone (the epoch of ListOffsets before version 4).
+    /// A field that the version lacks must keep its default value, unless Kafka's schema marks it as ignorable. So a
+    /// handler must not set, for example, the leader epoch of ListOffsets before version 4.
     pub(crate) fn encode<R: Request>(&mut self, response: &R::Response) -> Option<Reply> {
         let mut writer = Writer::new();
         let encoded =
@@ -238,7 +240,7 @@ pub(crate) fn run<R: Request + 'static>(
     })
 }
 
-/// A parked request that knows its API.
+/// Wraps a parked request with its request type, so that its response can be encoded.
 struct TypedParked<R: Request> {
     parked: Box<dyn Parked<Response = R::Response>>,
     set_delay: SetDelay<R>,

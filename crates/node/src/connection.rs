@@ -43,7 +43,7 @@ enum Slot {
     Silent,
 }
 
-/// The ordered slots of one connection.
+/// The state of one client connection, with a slot for each unanswered request, in request order.
 #[derive(Debug)]
 pub struct Connection {
     /// The client at the other end.
@@ -56,7 +56,7 @@ pub struct Connection {
     pub(crate) muted: Option<Ticket>,
     pub(crate) sync_waits: SyncWaits,
     slots: VecDeque<Slot>,
-    /// Number of the slot at the front.
+    /// The sequence number of the request at the front of `slots`.
     first: u64,
     /// Set if the connection must be closed after the ready responses are sent.
     closing: bool,

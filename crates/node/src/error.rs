@@ -18,8 +18,9 @@ pub(crate) fn code_of(error: &impl ToCode) -> ErrorCode {
 }
 
 impl PartitionError {
-    /// The error code for a consumer. Consumers silently retry KAFKA_STORAGE_ERROR, because another replica may lead
-    /// soon. They must report a damaged batch to the application, as they do when they find a wrong checksum.
+    /// The error code for a consumer. A damaged batch gives CORRUPT_MESSAGE, which consumers report to the application
+    /// like a wrong checksum. They would silently retry KAFKA_STORAGE_ERROR, expecting another replica to become the
+    /// leader.
     pub(crate) fn code_for_reader(&self) -> ErrorCode {
         match self {
             Self::Read(ReadError::Damaged(_)) => ErrorCode::CorruptMessage,

@@ -98,7 +98,7 @@ pub enum NodeEvent {
         replica: Replica,
         /// The transaction's producer.
         producer: ProducerId,
-        /// Its first record.
+        /// The offset of the transaction's first record.
         first: Offset,
         /// Its transactional id, if a coordinator knows the producer.
         id: Option<Str>,
@@ -276,7 +276,7 @@ pub(crate) struct NodeEvents {
     aborts: Mutex<Vec<MirrorAbort>>,
     /// The full log directories, each with the time of its last rejected append.
     full: Mutex<BTreeMap<PathBuf, u64>>,
-    /// Whether `full` has entries. Every append checks this.
+    /// Whether `full` has entries, so that each append can check that without taking the lock.
     any_full: AtomicBool,
 }
 

@@ -16,7 +16,7 @@ pub struct Feature {
     pub min_level: i16,
     /// Highest level.
     pub max_level: i16,
-    /// The level in force, unless the metadata decides it.
+    /// The finalised level, for a feature whose level does not come from the cluster metadata.
     level: i16,
 }
 

@@ -24,7 +24,8 @@
 //!
 //! ## Requests
 //!
-//! - A parked request has a ticket: its worker, its index and a generation.
+//! - A parked request is identified by a ticket: its worker, its index in that worker's table, and a generation that
+//!   detects reuse of the index.
 //! - Produces and offset commits let later requests of the same API begin early, so a producer's batches are
 //!   appended at once and committed together. Their answers wait in slots and leave in order.
 //! - `call.allows` is audited, and `would_allow` filters lists silently. The node counts audit entries in a bounded
@@ -63,11 +64,11 @@
 //! - With `cleanup.policy=compact,delete` the cleaner also removes old segments after each pass, because
 //!   housekeeping skips a log that is being compacted.
 //!
-//! A move between log directories (`storage/moves.rs`) copies into `topic-partition.*-future`, which a restart discards.
-//! The copy follows the replica, also through truncations. Once it has the replica's name, the old log directory's
-//! checkpoints drop the partition, and the old copy is renamed to `-delete`. Each step is durable before the next.
-//! If a crash leaves two copies, the unused one is kept as a stray. The metadata learns the directory of a moved or
-//! new partition within seconds.
+//! A move between log directories (`storage/moves.rs`) copies the log into `topic-partition.*-future`, which a restart
+//! discards. The copy follows the replica's appends and truncations. Once the copy is renamed to the replica's
+//! directory name, the partition is removed from the old log directory's checkpoints, and the old log is renamed to
+//! `-delete`. Each step is durable before the next. If a crash leaves two copies, the unused one is kept as a stray.
+//! The metadata learns the directory of a moved or new partition within seconds.
 //!
 //! ## Replication
 //!
@@ -76,7 +77,8 @@
 //! incarnation id of the follower's registration in a tagged field. No client learns that id, so no client can move a
 //! high watermark.
 //!
-//! - After a failover, the truncations of up to 200 logs share five syncs (`partition/following.rs`).
+//! - After a failover, a follower truncates up to 200 logs together, with five disk syncs in total
+//!   (`partition/following.rs`).
 //! - DeleteRecords waits until the new log start offset is durable on each replica that is alive or may be elected. Any
 //!   other replica joins the ISR only once it has that offset (`partition/deleting.rs`).
 //! - A leader keeps expired tombstones for followers that have fetched in the last 10 minutes. A follower that may have
@@ -86,9 +88,9 @@
 //! - A broker removes a replica that the metadata assigns elsewhere or knows as deleted. It keeps and lists the
 //!   replicas of unknown topics. After a quorum recovery it removes only replicas whose reassignment it has seen
 //!   (`storage/replica_maintenance.rs`).
-//! - A leader rejects a position beyond its log only if each replica that may be elected has fetched within
-//!   `replica.fetch.wait.max.ms` plus half a second. Otherwise it may have been replaced, and a consumer that comes
-//!   from the new leader would reset its position (`partition/leading.rs`).
+//! - A leader rejects a fetch offset beyond its log end only if each replica that may be elected has fetched within
+//!   `replica.fetch.wait.max.ms` plus half a second. Otherwise the leader may have been replaced, and the error would
+//!   make a consumer that has read from the new leader reset its position (`partition/leading.rs`).
 //!
 //! ## Mirrors
 //!

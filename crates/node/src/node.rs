@@ -97,7 +97,8 @@ pub struct Node {
 /// A broker that was stopped cleanly has synced everything; one that is simply dropped has not.
 impl Drop for Node {
     fn drop(&mut self) {
-        // Moves, waiting cleaners and dirty partitions form cycles of `Arc`s, which would never be freed.
+        // Break the `Arc` cycles formed by replica moves, waiting cleaners and dirty partitions, which would otherwise
+        // never be freed.
         self.stop_background();
         self.log_dirs().iter().for_each(|log_dir| log_dir.clear_partitions());
     }
@@ -155,7 +156,7 @@ impl Node {
         self.storage.log_dirs.found(key).next().is_some()
     }
 
-    /// The authorizer of [`NodeStart`]. It does not know the ACLs.
+    /// The embedding program's authorizer from [`NodeStart`]. It does not apply the cluster's ACLs.
     pub fn authorizer(&self) -> &dyn Authorizer {
         &*self.security.authorization.embedded
     }
@@ -165,7 +166,7 @@ impl Node {
         self.quorum.status()
     }
 
-    /// See [`QuorumSource::is_left_behind`].
+    /// Whether this broker's metadata is stale. See [`QuorumSource::is_left_behind`].
     pub(crate) fn is_metadata_stuck(&self) -> bool {
         self.quorum.is_left_behind()
     }
@@ -177,7 +178,7 @@ impl Node {
 
     /// Records the incarnation id with which this broker is about to register.
     pub(crate) fn set_incarnation(&self, id: Uuid) {
-        // If this broker process registers again, it uses the same id.
+        // Ignore a repeated call, because a broker process that registers again uses the same incarnation id.
         let _ = self.incarnation.set(id);
     }
 
@@ -313,7 +314,7 @@ impl Node {
     #[doc(alias = "attend")]
     pub fn poll_groups(&self, partition: i32, now: Now, out: &mut Outbox) {
         self.groups.coordinator.poll(self, partition, now, out);
-        // Start syncing the new records here, so that it does not depend on the caller.
+        // Start syncing any records that the groups have appended, so that the caller need not do it.
         self.end_round(out);
     }
 

@@ -1,7 +1,8 @@
-//! The effects that a step of the node requests from outside its worker, in order.
+//! The ordered queue of effects that the node asks its shell to carry out, such as waking a request or sending a
+//! command.
 //!
-//! Storage is the exception: reads and appends are immediate calls of the injected `Disk`, and its
-//! submitted operations come back as completions of their own.
+//! Storage does not go through the outbox. Reads and appends call the injected `Disk` directly, and the results of its
+//! asynchronous operations come back as completions.
 
 use crate::peers::OutboundRequest;
 use crate::replication::mirror_state::MirrorProbeResult;
@@ -47,7 +48,8 @@ pub type Task = Box<dyn FnOnce(&mut Outbox) + Send>;
 /// Which of the shell's I/O threads run a [`Task`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pool {
-    /// For the opening of logs and the reading of cold data, at most one task a partition: requests wait for them.
+    /// For tasks that requests wait for: opening a log, and loading data that has not been read since the log was
+    /// opened. Each partition has at most one such task.
     Open,
     /// For work that no request waits for.
     Background,

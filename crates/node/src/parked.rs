@@ -44,7 +44,8 @@ pub(crate) enum ResumeOutcome {
     ReadyThenClose(Reply),
     /// Nothing is to be sent.
     Silent,
-    /// A quota's throttle delay has ended. The entry was not a request.
+    /// The connection's throttle time has ended. The parked entry was only a placeholder for that delay, so nothing is
+    /// sent.
     Unmuted,
     /// The connection must be closed.
     Close,
@@ -79,7 +80,7 @@ enum TicketSlot {
     Reserved,
     /// A request is parked here.
     Parked(Box<Entry>),
-    /// Taken out while it is being resumed.
+    /// The request has been taken out of this slot while it is being resumed.
     Resuming,
 }
 

@@ -37,7 +37,8 @@ const NUMBER_TAG: u32 = 10_001;
 const DURABLE_END_TAG: u32 = 10_000;
 /// Tag that marks a partition as damaged: no bytes.
 const DAMAGED_TAG: u32 = 10_001;
-/// Tag of a partition whose records count only when they are synced, in a request or a response: no bytes.
+/// Tag of a partition whose records are committed only once they are synced to disk. It has no payload, and appears in
+/// requests and responses.
 const SYNC_TAG: u32 = 10_002;
 /// Tag of a partition whose disk is full: no bytes.
 const FULL_TAG: u32 = 10_003;
@@ -146,12 +147,12 @@ pub fn refuses_truncation(partition: &FetchPartition) -> bool {
     partition.unknown_tagged_fields.get(REFUSES_TRUNCATION_TAG).is_some()
 }
 
-/// Tells the leader that only the follower's synced records count.
+/// Notifies the leader that this follower's records count as replicated only once they are synced to disk.
 pub fn set_syncs(partition: &mut FetchPartition) {
     partition.unknown_tagged_fields.insert(SYNC_TAG, Bytes::new());
 }
 
-/// Whether only the follower's synced records count.
+/// Whether the follower's records count as replicated only once they are synced to disk.
 pub fn syncs(partition: &FetchPartition) -> bool {
     partition.unknown_tagged_fields.get(SYNC_TAG).is_some()
 }

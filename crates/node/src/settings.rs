@@ -46,7 +46,8 @@ pub(crate) fn topic_config(
     }
     config.mirroring = crate::replication::mirrors::mode_of(image, &topic.name);
     config.tier = image.tier_topic(topic.id).cloned();
-    // The cluster's default may have turned to compaction since tiering began.
+    // Never compact a tiered topic, even if the cluster's default `cleanup.policy` has changed to `compact` since
+    // tiering began.
     config.cleanup_policy.compact &= config.tier.is_none();
     Arc::new(config)
 }
@@ -99,7 +100,7 @@ impl NetworkSettings {
             idle_max_ms: settings.connections_max_idle_ms.unwrap_or(u64::MAX),
             connections_max: settings.max_connections,
             connections_per_ip_max: settings.max_connections_per_ip,
-            // Only the shell can look up the names of hosts.
+            // Keep only the overrides for IP addresses, because only the shell can resolve host names.
             connections_per_ip_overrides: settings
                 .max_connections_per_ip_overrides
                 .iter()
@@ -133,7 +134,8 @@ pub(crate) fn retentions(config: &TopicConfig) -> (Retention, Retention) {
     (total, Retention { ms, bytes: local(config.local_retention_bytes, total.bytes) })
 }
 
-/// The settings of a topic's logs. A tiered log has no retention, because only its manifest may move its start.
+/// The settings of a topic's logs. Retention is off for a tiered log, because its log start may advance only when the
+/// tiered storage manifest allows it.
 pub(crate) fn log_config(config: &TopicConfig, producer_id_expiration_ms: i64) -> LogConfig {
     LogConfig {
         segment_bytes: unsigned(config.segment_bytes),

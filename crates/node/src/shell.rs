@@ -20,7 +20,7 @@ pub trait Shell {
     /// reply to [`Node::handle_command_reply`].
     fn submit(&mut self, command: OpenCommand, requester: Option<Requester>);
 
-    /// Runs a task on an I/O thread and delivers its outbox, also after a panic. Without a pool it is a short job.
+    /// Runs a task on an I/O thread and delivers its outbox, even after a panic. `pool` is `None` for a short job.
     fn run(&mut self, pool: Option<Pool>, task: Task);
 
     /// Calls [`Node::run_timer`] at a time on the monotonic clock. `None` or a past time means at once. An earlier call
@@ -150,7 +150,7 @@ impl Node {
         }
     }
 
-    /// The controller has answered a command, or the answer was lost.
+    /// Handles the controller's response to a command, or the loss of that response.
     #[doc(hidden)]
     pub fn handle_command_reply(
         &self,

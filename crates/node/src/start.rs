@@ -44,7 +44,8 @@ pub enum OpenLogDirsError {
 /// The opened log directories, and their cluster id if they have one.
 #[doc(alias = "OpenedFolders")]
 pub struct OpenedLogDirs {
-    /// In the configured order. Each one's completions carry its index.
+    /// The log directories, in the configured order. A disk completion identifies its log directory by the index in
+    /// this list.
     pub folders: Vec<Arc<BrokerLogDir>>,
     /// The cluster's id.
     pub cluster_id: Option<String>,
@@ -96,8 +97,8 @@ fn why_unusable(
     metadata: &LogDirSummary,
 ) -> Option<String> {
     let has_metadata = metadata.metadata == MetadataLog::Headwater;
-    // A broker writes the cluster id once the metadata is durable. Apache Kafka's tools also write a cluster id into
-    // new directories, but none of our files.
+    // A cluster id together with Headwater's own files proves earlier membership, because a broker writes the id only
+    // once the metadata is durable. The id alone does not: Apache Kafka's tools also write it into new directories.
     let was_in_cluster = dir.cluster_id.is_some() && dir.has_own_files;
     let is_orphaned = (dir.partitions > 0 || was_in_cluster) && !has_metadata;
     if dir.metadata == MetadataLog::Kafka || is_orphaned && !dir.has_own_files {
@@ -143,8 +144,8 @@ pub fn check_directories(node: &Node) -> Result<(), LogDirError> {
     let present: BTreeSet<DirectoryId> = node.log_dirs().iter().map(|dir| dir.id()).collect();
     let registered =
         view.image.broker(node.me()).map_or(&[][..], |broker| broker.log_dirs.as_slice());
-    // The controller learns a partition's log directory shortly after its creation. A partition without one may be in a
-    // directory that is missing now.
+    // Find a registered log directory that is missing now. A partition with no assigned directory may be in it, because
+    // the controller learns the assignment only shortly after the partition's creation.
     let gone = registered.iter().find(|known| !present.contains(known)).copied();
     let mut missing: BTreeMap<DirectoryId, Vec<String>> = BTreeMap::new();
     for topic in view.image.topics() {
@@ -273,7 +274,7 @@ pub fn adopt_cluster(node: &Node, new: String) -> Result<String, LogDirError> {
 pub fn initialize(cluster_id: String) -> InitializeCluster {
     let levels = [
         (version::FEATURE, version::FIRST),
-        // Earlier releases cannot register at a higher level.
+        // Start at level 1, because brokers of earlier releases could not register in a cluster with a higher level.
         (version::SHARE_FEATURE, 1),
         (features::TRANSACTION_VERSION, features::TRANSACTION_LEVELS.max_level),
     ];
@@ -286,8 +287,8 @@ pub fn initialize(cluster_id: String) -> InitializeCluster {
 /// The controller's policy for these settings.
 pub fn policy(server: &ServerConfig) -> Policy {
     let settings = BrokerConfig::resolve(Layers::at_start(server));
-    // The nodes of a new cluster register one after the other. A topic must not lack replicas permanently because it
-    // was created before all had registered.
+    // Base the default replication factor on the expected number of brokers. They register one by one, and a topic
+    // created before the last has registered must not lack replicas permanently.
     let nodes = server.expected_brokers();
     let wanted = i16::try_from(nodes.min(DEFAULT_REPLICATION_FACTOR_MAX)).ok();
     let wanted = wanted.filter(|_| nodes > 1);
@@ -336,11 +337,11 @@ pub fn lost_directories(node: &Node) -> Option<LoseDirectories> {
         node.log_dirs().iter().filter(|one| select(one.storage())).map(|one| one.id()).collect()
     };
     let directories = ids_of(&LogDir::is_replacement);
-    // If any list of unsynced topics is damaged, treat all log directories as crashed, because the metadata may not
-    // know of a replica's last move.
+    // Each log directory lists its topics that commit without an fsync. If any list is damaged, treat all log
+    // directories as crashed, because a replica may have moved between them without the metadata knowing.
     let is_damaged = node.log_dirs().iter().any(|one| one.storage().unsynced_at_open().is_none());
-    // `headwater log recover` leaves a clean shutdown marker without an epoch. It cannot restore the records that the
-    // crash has lost.
+    // A clean shutdown marker without a broker epoch also counts as a crash. `headwater log recover` leaves such a
+    // marker, but cannot restore the records that the crash lost.
     let crashed = ids_of(&|dir| {
         is_damaged
             || dir.clean_shutdown().is_none_or(|clean_shutdown| clean_shutdown.broker_epoch < 0)
@@ -389,8 +390,8 @@ pub fn registration(node: &Node, endpoints: Vec<Endpoint>, incarnation_id: Uuid)
     }
 }
 
-/// The command for a registration that may cross the network, and so may arrive after its process has ended. After
-/// STALE_BROKER_EPOCH, a starting broker retries with a new command.
+/// Builds a registration command that names the broker epoch it replaces, because over the network it may arrive after
+/// this process has ended. After STALE_BROKER_EPOCH, a starting broker retries with a new command.
 pub fn registration_command(node: &Node, registration: RegisterBroker) -> Command {
     let replaced_epoch = node.view().image.broker(node.me()).map_or(-1, |known| known.epoch);
     Command::RegisterBrokerAfter { registration, replaced_epoch }

@@ -113,7 +113,7 @@ type Continuation<T> = Box<dyn FnOnce(&mut Call<'_>, Wake) -> HandlerResult<T> +
 struct Waiter<T> {
     /// `None` if the request waits for a job.
     partitions: Option<PartitionWait>,
-    /// Taken when it is called.
+    /// The rest of the request handler. `None` once it has been called.
     then: Option<Continuation<T>>,
 }
 

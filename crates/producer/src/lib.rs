@@ -67,5 +67,5 @@ pub use headwater_protocol::wire::DecodeError;
 #[cfg(feature = "net")]
 pub use net::*;
 
-// Former names, which released programs use.
+// Former names, kept for compatibility with existing programs.
 pub use self::RecordMetadata as RecordPlace;

@@ -114,14 +114,14 @@ pub struct Follower {
     high_watermark: EndOffset,
     /// The leader's high watermark in the last response. The follower may not have all records before it yet.
     leaders_high_watermark: EndOffset,
-    /// The leader's `RemovedMarkers::count` when this log was last known to have missed no tombstone or transaction
-    /// marker.
+    /// The leader's `RemovedMarkers::count` at the last check that showed that this follower had missed no tombstone or
+    /// transaction marker. A different count means that the leader's compaction has removed more since.
     safe_removals: Option<u64>,
     has_response: bool,
 }
 
 impl Follower {
-    /// A follower of the leader of `epoch`. `high_watermark` is the highest one known from before.
+    /// A follower of the leader of `epoch`. `high_watermark` is the highest one that this replica already knows.
     pub fn new(epoch: LeaderEpoch, high_watermark: EndOffset) -> Self {
         Self {
             epoch,
@@ -208,7 +208,7 @@ impl Follower {
         Step::Truncate { end }
     }
 
-    /// A [`Step::StartAt`] has failed, and the log ends at `end`.
+    /// Reports that a [`Step::StartAt`] failed and left the log ending at `end`. Caps the high watermark there.
     pub fn start_failed(&mut self, end: EndOffset) {
         self.high_watermark = self.high_watermark.min(end);
     }

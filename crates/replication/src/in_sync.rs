@@ -30,8 +30,8 @@ pub struct IsrLimits {
     pub silence_max_ms: u64,
     /// A replica leaves if it has not caught up for longer than this, in ms.
     pub lag_max_ms: u64,
-    /// Caps both other limits for a replica that is about to join, in ms. It is short, because all producers with
-    /// acks=all wait for such a replica.
+    /// A tighter limit that caps `silence_max_ms` and `lag_max_ms` for a replica that is about to join the ISR, in ms.
+    /// It is short, because all producers with acks=all wait for such a replica.
     pub join_lag_max_ms: u64,
 }
 
@@ -72,9 +72,9 @@ pub(crate) struct IsrState {
     metadata: IsrMetadata,
     /// The ISR that the controller has committed.
     committed: BTreeSet<BrokerId>,
-    /// The members of all requested ISRs that may have taken effect. The flag says whether an earlier request also
-    /// named the member, because a rejection of the last request says nothing about the earlier ones. Empty if no
-    /// request is pending.
+    /// The members of every requested ISR whose outcome is still unknown. The flag is `true` if a request before the
+    /// latest one also named the member. Such a member stays if the latest request is rejected, because the earlier one
+    /// may have succeeded.
     proposed: BTreeMap<BrokerId, bool>,
     /// The replicas that are about to join the ISR.
     joining: BTreeSet<BrokerId>,
@@ -96,7 +96,8 @@ impl IsrState {
         new
     }
 
-    /// Applies a committed ISR. Earlier requests can no longer succeed.
+    /// Applies an ISR that the controller has committed. Clears the pending ISR change requests, because they can no
+    /// longer succeed.
     pub fn commit(&mut self, members: &[BrokerId]) {
         self.committed = members.iter().copied().collect();
         self.committed.insert(self.leader_id);

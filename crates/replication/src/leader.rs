@@ -37,7 +37,7 @@ pub struct LeaderStart {
     pub log_end: EndOffset,
     /// How far the local log is on stable storage.
     pub durable_end: EndOffset,
-    /// The highest high watermark known from before.
+    /// The highest high watermark that this replica knew before it became leader.
     pub high_watermark: EndOffset,
 }
 
@@ -83,8 +83,8 @@ pub enum FetchRefused {
     Fenced,
     /// The follower is in a later epoch than this broker knows.
     UnknownEpoch,
-    /// The leader's log cannot look up the follower's latest epoch, although it is not newer than the leader's. The log
-    /// has not recorded the start of the leader's epoch.
+    /// The leader's log has not recorded the start of the current leader epoch yet, so it cannot look up where the
+    /// follower's latest epoch ends.
     NotBegun,
     /// The follower's broker has restarted since it sent the fetch.
     Restarted,
@@ -95,7 +95,7 @@ pub enum FetchRefused {
 struct EndOffsets {
     log: EndOffset,
     durable: EndOffset,
-    /// [`LogPosition::syncs`].
+    /// Whether the replica syncs everything that it appends: see [`LogPosition::syncs`].
     syncs: bool,
 }
 
@@ -158,7 +158,8 @@ impl FollowerState {
         self.catch_up_target = Some(now);
     }
 
-    /// Whether the follower has fetched and caught up recently enough. `since_ms` replaces unknown times.
+    /// Whether the follower has fetched and caught up within the limits `max`. If it has not done so yet, the time is
+    /// measured from `since_ms`.
     fn is_caught_up(
         &self,
         has_all: bool,
@@ -191,7 +192,8 @@ pub struct Leader {
     epoch: LeaderEpoch,
     /// The log end when this broker became leader. The log may have records of the same epoch before it.
     start: EndOffset,
-    /// A client may have seen a response saying that the records before this offset are deleted.
+    /// The log start offset that a replica needs to join the ISR. A client may have been told that the records before
+    /// it are deleted.
     deleted_before: Offset,
     durability: Durability,
     local: EndOffsets,
@@ -244,8 +246,9 @@ impl Leader {
         self.high_watermark < self.start
     }
 
-    /// Whether another replica may have become leader without this one knowing. That is possible unless every candidate
-    /// of a clean election has fetched in this epoch since `since_ms`. `eligible` lists the candidates outside the ISR.
+    /// Whether another replica may have been elected without this leader knowing: true if any replica that could win a
+    /// clean election has not fetched from this leader since `since_ms`. `eligible` lists such replicas outside the
+    /// ISR.
     pub fn may_be_replaced(&self, eligible: &[BrokerId], since_ms: u64) -> bool {
         let is_silent = |id: BrokerId| {
             self.followers.get(&id).is_none_or(|one| one.fetched_ms < Some(since_ms))

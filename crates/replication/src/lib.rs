@@ -38,7 +38,7 @@ pub use leader::{
 pub use markers::RemovedMarkers;
 pub use role::Role;
 
-// Former names, which released programs use.
+// Aliases that keep the former names working for programs written against earlier releases.
 pub use self::IsrLimits as InSyncLimits;
 pub use self::IsrMetadata as InSyncTerms;
 pub use self::IsrProposal as InSyncWish;

@@ -13,10 +13,10 @@
 
 use headwater_types::EndOffset;
 
-/// The markers that compaction may have removed from one replica's log.
+/// Tracks the tombstones and transaction markers that compaction may have removed from one replica's log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RemovedMarkers {
-    /// No marker was removed at or after this offset.
+    /// Compaction has removed no tombstone or transaction marker at or after this offset.
     pub end: EndOffset,
     /// Rises with each removal. Only counts of the same leader epoch can be compared.
     pub count: u64,

@@ -15,7 +15,8 @@
 //!
 //! `partition/` is the leader's side, `sessions.rs` has the share sessions, and `states/` is the coordinator's machine.
 //!
-//! - The leader changes its memory first, and never rolls back. Only responses and dead letters wait for a write.
+//! - The leader updates its in-memory state before it writes it to the coordinator, and never rolls back. Only
+//!   responses and dead letters wait for that write.
 //! - Each write holds the whole state. The coordinator merges it monotonically, so the order of writes does not matter.
 //! - The coordinator accepts writes only from the leader that read the state last.
 

@@ -14,10 +14,10 @@ const MEMBER_ID_BYTES_MAX: usize = 255;
 const OPENING_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
 
-/// The numbers of a worker and of its connection.
+/// Identifies a connection by its worker's number and its connection number.
 pub type ConnectionKey = (u16, u64);
 
-/// A ShareFetch or ShareAcknowledge, as far as it concerns the session.
+/// The fields of a ShareFetch or ShareAcknowledge request that affect the share session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionRequest<'a> {
     /// The group's id.
@@ -28,7 +28,7 @@ pub struct SessionRequest<'a> {
     pub epoch: i32,
     /// The request came on this connection.
     pub connection: ConnectionKey,
-    /// Whether it is a ShareFetch. Only that changes the partitions.
+    /// Whether the request is a ShareFetch. A ShareAcknowledge cannot change the session's partitions.
     pub is_fetch: bool,
     /// Whether it has acknowledgements.
     pub has_acks: bool,
@@ -49,14 +49,14 @@ pub struct SessionStep {
     pub partitions: Vec<TopicPartition>,
     /// The partitions that this request has added to the session.
     pub added: Vec<TopicPartition>,
-    /// The session is removed, and the caller releases the member's locks.
+    /// Whether this request closed the session. If so, the caller must release the member's locks.
     pub is_final: bool,
 }
 
 /// All share sessions of a broker.
 #[derive(Debug, Default)]
 pub struct Sessions {
-    /// By group and member. No group is empty.
+    /// The sessions, by group id and member id. A group without sessions has no entry.
     groups: BTreeMap<Arc<str>, BTreeMap<Arc<str>, Session>>,
 }
 
@@ -133,7 +133,7 @@ impl Sessions {
         Ok(step)
     }
 
-    /// Removes the sessions that this connection used last. Returns their groups and members.
+    /// Removes the sessions whose latest request came on this connection. Returns their group and member ids.
     pub fn disconnect(&mut self, connection: ConnectionKey) -> Vec<(Arc<str>, Arc<str>)> {
         let mut closed = Vec::new();
         self.groups.retain(|group, members| {

@@ -93,17 +93,18 @@ pub struct ShareState {
     pub leader_epoch: LeaderEpoch,
     /// The start offset. All records before it are acknowledged or archived. It is -1 until a leader has chosen it.
     pub start: Offset,
-    /// The offsets from `start` on that are acknowledged or archived (KIP-1226).
+    /// The number of offsets from `start` on that are acknowledged or archived (KIP-1226).
     pub delivery_complete_count: i32,
-    /// In order and without overlaps. Offsets in no batch are available.
+    /// The delivery states of offset ranges, in order and without overlaps. Offsets in no batch are available.
     pub batches: Vec<StateBatch>,
 }
 
 impl ShareState {
     /// Whether DescribeShareGroupOffsets shows no offset, if the log ends at `end`.
     ///
-    /// Kafka shows none for a group that waits for a partition's first record, because it has not stored the start yet.
-    /// Headwater stores it, so that a new leader skips no record. A start that was just reset is shown.
+    /// Kafka shows no offset while a group waits for a partition's first record, because it has not stored a start
+    /// offset yet. Headwater does store one, so that a new leader skips no record, and hides it to match Kafka. A start
+    /// offset that was just reset is shown.
     pub fn is_hidden(&self, end: i64) -> bool {
         self.start.0 == 0 && end == 0 && self.leader_epoch != LeaderEpoch::NONE
     }
@@ -130,7 +131,8 @@ pub struct StateWrite {
 
 /// A request to the share coordinator about one share partition.
 ///
-/// A `fence` orders initialisations and deletions, so that a late one cannot undo a newer one. Kafka's requests have none.
+/// The `fence` field is a fencing token that orders initialisations and deletions, so that a delayed request cannot
+/// undo a newer one. Kafka's requests have no such token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StateOp {
     /// InitializeShareGroupState. With a start of -1 it leaves an existing state as it is.
@@ -141,8 +143,8 @@ pub enum StateOp {
         start: Offset,
         /// The request's fencing token. The coordinator stores the greatest one that it has seen.
         fence: Option<Fence>,
-        /// Whether the group knows of no existing state. Then an older state that no leader has read is replaced, even
-        /// with a start of -1.
+        /// Whether the group coordinator believes that this share partition has no state yet. If so, an older state
+        /// that no leader has read is replaced, even if `start` is -1.
         is_first: bool,
     },
     /// ReadShareGroupState, which fences the leaders before this epoch.
@@ -151,7 +153,7 @@ pub enum StateOp {
     Write(StateWrite),
     /// DeleteShareGroupState.
     Delete {
-        /// Must be greater than the stored fence.
+        /// The request's fencing token, which must be greater than the stored one.
         fence: Option<Fence>,
     },
     /// ReadShareGroupStateSummary. Its response has no batches.

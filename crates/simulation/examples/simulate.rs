@@ -38,7 +38,7 @@ simulate [OPTIONS]
 /// The maximum number of machines in a run.
 const MACHINES_MAX: u64 = 9;
 
-/// The maximum number of runs spent on shrinking one list.
+/// The maximum number of reruns in one search for a smaller input that still fails.
 const SHRINK_TRIES: usize = 200;
 
 struct Options {

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
-// Former names, which released programs use.
+// Aliases under the former names, kept for backward compatibility.
 pub use self::EventQueue as Agenda;
 
 /// Virtual time in microseconds: either an instant since the start of the simulation, or a duration.

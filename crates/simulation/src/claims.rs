@@ -4,7 +4,7 @@ use crate::agenda::Micros;
 use headwater_history::Key;
 use std::collections::BTreeMap;
 
-// Former names, which released programs use.
+// Aliases under the former names, kept for backward compatibility.
 pub use self::ConfirmedOwnership as Agreed;
 
 /// The partitions that the members of each group believe they own.

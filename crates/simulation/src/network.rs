@@ -273,7 +273,8 @@ impl Network {
     pub fn reset(&mut self, now: Micros, id: PipeId, arrivals: &mut Vec<Arrival>) {
         for to in [Side::Client, Side::Server] {
             if let Some(pipe) = self.pipes.get_mut(&id) {
-                // Keep an `End` that is in flight, because no second one would follow it.
+                // Drop everything in flight except an `End`. A direction queues its `End` only once, so the receiver
+                // would otherwise never see the close.
                 pipe.queue(to).pieces.retain(|piece| *piece == Piece::End);
             }
             self.push(now, id, to, Piece::End, arrivals);

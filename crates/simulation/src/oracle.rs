@@ -21,7 +21,8 @@ use std::sync::Arc;
 /// even with a backlog.
 const RESPONSE_TIME_MAX: Micros = 1_500 * MS;
 
-/// The changes that a topic may undergo, and that its clients must expect.
+/// The kinds of test topics. Each kind says how a topic may lose records, so that its clients know which losses to
+/// expect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TopicKind {
     /// No changes: acknowledged records stay.
@@ -183,8 +184,8 @@ pub struct Oracle {
     disrupted_until: Micros,
     /// Until this time a fault may delay requests even in a cluster that has otherwise recovered.
     delay_until: Micros,
-    /// While a minority of the machines is unavailable: each remaining machine, and the time since which the majority
-    /// has been recovered.
+    /// While a minority of the machines is unavailable: for each available machine, the time since which it has been
+    /// part of a healthy majority.
     settled: BTreeMap<MachineId, Micros>,
 }
 

@@ -66,7 +66,8 @@ enum Event {
     Fault(usize),
     /// A machine's full disk has room again.
     DiskSpaceFreed(MachineId),
-    /// A planned crash is overdue, because the machine has not reached its disk operation.
+    /// The broker has not reached the disk operation at which it was scheduled to crash, and the wait for it has timed
+    /// out.
     CrashOverdue(MachineId),
     /// A machine is replaced.
     Replace {
@@ -161,7 +162,8 @@ impl Simulation {
             queue.at(END_OFFSET_CHECK_INTERVAL, Event::CheckEndOffsets);
             oracle.set_hazard(cluster.hazard);
             oracle.record_settings(&plan);
-            // The controller notices a silent broker only after its session timeout.
+            // In a cluster, tolerate delays for longer after a fault: the controller notices a silent broker only after
+            // its session timeout, and elections follow.
             grace_period += cluster.session + ELECTION_TIME;
             oracle.record_disruption(grace_period);
         }
@@ -492,7 +494,8 @@ impl Simulation {
                     self.arrivals.push(arrival);
                 }
                 NetworkAction::Send(pipe, bytes) => {
-                    // An idle connection discovers a power cut only now, however long ago it happened.
+                    // The broker lost power while this connection was idle, perhaps long ago. The client finds out only
+                    // after this send, so tell the oracle to tolerate the delay.
                     if self.network.has_vanished(pipe, Side::Client) {
                         self.oracle.record_delay(now + SILENCE_MAX);
                     }
@@ -541,7 +544,8 @@ impl Simulation {
         } else if !self.oracle.program_records().is_empty()
             && let Some(node) = self.machines.get(id.0).and_then(Machine::node)
         {
-            // Record the cleanup policies now, because a program may remove one before the replicas are read.
+            // Record the topics' cleanup policies now, so that the later disk check knows which topics may be compacted
+            // even if a program has removed the config by then.
             self.oracle.record_policies(&node.view().image);
         }
         for message in &effects.raft_messages {
@@ -574,7 +578,8 @@ impl Simulation {
             match output {
                 Output::Send(pipe, bytes) => {
                     let from = self.side(pipe, id);
-                    // Like a client, a broker may discover a peer's power cut only now, if the connection was idle.
+                    // If the peer lost power while this connection was idle, the broker finds out only after this send.
+                    // Tell the oracle to tolerate the delay.
                     if self.network.has_vanished(pipe, from)
                         && let Some(process) =
                             self.machines.get_mut(id.0).and_then(Machine::process)

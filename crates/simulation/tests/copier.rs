@@ -90,7 +90,7 @@ async fn audit(bootstrap: String) -> ProgramResult {
     let mut next: Vec<i32> = (0..PARTITIONS).collect();
     loop {
         let is_complete = next.iter().all(|number| *number >= RECORDS);
-        // A duplicate may still follow the last record.
+        // Keep polling for 5 s after the last expected record, because a duplicate may still follow it.
         let patience = Duration::from_secs(if is_complete { 5 } else { 120 });
         let record = match timeout(patience, output.poll_one()).await {
             Ok(record) => record?,

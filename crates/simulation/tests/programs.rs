@@ -176,8 +176,8 @@ fn the_time_limit_counts_from_the_end_of_the_faults() {
     report.assert_ok();
 }
 
-/// The simulator has its own topics with names like `victim-0`, and checks the disks once a minute as if power were
-/// lost.
+/// Guards against two false alarms. A user's topic must not be mistaken for one of the simulator's own, such as
+/// `victim-0`. And the disk check, which simulates a power cut once a minute, must allow for `durability=replicated`.
 #[test]
 fn similar_names_and_a_lower_durability_break_no_rule_of_the_cluster() {
     for brokers in [1, 3] {

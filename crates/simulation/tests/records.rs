@@ -51,7 +51,7 @@ fn write(cluster: Cluster, topic: NewTopic, count: u32, election: ElectionType) 
 fn acknowledged_records_are_checked_even_if_no_program_reads_them() {
     let cut = FaultKind::PowerCut { operations: None, down: 1, again: None, seed: 0 };
     let cluster = Cluster::new(1).fault_time(5 * SECOND).listed_faults(vec![fault(3, 0, cut)]);
-    // The broker rewrites the batches.
+    // These configs make the broker rewrite the batches. The check must still recognise the records.
     let topic =
         topic_with(&[("compression.type", "gzip"), ("message.timestamp.type", "LogAppendTime")]);
     let report = write(cluster, topic, 5, ElectionType::Preferred);
@@ -83,7 +83,8 @@ fn a_record_with_acks_1_counts_once_it_is_read() {
 #[test]
 fn an_unclean_election_that_the_user_allows_breaks_no_rule() {
     const UNCLEAN: &str = "unclean.leader.election.enable";
-    // Broker 2 misses records, and is the only replica when it returns.
+    // Broker 2 misses records while it is stopped. Broker 1 is then killed, so broker 2 is the only live replica when
+    // it returns.
     let faults = vec![
         fault(6, 1, FaultKind::Stop { down: 4_500_000 }),
         fault(10, 0, FaultKind::Kill { operations: None, down: 15_000_000, again: None }),

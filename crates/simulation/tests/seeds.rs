@@ -6,7 +6,8 @@
 use headwater_simulation::{Outcome, Plan, Simulation, Trace};
 use std::ops::RangeInclusive;
 
-/// All of `full` with `FULL_SEEDS`, which `cargo xtask release` sets. Otherwise only the first.
+/// Returns all seeds in `full` if the environment variable `FULL_SEEDS` is set, as in `cargo xtask release`. Otherwise
+/// returns only the first seed.
 fn seeds(full: RangeInclusive<u64>) -> RangeInclusive<u64> {
     if std::env::var_os("FULL_SEEDS").is_some() { full } else { *full.start()..=*full.start() }
 }
@@ -74,7 +75,8 @@ fn without_faults_three_machines_keep_the_same_records_and_never_crash() {
         assert_eq!(outcome.violations, []);
         assert!(outcome.tally.acknowledged > 0, "seed {seed} did something");
         assert!(outcome.tally.committed > 0, "seed {seed} did something");
-        // Each machine starts, stops and restarts, as above.
+        // `lives` counts starts and stops. Each of the three machines starts, stops cleanly at the end, and starts
+        // again.
         assert_eq!(outcome.lives, 9, "seed {seed}");
     }
 }

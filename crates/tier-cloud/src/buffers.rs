@@ -15,7 +15,8 @@ pub(crate) struct BufferPool(Arc<Mutex<VecDeque<Vec<u8>>>>);
 struct PooledBuffer(Vec<u8>, BufferPool);
 
 impl BufferPool {
-    /// An empty buffer for this many bytes. It is at most an eighth larger, because the cache counts only the length.
+    /// Returns an empty buffer for `length` bytes. Its capacity is at most an eighth larger, because the cache of
+    /// downloaded data accounts only for the length.
     pub fn take(&self, length: usize) -> Vec<u8> {
         let (mut spare, fitting) = (self.idle(), length..=length + length / 8);
         let found = spare.iter().position(|one| fitting.contains(&one.capacity()));

@@ -53,7 +53,7 @@ fn build(cloud: Cloud, options: &Options) -> object_store::Result<Box<dyn Object
         retry_timeout: RETRY_TIME_MAX,
         ..RetryConfig::default()
     };
-    // The three builders share no trait.
+    // This is a macro because the S3, GCS and Azure builders share no trait.
     macro_rules! build {
         ($builder:expr) => {{
             let mut builder = $builder.with_retry(retries).with_http_connector(Reconnecting);
@@ -70,7 +70,8 @@ fn build(cloud: Cloud, options: &Options) -> object_store::Result<Box<dyn Object
     }
 }
 
-/// Makes the library retry each request whose connection broke. MinIO closes one after each status 412.
+/// An HTTP connector that makes `object_store` retry each request whose connection broke. MinIO closes the connection
+/// after each HTTP 412 response.
 ///
 /// Retrying a conditional write that has already succeeded then gives a conflict, which callers treat as an unknown
 /// outcome.

@@ -70,8 +70,9 @@ impl Cloud {
         }
     }
 
-    /// The environment variables, in lower case. A group is read only if the settings have none of its options, so a
-    /// key from the settings is never combined with a token from the environment.
+    /// The environment variables to read, in lower case and in groups of related options. A group is ignored if the
+    /// settings give any of its options, so a key from the settings is never combined with a token from the
+    /// environment.
     fn env_vars(self) -> &'static [&'static [&'static str]] {
         match self {
             Self::Amazon => &[
@@ -113,7 +114,8 @@ pub(crate) fn refuse(setting: &str, reason: &str) -> Error {
     Error::new(ErrorKind::Misconfigured, format!("remote.log.storage.{setting}: {reason}"))
 }
 
-/// `variable` reads the environment.
+/// Resolves the settings and the environment into a cloud, a key prefix and client options. `variable` looks up an
+/// environment variable.
 pub(crate) fn target(
     settings: &StoreSettings,
     variable: &dyn Fn(&str) -> Option<String>,
@@ -250,13 +252,14 @@ fn check_values(options: &mut Options) -> Result<(), Error> {
     Ok(())
 }
 
-/// The library appends the bucket to an endpoint, unless the requests are virtual-hosted.
+/// Whether the endpoint's path begins with the bucket name, which would then appear twice. `object_store` appends the
+/// bucket to the endpoint, unless requests are virtual-hosted.
 fn repeats_bucket(options: &Options, bucket: &str) -> bool {
     let is_on = |value: &String| {
         ["1", "true", "on", "yes", "y"].iter().any(|word| value.eq_ignore_ascii_case(word))
     };
     let endpoint = ENDPOINTS.into_iter().find_map(|name| options.get(name));
-    // The parts are the scheme, an empty one, the host, and then those of the path.
+    // After splitting `scheme://host/path` at `/`, index 3 is the first path segment.
     endpoint.is_some_and(|url| url.split('/').nth(3) == Some(bucket))
         && !options.get("aws_virtual_hosted_style_request").is_some_and(is_on)
 }

@@ -21,7 +21,8 @@ pub(crate) const PART_BYTES: usize = 8 << 20;
 /// The deadline of a call or a part, with all its retries, pages and logins.
 const CALL_TIME_MAX: Duration = Duration::from_secs(300);
 
-/// The runtime's threads only drive connections. Signing and copying happen on the callers' threads.
+/// The maximum number of runtime threads. Few are needed, because they only drive connections; signing and copying
+/// happen on the callers' threads.
 const THREADS_MAX: usize = 4;
 
 pub(crate) struct CloudStore {
@@ -31,7 +32,7 @@ pub(crate) struct CloudStore {
     runtime: OnceLock<BackgroundRuntime>,
 }
 
-/// A runtime that an async task may drop.
+/// Wraps a Tokio runtime so that dropping it does not block, which makes it safe to drop in an async task.
 struct BackgroundRuntime(Option<Runtime>);
 
 impl Drop for BackgroundRuntime {
@@ -92,7 +93,7 @@ impl Store for CloudStore {
             }
             each(self.buffers.wrap(bytes));
         }
-        // The connection is used again only if its body was read to the end.
+        // Read the response body to its end, because otherwise the connection is not reused.
         let end = poll_fn(|context| body.as_mut().poll_next(context));
         self.run(Action::Read, key, async { end.await.transpose() }).map(drop)
     }
@@ -123,7 +124,7 @@ impl Store for CloudStore {
         let mut upload = self.run(Action::Write, key, self.client.put_multipart(&path))?;
         let sent = self.send_parts(key, &mut *upload, first, &mut next);
         if sent.is_err() {
-            // If this fails too, the bucket's lifecycle rule removes the parts.
+            // Abort the multipart upload. If that fails too, the bucket's lifecycle rule removes the uploaded parts.
             let _ = self.run(Action::Write, key, upload.abort());
         }
         sent

@@ -126,7 +126,7 @@ fn objects_of_any_size_are_written_read_and_listed() {
     assert_eq!(store.list("t/0/").unwrap(), ["x.log"]);
     store.delete("t/0/x.log").unwrap();
     assert_eq!(store.get("t/0/x.log", 1).unwrap_err().kind, ErrorKind::NotFound);
-    // The store has a runtime by now, and the broker may drop it in a task.
+    // Check that the store can be dropped inside an async task, as the broker may do, although it now owns a runtime.
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     runtime.block_on(async move { drop(store) });
 }

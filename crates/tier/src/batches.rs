@@ -15,7 +15,7 @@ pub(crate) const NO_TIMESTAMP: i64 = -1;
 pub(crate) struct Batch {
     /// The batch's byte range in the chunk.
     pub span: Range<usize>,
-    /// Its first offset, or in the old formats its last.
+    /// The batch's first offset. For message formats v0 and v1, it is the last offset instead.
     pub base: Offset,
     pub end: EndOffset,
     /// The largest timestamp of its records, or -1.

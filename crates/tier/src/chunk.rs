@@ -12,11 +12,12 @@ use headwater_types::{EndOffset, LeaderEpoch, Offset};
 use std::fmt;
 use std::ops::Range;
 
-/// A chunk ends with the batch that reaches this size.
+/// The target size of a chunk, which is a range of whole batches in a remote segment. A chunk ends with the batch that
+/// reaches this size.
 pub const CHUNK_BYTES: usize = 4 << 20;
 
-/// The number of chunks that one request reads. A store may load every upload part that a range touches, so short
-/// ranges cost it several times their size.
+/// The number of chunks that one request to the object store reads. A store may load each multipart upload part that a
+/// range touches in full, so reading short ranges is wasteful.
 pub const CHUNKS_PER_REQUEST: usize = 4;
 
 /// Whole batches of a segment in the store.
@@ -149,8 +150,9 @@ impl Chunk {
     }
 }
 
-/// The start offset for a new replica, and the producer snapshot there. This is the first segment end at or after
-/// `leaders_start` that has a snapshot. Without one, or without a manifest yet, it is `leaders_start`.
+/// Returns the offset at which a new replica starts its local log, and the producer snapshot for that offset. It is the
+/// end of the first remote segment that has a snapshot and ends at or after `leaders_start`. If there is no such
+/// segment, or no manifest yet, it is `leaders_start`.
 ///
 /// A missing or damaged snapshot is skipped and reported to `skipped`, because the replica needs no record from the
 /// store, and failing would leave the partition under-replicated.

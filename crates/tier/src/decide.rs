@@ -19,8 +19,8 @@ pub(crate) fn drop_snapshots(manifest: &mut Manifest) {
 
 /// The offset at which the manifest diverges from this log after an unclean election, if it does.
 pub(crate) fn divergence(manifest: &Manifest, local: &LocalState) -> Option<Offset> {
-    // The leader that last wrote the manifest cannot have had records of a later epoch, so the two diverge where such
-    // an epoch starts.
+    // Find the first local epoch after that of the leader that last wrote the manifest. That leader cannot have had
+    // this epoch's records, so the manifest and the log diverge where it starts.
     let later = local.epochs.iter().find(|one| one.epoch > manifest.leader_epoch);
     // Offsets before the local start cannot be compared directly. But epochs never decrease, so the manifest diverges
     // if it has a higher epoch there than the local log's first.
@@ -80,7 +80,7 @@ fn trim_epochs(manifest: &mut Manifest) {
 fn add_epochs(epochs: &mut Vec<EpochStart>, from: &[EpochStart], start: Offset, end: EndOffset) {
     for one in from.iter().filter(|one| end.covers(one.start.max(start))) {
         let start = one.start.max(start);
-        // The next epoch replaces an epoch without records.
+        // Drop the previous epoch if it has no records, because this epoch replaces it.
         epochs.pop_if(|last| last.start >= start);
         if epochs.last().is_none_or(|last| last.epoch != one.epoch) {
             epochs.push(EpochStart { epoch: one.epoch, start });
@@ -103,7 +103,8 @@ pub(crate) fn next_upload(
     (segment.end <= local.last_stable && !local.is_copy_disabled).then_some((from, *segment))
 }
 
-/// The new start offset that total retention over both tiers requires, if it has to move.
+/// The new log start offset after applying retention to the remote and local segments together, or `None` if no segment
+/// has expired.
 pub(crate) fn retained_start(
     manifest: &Manifest,
     local: &LocalState,
@@ -119,20 +120,22 @@ pub(crate) fn retained_start(
     let active_bytes = counted(active_base, local.active_bytes);
     let limit = local.last_stable.max(remote_end);
     let end = expired_end(remote.chain(beyond), active_bytes, limit, local.retention, now_ms)?;
-    // If a gap follows the expired segments, move the start past it too. Its lost records are older than the next
-    // segment, and no consumer could get past it.
+    // If the manifest has a gap of lost offsets after the expired segments, move the start offset past the gap too.
+    // Those records are older than the next segment, and no consumer could read past them.
     let next = manifest.segments.iter().find(|one| one.end > end);
     Some(end.next().max(next.map_or(local.start, |one| one.base)))
 }
 
 /// The offset before which the local log may delete everything.
 pub(crate) fn local_start(manifest: &Manifest, local: &LocalState, now_ms: i64) -> Offset {
-    // Keep local data until the metadata records the uploads, because until then a missing manifest would go unnoticed.
+    // Apply no local retention until the cluster metadata says that this partition has uploads. Until then, a missing
+    // manifest would go unnoticed.
     if !local.has_uploads {
         return manifest.start;
     }
     let segments = local.segments.iter().filter(|one| one.end.covers(manifest.start));
-    // As in Kafka, a timestamp in the future does not keep an uploaded segment on disk.
+    // If a segment's newest timestamp is in the future, use its modification time, as Kafka does. Otherwise an uploaded
+    // segment would stay on disk.
     let segments = segments.map(|one| {
         let since_ms = if one.newest_ms > now_ms { one.modified_ms } else { one.newest_ms };
         (one.end, one.bytes, since_ms)

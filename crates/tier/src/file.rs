@@ -21,10 +21,11 @@ const TEMPORARY: &str = "~new-";
 /// A temporary file that has not changed for this long was left by a crash.
 const TEMPORARY_AGE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Keys share this many lock files. These are never removed, so they cannot be in a topic's directory.
+/// The number of lock files; each key hashes to one of them. They are never removed, so they are kept outside the
+/// topics' directories.
 const LOCKS: u32 = 256;
 
-/// The wait for a lock is bounded, because a frozen broker may hold it.
+/// The pause between attempts to take a file lock. The attempts are limited, because a frozen broker may hold the lock.
 const LOCK_PAUSE: Duration = Duration::from_millis(5);
 const LOCK_TRIES_MAX: usize = 2000;
 
@@ -190,7 +191,7 @@ impl FileStore {
     }
 
     fn remove(&self, key: &str, path: &Path) -> io::Result<()> {
-        // Without the lock, a conditional write could bring the object back.
+        // Hold the key's lock while deleting, or a concurrent conditional write could recreate the object.
         let lock = self.lock(key)?;
         match fs::remove_file(path) {
             Err(error) if is_missing(&error) => return Ok(()),
@@ -202,7 +203,7 @@ impl FileStore {
             Err(error) if is_missing(&error) => {}
             synced => synced?,
         }
-        // This stops at the first directory that is not empty.
+        // Remove the parent directories that are now empty, up to the first one that is not.
         let _ = self.dirs(path).into_iter().try_for_each(fs::remove_dir);
         Ok(())
     }
@@ -245,7 +246,8 @@ fn is_missing(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::NotFound
 }
 
-/// Versions are compared only inside one process, so the hash may change between releases.
+/// Derives an object's version from its length and content hash. The hash may change between releases, because versions
+/// are compared only within one process.
 fn version_of(bytes: &[u8]) -> Version {
     let mut hasher = DefaultHasher::new();
     hasher.write(bytes);

@@ -64,7 +64,7 @@ pub(crate) fn with_checksum(rest: &str) -> Bytes {
     Bytes::from(head(crc32c(rest.as_bytes())) + rest)
 }
 
-/// Each segment has a line of its own.
+/// Encodes the manifest as JSON, with one line per segment.
 pub(crate) fn encode(manifest: &Manifest) -> Bytes {
     let Manifest { location, leader_epoch, term, revision, start, partitions, .. } = manifest;
     let text = |text: &str| Value::from(text).to_string();

@@ -16,7 +16,8 @@ use std::ops::Range;
 
 const VERSION: u32 = 1;
 
-/// One chunk in the index. The last one ends where the upload ended. A segment without batches has one empty chunk.
+/// The index entry of one chunk (a range of whole batches). The last chunk ends at the uploaded segment's end offset. A
+/// segment without batches has one empty chunk.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Entry {
     pub position: u64,
@@ -34,7 +35,8 @@ pub struct Index {
     pub(crate) entries: Vec<Entry>,
     /// The segment's end in the manifest.
     end: EndOffset,
-    /// Sorted by marker offset. Each is paired with the lowest first offset among itself and all later ones.
+    /// The aborted transactions, sorted by marker offset. Each is paired with the lowest first offset among itself and
+    /// all later ones, so that a search can stop early.
     aborted: Vec<(AbortedTxn, Offset)>,
 }
 

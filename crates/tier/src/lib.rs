@@ -4,7 +4,8 @@
 //! conditional write. A new leader writes first, which fences the old one.
 //!
 //! - A local segment is deleted only after its copy was read back and a write of the manifest was confirmed.
-//! - An object is deleted only if a confirmed manifest does not name it, and no later one can.
+//! - An object is deleted only if a manifest whose write was confirmed does not list it, and no later manifest can list
+//!   it.
 //! - A chain of checksums that starts at the manifest covers every byte that is read.
 //!
 //! Start reading at `uploader.rs`, which carries out the decisions of `decide.rs`. The crate has no threads, and only

@@ -68,9 +68,9 @@ pub struct LocalState {
 pub struct AbortedTxn {
     /// Its producer.
     pub producer: ProducerId,
-    /// Its first record.
+    /// The offset of the transaction's first record.
     pub first: Offset,
-    /// Its marker.
+    /// The offset of the abort marker.
     pub last: Offset,
 }
 
@@ -92,7 +92,7 @@ pub trait LocalLog {
     /// Opens the closed segment that ends at `end`, from the batch that has `from`, or the next one.
     fn open(&self, from: Offset, end: EndOffset) -> Result<UploadSource, Error>;
 
-    /// Reports a confirmed manifest whose start has moved during an upload, so that DeleteRecords need not wait for the
-    /// upload.
+    /// Called when a manifest with a new start offset has been written during an upload, so that DeleteRecords need not
+    /// wait for the upload to finish.
     fn start_moved(&self, manifest: Arc<Manifest>);
 }

@@ -12,7 +12,7 @@ pub(crate) const MANIFEST_NAME: &str = "manifest.json";
 
 const EXTENSIONS: [&str; 3] = ["log", "chunks", "snapshot"];
 
-/// The base and the term, which name the objects of a segment.
+/// A segment's base offset and the manifest's `term` at upload. Together they name the segment's objects in the store.
 pub(crate) type SegmentName = (Offset, u64);
 
 /// The location of a partition's objects in the store.

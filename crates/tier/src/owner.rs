@@ -10,7 +10,7 @@ const KEY: &str = "cluster.json";
 const VERSION: u64 = 1;
 const BYTES_MAX: u64 = 64 << 10;
 
-/// Gives each check an object of its own, so that checks at the same time do not disturb each other.
+/// A counter that gives each `check_store` call its own test object, so that concurrent checks do not interfere.
 static CHECKS: AtomicU64 = AtomicU64::new(0);
 
 /// The id of the cluster that owns the store's prefix.
@@ -40,7 +40,8 @@ pub fn check_store(store: &dyn Store, cluster_id: &str, node_id: i32) -> Result<
     store.delete(&key)?;
     let (tried, deleted) = (check_conditional_writes(store, &key), store.delete(&key));
     tried.and(deleted)?;
-    // Listing needs its own permission. This prefix is empty, so the check costs one request.
+    // Check that listing is allowed, because it needs its own permission. The prefix `check/` has no objects, so this
+    // costs one request.
     store.list("check/")?;
     if found.is_some() || unless_conflict(store.put_if(KEY, encode(cluster_id), None))?.is_some() {
         return Ok(());

@@ -48,7 +48,8 @@ pub trait Store: Send + Sync {
         Ok(())
     }
 
-    /// Writes an object if it has the version `expected`, or with `None` if it does not exist. Otherwise it is a conflict.
+    /// Writes an object only if its current version is `expected`, or, with `None`, only if it does not exist.
+    /// Otherwise it fails with a conflict.
     fn put_if(&self, key: &str, bytes: Bytes, expected: Option<&Version>)
     -> Result<Version, Error>;
 

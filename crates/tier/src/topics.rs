@@ -43,8 +43,8 @@ pub fn stored_manifests(
     Ok(manifests)
 }
 
-/// Gives each manifest to this cluster, which must own the prefix. That fences the old cluster's leaders. It is safe to
-/// repeat until the topic has been created.
+/// Makes this cluster the owner of each of a topic's manifests, which fences the old cluster's leaders. This cluster
+/// must already own the store's prefix. The call is safe to repeat until the topic has been created.
 pub fn take_over_topic(
     store: &dyn Store,
     cluster_id: &str,
@@ -109,7 +109,7 @@ fn partition_locations(
     name: &str,
     tier_id: Uuid,
 ) -> Result<Vec<RemoteLocation>, Error> {
-    // The name may come from a request.
+    // Validate the topic name before using it in a key, because it may come from a request.
     if matches!(name, "" | "." | "..") || name.contains('/') {
         return Err(Error::misconfigured(format!("{name:?} is no name of a topic")));
     }

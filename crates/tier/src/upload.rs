@@ -12,7 +12,8 @@ use headwater_protocol::records::{LENGTH_OVERHEAD_BYTES, crc32c};
 use headwater_types::Offset;
 use std::io::{self, Read};
 
-/// Room for the rest of a chunk's last batch. A larger batch makes the buffer grow.
+/// Extra buffer capacity for a chunk's last batch, which may extend past `CHUNK_BYTES`. A larger batch makes the buffer
+/// grow.
 const SPARE_BYTES: usize = 1 << 20;
 
 /// Writes the objects of the segment `name`, and returns its entry.
@@ -42,7 +43,7 @@ pub(crate) fn upload(
     let Chunker { mut entries, position: bytes, .. } = chunks;
     let (end, max_timestamp) = (local.end, NO_TIMESTAMP);
     let empty = Entry { position: 0, length: 0, end, max_timestamp, crc: crc32c(&[]) };
-    // Compaction may have left the last offsets without batches.
+    // Extend the last chunk to the segment's end offset, because compaction may have removed the batches at the end.
     let last = Entry { end, ..entries.pop().unwrap_or(empty) };
     entries.push(last);
     let max_timestamp = entries.iter().map(|one| one.max_timestamp).fold(max_timestamp, i64::max);

@@ -1,8 +1,8 @@
 //! A leader's uploads and deletions for one partition in the store.
 //!
-//! The uploader claims the manifest before anything else, and again after each error. A claim is a conditional write
-//! with a new term. So an earlier write with an unknown outcome has either taken effect before the claim, or never
-//! will.
+//! The uploader claims (takes ownership of) the manifest before anything else, and again after each error. It does so
+//! with a conditional write that increments the manifest's `term`. So an earlier write with an unknown outcome has
+//! either taken effect before the claim, or never will.
 
 use crate::chunk::verify_segment;
 use crate::decide;
@@ -51,15 +51,15 @@ pub struct Uploader {
     cluster_id: String,
     leader_epoch: LeaderEpoch,
     claim: Option<Claim>,
-    /// The last confirmed revision, or 0.
+    /// The manifest's revision after the last confirmed write, or 0.
     revision: u64,
-    /// The start, the end and the local start of the last successful step.
+    /// The manifest's start and end offsets and the `local_start` that the last successful step returned.
     reported: Option<(Offset, EndOffset, Offset)>,
     /// Whether to delete orphaned objects before the next upload. Each upload sets it, so that neither a backlog nor a
     /// failing upload holds up deletions.
     cleans_next: bool,
-    /// Log messages that wait for the next successful step, because the write that they describe may happen in a failed
-    /// one.
+    /// Log messages that the next successful step returns. They are kept here because a step may fail after the
+    /// manifest write that they describe.
     messages: Vec<LogMessage>,
 }
 
@@ -68,7 +68,8 @@ pub struct Uploader {
 struct Claim {
     manifest: Arc<Manifest>,
     version: Version,
-    /// Whether the local log was empty despite earlier uploads, and has not reached the manifest's end yet.
+    /// Whether the uploader waits for the local log to reach the manifest's end, because that log was empty although
+    /// the partition has uploads.
     is_waiting: bool,
     is_listed: bool,
     /// Segments that may have objects although the manifest does not name them.
@@ -100,8 +101,8 @@ impl Uploader {
     /// number of objects. An idle step does not call the store. `throttle` gets the size of each chunk, index or
     /// snapshot that is uploaded or verified. It may block, and its error ends the step.
     ///
-    /// Claiming the manifest again after an error ends the step only if that changes the reported offsets. Otherwise
-    /// the step continues with its work, so a persistent problem fails every step.
+    /// After an error, the next step claims the manifest again. It returns right after that only if the reported
+    /// offsets have changed. Otherwise it continues with its work, so that a persistent problem fails every step.
     pub fn step(
         &mut self,
         store: &dyn Store,
@@ -228,8 +229,8 @@ impl Uploader {
             return Ok(Work::Done);
         }
         if manifest.segments.is_empty() && local.start > manifest.start {
-            // Objects between the manifest's start and the local start show that the manifest was rolled back. Moving
-            // the start would delete them.
+            // Move the manifest's start up to the local log start, unless the store has unlisted objects between the
+            // two. Those show that the manifest was rolled back, and moving the start would delete them.
             claim.list_orphans(store)?;
             let mut between = claim.orphans.range((manifest.start, 0u64)..(local.start, 0u64));
             if !local.has_uploads || between.next().is_none() {
@@ -275,7 +276,7 @@ impl Uploader {
         self.write(claim, store, next).map(|()| Work::Uploaded(bytes))
     }
 
-    /// Returns whether the start has moved.
+    /// Advances the manifest's start to the requested log start offset. Returns whether it moved.
     fn apply_requested_start(
         &mut self,
         claim: &mut Claim,
@@ -354,7 +355,8 @@ fn copy_segment(
         let bytes = verify_segment(store, location, &uploaded, throttle)?;
         let mut next = manifest.clone();
         decide::add_segment(&mut next, uploaded, local);
-        // The file may have been truncated while it was read.
+        // Compare the uploaded segment with the local log again, because the log may have been truncated during the
+        // upload.
         if decide::divergence(&next, &log.state()?).is_some() {
             let key = location.key(&uploaded, "log");
             return Err(Error::new(ErrorKind::Local, format!("the log has changed under {key}")));
@@ -362,14 +364,16 @@ fn copy_segment(
         Ok((next, bytes))
     });
     if copied.is_err() {
-        // No manifest has named these objects. If deleting them fails too, a later term deletes them as orphans.
+        // Delete the failed upload's objects, which no manifest lists. If that fails too, they are deleted as orphans
+        // after a later claim of the manifest.
         let _ = location.delete(store, name);
     }
     copied
 }
 
 impl Claim {
-    /// Finds the objects that earlier terms have left, once in each term.
+    /// Adds the stored objects that the manifest does not list to `orphans`. It lists the store only once per claim of
+    /// the manifest.
     fn list_orphans(&mut self, store: &dyn Store) -> Result<(), Error> {
         if !self.is_listed {
             let objects = store.list(&self.manifest.location.prefix())?;
@@ -380,7 +384,7 @@ impl Claim {
         Ok(())
     }
 
-    /// Returns whether it has deleted something.
+    /// Deletes the objects of up to `DELETIONS_MAX` orphaned segments. Returns whether it deleted any.
     fn delete_orphans(&mut self, store: &dyn Store) -> Result<bool, Error> {
         self.list_orphans(store)?;
         let unnamed = self.orphans.iter().copied();

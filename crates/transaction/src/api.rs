@@ -32,7 +32,7 @@ pub enum Change {
         producer: Producer,
         /// The partitions.
         partitions: Partitions,
-        /// The sender's protocol.
+        /// The transaction protocol that the sender uses.
         protocol: Protocol,
     },
     /// A leader asks whether partitions belong to the open transaction.
@@ -48,7 +48,7 @@ pub enum Change {
         producer: Producer,
         /// Whether to commit rather than abort.
         commit: bool,
-        /// The sender's protocol.
+        /// The transaction protocol that the sender uses.
         protocol: Protocol,
     },
 }
@@ -69,7 +69,7 @@ pub enum Answer {
     Changed(Producer),
     /// The state of the id.
     Described(Box<Transaction>),
-    /// The ids that pass the filter.
+    /// The transactional ids that pass the ListTransactions filter, each with its producer id and state.
     Listed(Vec<(Str, ProducerId, State)>),
 }
 

@@ -9,15 +9,16 @@ use headwater_types::{ErrorCode, ProducerId, buggify};
 /// that ends the transaction must fit.
 const PARTITIONS_BYTES_MAX: usize = 512 << 10;
 
-/// The decision on an accepted change.
+/// The coordinator's next action for a producer's request that it has not rejected.
 pub(crate) enum Verdict {
     /// The state stays, and the sender continues with this producer id and epoch.
     Unchanged(Producer),
-    /// The id moves to this state, and the sender continues as its `next_producer`.
+    /// The transactional id moves to this state. The sender continues with the producer id and epoch that the state's
+    /// `next_producer` returns.
     Next(Transaction),
-    /// The change waits until the markers are written.
+    /// The request must wait until the previous transaction's markers are written.
     Hold,
-    /// The open transaction is aborted first.
+    /// The coordinator must first abort the open transaction, which fences its producer.
     Fence,
 }
 
@@ -96,7 +97,8 @@ fn init_producer_id(
             || current.previous_epoch.is_some() && is_retry_after_epoch_overflow(current, sender)
     };
     let is_current = |sender| sender == current.producer || sender == current.next_producer();
-    // Check this first. Unlike in Apache Kafka, a fenced producer cannot abort its successor's transaction.
+    // Reject a fenced sender before looking at the transaction's state. Unlike in Apache Kafka, it then cannot abort
+    // its successor's transaction.
     if expected.is_some_and(|sender| !is_current(sender) && !is_repeat(sender)) {
         return Err(ErrorCode::ProducerFenced);
     }
@@ -167,11 +169,11 @@ fn add_partitions(
         next.partitions.clear();
     }
     for (topic, indexes) in partitions {
-        // A copy, because a slice would keep its request in memory.
+        // Copy the topic name, because the original is a slice that would keep the whole request buffer in memory.
         next.partitions.entry(Str::from(&**topic)).or_default().extend(indexes);
     }
     let bytes = next.partitions.iter().map(|(topic, indexes)| topic.len() + 8 + 4 * indexes.len());
-    // Kafka returns this error for a record that is too large.
+    // Reject a partition list that is too large for the log record. Kafka also returns `UNKNOWN_SERVER_ERROR` for that.
     (bytes.sum::<usize>() <= PARTITIONS_BYTES_MAX)
         .then_some(Verdict::Next(next))
         .ok_or(ErrorCode::UnknownServerError)
@@ -213,11 +215,11 @@ fn end_txn_v2(
 ) -> Result<Verdict, ErrorCode> {
     let is_repeat = sender.epoch.0 <= LAST_EPOCH && sender.bumped() == current.producer
         || is_retry_after_epoch_overflow(current, sender);
-    // A newer producer may have ended a transaction with `Protocol::First`. That does not bump the epoch, so the state
-    // looks as if the sender had ended it.
+    // If the last transaction ended with `Protocol::First`, it may be a newer producer's. That protocol does not bump
+    // the epoch, so this EndTxn could be mistaken for a retry.
     let is_foreign = current.protocol == Protocol::First;
-    // Treat this as a retry only if there is a next epoch to return. A producer that was fenced in its last epoch has
-    // none.
+    // Treat this EndTxn as a retry only if the response can give the producer a usable next epoch. A producer that was
+    // fenced in its last epoch has none.
     if is_repeat
         && !is_foreign
         && current.state.commits().is_some()
@@ -227,7 +229,8 @@ fn end_txn_v2(
     }
     check_sender(current, sender)?;
     if current.state.is_prepared() {
-        // The sender got the response to its last EndTxn, and now aborts before those markers are written.
+        // The sender is ending a new transaction while the markers of its previous one are still being written. Hold
+        // the request until they are.
         return Ok(Verdict::Hold);
     }
     if commit && current.state != State::Ongoing {

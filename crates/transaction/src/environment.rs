@@ -50,11 +50,11 @@ impl Default for Settings {
 pub struct Decision {
     /// The transactional id.
     pub id: Str,
-    /// The producer, in the epoch of the markers.
+    /// The producer id and epoch that the markers carry.
     pub producer: Producer,
     /// Whether to commit rather than abort.
     pub commit: bool,
-    /// Selects the rule by which a log checks the marker's epoch.
+    /// The transaction protocol. It determines how a partition's log validates the marker's producer epoch.
     pub protocol: Protocol,
     /// When the transaction was decided, in wall-clock ms. Before `transaction.version` 2, only this distinguishes a
     /// producer's transactions.
@@ -81,7 +81,7 @@ pub enum Notification {
     MarkersStale(Decision),
 }
 
-/// Something that the coordinator asks for or reports, once the decision is committed.
+/// A request or report from the coordinator to its broker. It is emitted once the corresponding record is committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// The broker has to write the markers of a decision.

@@ -16,11 +16,11 @@ const TRANSIENT_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 /// The conditions that an id must meet to be listed.
 #[derive(Clone, Debug)]
 pub struct Filter {
-    /// `None` for all.
+    /// The transaction states to list. `None` matches all states.
     states: Option<BTreeSet<State>>,
-    /// Empty for all.
+    /// The producer ids to list. An empty set matches all producers.
     producers: BTreeSet<i64>,
-    /// The newest transaction began longer ago than this, in ms. Negative for all.
+    /// Lists only ids whose newest transaction began more than this many ms ago. A negative value matches all ids.
     duration_ms: i64,
     pattern: Option<Regex>,
 }
@@ -35,7 +35,8 @@ impl Filter {
         let states = names.iter().filter_map(|name| State::from_name(name));
         let compile =
             |pattern: &str| RegexBuilder::new(pattern).size_limit(PATTERN_BYTES_MAX).build();
-        // Compile the pattern alone first, so that it cannot close the parentheses added around it.
+        // Wrap the pattern in `^(?:…)$` to match whole ids. Compile it alone first, to reject unbalanced parentheses
+        // that would escape the wrapper.
         let whole = |pattern| compile(pattern).and_then(|_| compile(&format!("^(?:{pattern})$")));
         let pattern = request.transactional_id_pattern.as_deref().filter(|text| !text.is_empty());
         Ok(Self {

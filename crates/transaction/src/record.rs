@@ -29,7 +29,7 @@ impl Record {
     /// Reads a record of the log. The result shares no memory with the arguments.
     ///
     /// # Errors
-    /// Apache Kafka 4.3.1 and its predecessors write no such record.
+    /// The bytes are not a record that Apache Kafka 4.3.1 or an earlier version writes.
     pub fn decode(key: Bytes, value: Option<Bytes>) -> Result<Self, DecodeError> {
         let id = Str::from(&*decode::<TransactionLogKey>(key)?.transactional_id);
         let value = value.map(decode::<TransactionLogValue>).transpose()?;

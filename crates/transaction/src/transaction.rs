@@ -10,12 +10,12 @@ pub(crate) const LAST_EPOCH: i16 = i16::MAX - 1;
 /// Partitions, by the names of their topics.
 pub type Partitions = BTreeMap<Str, BTreeSet<i32>>;
 
-/// A producer in one epoch.
+/// A producer id with an epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Producer {
     /// Its id.
     pub id: ProducerId,
-    /// A higher epoch fences it.
+    /// The producer epoch. A higher epoch of the same id fences this producer.
     pub epoch: ProducerEpoch,
 }
 
@@ -122,17 +122,17 @@ impl State {
 /// The producer of a transactional id, and its newest transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transaction {
-    /// In a Prepare state this is the epoch of the markers.
+    /// The current producer id and epoch. In a Prepare state, the epoch is the one that the markers carry.
     pub producer: Producer,
     /// The previous producer id, whose epochs were exhausted.
     pub previous_id: Option<ProducerId>,
-    /// The producer id that follows once the markers are written, because the epochs are used up.
+    /// The new producer id, if the current one has exhausted its epochs. It takes effect once the markers are written.
     pub next_id: Option<ProducerId>,
     /// How long a transaction may stay open, in ms.
     pub timeout_ms: i32,
     /// The transaction's state.
     pub state: State,
-    /// Empty unless the transaction is open.
+    /// The partitions in the transaction. Empty unless the transaction is open.
     pub partitions: Partitions,
     /// The protocol of the last change.
     pub protocol: Protocol,
@@ -140,7 +140,8 @@ pub struct Transaction {
     pub updated_ms: i64,
     /// When the newest transaction began, on the wall clock; -1 if there was none.
     pub started_ms: i64,
-    /// The epoch that a retried InitProducerId sends. As in Kafka, it is not stored in the log.
+    /// The producer's previous epoch, which identifies a retried InitProducerId. As in Kafka, it is not stored in the
+    /// log.
     pub(crate) previous_epoch: Option<ProducerEpoch>,
     /// Whether all markers are written, and only the Complete record is missing. The log does not keep it.
     pub(crate) has_markers: bool,

@@ -15,18 +15,19 @@ use std::ops::Bound;
 /// The pause before a rejected append is retried, in ms.
 const RETRY_MS: u64 = 100;
 
-/// The maximum number of requests that wait for one id's markers. A producer causes one per partition leader.
+/// The maximum number of requests that may wait for the markers of one transactional id. A producer's writes cause one
+/// such request from each partition leader.
 const HELD_MAX: usize = 64;
 
-/// Once a decision's markers have been pending for this long, requests no longer wait for them, in ms. A waiting
-/// request delays those of other producers that a leader has batched with it.
+/// Requests stop waiting for a transaction's markers once those have been pending this long, in ms. Partition leaders
+/// batch the requests of several producers, so one waiting request delays the others.
 const STUCK_AFTER_MS: i64 = 1_000;
 
 /// The number of ids that one step of the expiry scan checks.
 const EXPIRY_SCAN_IDS_MAX: usize = 1_000;
 
-/// The size limit of the ids that one scan step deletes. One more id adds at most 32 KiB, and the log accepts 1 MiB by
-/// Kafka's default.
+/// The maximum total length of the transactional ids that one step of the expiry scan deletes. The last id may exceed
+/// it by 32 KiB, which still fits Kafka's default batch limit of 1 MiB.
 const EXPIRED_BYTES_MAX: usize = 512 << 10;
 
 /// The pause between two steps of the expiry scan, in ms.
@@ -40,7 +41,7 @@ pub struct Transactions {
     by_id: BTreeMap<Str, Transaction>,
     /// The ids whose transaction is not complete.
     open: BTreeSet<Str>,
-    /// Changes that wait for the markers of their id, oldest first.
+    /// For each transactional id, the requests that wait until its markers are written, oldest first.
     held: BTreeMap<Str, Vec<HeldChange>>,
     timers: Timers<Timer>,
     /// When each open transaction times out, on the monotonic clock. A failed append does not reset the deadline.
@@ -119,12 +120,12 @@ impl Transactions {
         self.held.entry(id.clone()).or_default().push(held);
     }
 
-    /// Decides the held changes of an id again.
+    /// Retries the requests that were waiting for this transactional id's markers.
     fn retry_held(&mut self, turn: &mut Turn<'_>, id: &Str) {
         self.timers.cancel(&Timer::Held(id.clone()));
         let mut held = self.held.remove(id).unwrap_or_default();
-        // Handle EndTxn first. A retried one belongs to the last transaction, even if it arrived after the request that
-        // begins the next.
+        // Handle EndTxn requests first. A retried EndTxn belongs to the previous transaction, even if it arrived after
+        // the request that begins the next one.
         held.sort_by_key(|one| !matches!(one.change, Change::End { .. }));
         for held in held {
             self.handle_change(turn, id, held);
@@ -156,7 +157,7 @@ impl Transactions {
         }
     }
 
-    /// Sets the timer of an open transaction, at least `pause_ms` from now. A timer that is set stays.
+    /// Sets the timer of an open transaction, at least `pause_ms` from now. An existing timer is left unchanged.
     fn schedule_timer(
         &mut self,
         id: &Str,
@@ -299,7 +300,8 @@ impl Machine for Transactions {
                 turn.reply(ticket, refusal(&id, ErrorCode::InvalidRequest));
             }
             Request::Change(id, change) => {
-                // A copy, because a slice would keep its request in memory.
+                // Reuse the stored transactional id or copy it, because `id` is a slice that would keep the whole
+                // request buffer in memory.
                 let stored_id =
                     self.by_id.get_key_value(&id).map(|(stored_id, _)| stored_id.clone());
                 let id = stored_id.unwrap_or_else(|| Str::from(&*id));
@@ -340,7 +342,8 @@ impl Machine for Transactions {
             current.has_markers = true;
             return self.advance(turn, id);
         }
-        // The next producer gets a new producer id. Otherwise it could commit a transaction whose records are lost.
+        // The markers were stale, so exhaust the epochs to force a new producer id. Otherwise the next producer could
+        // commit a transaction whose records are lost.
         let producer = Producer::new(current.producer.id.0, i16::MAX);
         let retired =
             Transaction { producer, previous_epoch: None, ..current.completed(turn.now.wall_ms) };

@@ -304,8 +304,8 @@ fn end_txn_in_the_first_protocol_responds_as_kafka_does() {
     assert_eq!(harness.request(end(producer, false, First)), Err(InvalidTxnState));
 }
 
-/// librdkafka sends this abort when its records time out. It looks like an abort of the committed transaction, so it must
-/// not succeed. Apache Kafka 4.3.1 answers the same.
+/// librdkafka aborts when its records time out, even if its new transaction never began. To the coordinator that looks
+/// like an abort of the previous, committed transaction, so it must fail. Apache Kafka 4.3.1 responds the same way.
 #[test]
 fn aborting_a_transaction_that_could_not_begin_fails_and_a_new_producer_can_start() {
     let (mut harness, producer) = Harness::with_producer(First, 3);
@@ -499,13 +499,13 @@ fn a_transaction_has_a_bounded_number_of_partitions() {
     assert_eq!(harness.state().state, State::Empty);
 }
 
-/// One of two producers that share the id.
+/// One of two producers that use the same transactional id.
 #[derive(Default)]
 struct Client {
     producer: Option<Producer>,
     /// The request that it retries until it gets a response, and the ticket of the last attempt.
     asked: Option<(Change, u32)>,
-    /// Names its transaction in the model.
+    /// The number of this client's current transaction in the model.
     transaction: usize,
 }
 
@@ -550,7 +550,8 @@ impl Model {
         (client.asked, client.producer) = (None, outcome.ok());
         match change {
             Change::Add { producer, partitions, .. } if outcome.is_ok() => {
-                // A log rejects the batch if the transaction has ended since the response.
+                // Model the produce request only if the transaction is still open. If it has ended since the partition
+                // was added, the partition's log rejects the batch.
                 let known = harness.state();
                 let is_open = known.state == State::Ongoing && known.producer == producer;
                 for index in partitions.values().flatten().filter(|_| is_open) {
@@ -577,7 +578,7 @@ proptest! {
         epoch in prop_oneof![Just(0), Just(i16::MAX - 4)],
         steps in prop::collection::vec((0..20u8, 0..8usize, any::<bool>(), 0..3i32), 0..300),
     ) {
-        // Each client has its own protocol, and so has the cluster.
+        // The first two `protocols` are those of the two clients, and the third is the cluster's.
         let (mut harness, _) = Harness::with_producer(protocols[2], epoch);
         let (mut model, mut clients) = (Model::default(), [Client::default(), Client::default()]);
         for (kind, which, flag, index) in steps {
@@ -596,7 +597,7 @@ proptest! {
                 14..=15 => model.mark(harness.write_markers()),
                 16 => harness.advance_time(if index == 0 && flag { 45_000 } else { 150 }),
                 17 => harness.is_full = flag && index == 0,
-                // The old coordinator's markers may have been written without it learning of that.
+                // Fail over after the markers are written, but before the old coordinator learns of that.
                 18 if flag && index == 0 => {
                     model.mark(harness.markers.clone());
                     harness.reload();

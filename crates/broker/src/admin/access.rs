@@ -23,13 +23,14 @@ pub(crate) fn uses_tls(server: &ServerConfig) -> bool {
         && server.setting(TLS).is_some_and(|text| !text.eq_ignore_ascii_case("false"))
 }
 
-/// Health probes have no certificate, so the node-wide `ssl.client.auth` does not apply here.
+/// The `ssl.client.auth` value for the admin port. The node-wide value does not apply, because health probes have no
+/// client certificate.
 pub(crate) fn client_auth(server: &ServerConfig) -> Option<String> {
     let own = server.listener_settings(LISTENER).own("ssl.client.auth");
     own.or_else(|| server.setting(PRINCIPALS).map(|_| "requested".to_owned()))
 }
 
-/// Rejects settings that would protect less than they seem to.
+/// Rejects access settings of the admin port that would not protect it as intended, such as an empty token.
 pub(crate) fn check(server: &ServerConfig) -> Result<(), String> {
     if server.setting(TOKEN).is_some_and(|token| token.is_empty() || token.starts_with("${")) {
         return Err(format!(

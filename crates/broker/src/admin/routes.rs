@@ -24,7 +24,8 @@ const NOT_JOINED: &str = "the node has not joined its cluster yet\n";
 
 type TextResponse = (StatusCode, String);
 
-/// Each kind of request that iterates over the partitions has one permit, so a hung disk blocks at most one thread.
+/// The state that the admin handlers share. Each semaphore lets one request of its kind iterate over the partitions at
+/// a time, so a hung disk blocks at most one thread per kind.
 #[derive(Clone)]
 struct AdminState {
     shared: Arc<Shared>,
@@ -139,7 +140,8 @@ fn compact(
     }
 }
 
-/// Builds a response on another thread, because this one sends the broker's heartbeats.
+/// Runs `make` on a blocking thread, once `turn` grants a permit. The calling thread must not block, because it sends
+/// the broker's heartbeats.
 async fn run_blocking(
     turn: &Arc<Semaphore>,
     make: impl FnOnce() -> TextResponse + Send + 'static,

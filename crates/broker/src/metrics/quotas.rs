@@ -44,7 +44,8 @@ pub(super) fn render(page: &mut Page, shared: &Shared) {
     }
 }
 
-/// Prometheus treats an empty label as missing, so an empty name is shown as `<default>`.
+/// The metric labels of a quota entity. An empty name is shown as `<default>`, because Prometheus treats an empty label
+/// as missing.
 fn labels(QuotaEntity { user, client_id, ip }: &QuotaEntity) -> Vec<(&str, &str)> {
     let parts = [("user", user), ("client_id", client_id), ("ip", ip)].into_iter();
     let named = parts.filter_map(|(label, name)| Some((label, name.as_deref()?)));

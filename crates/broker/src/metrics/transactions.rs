@@ -1,4 +1,5 @@
-//! Metrics of transactions. A coordinator counts its own ids, so the sum over all brokers is right.
+//! Metrics of transactions. Each coordinator counts only its own transactional ids, so the sum over all brokers is the
+//! cluster's total.
 
 use super::Page;
 use crate::shared::Shared;

@@ -68,7 +68,8 @@ fn may_read(name: &str, text: &str, allowed: &str) -> bool {
     })
 }
 
-/// Without a JAAS line, the client would take the broker's credentials from the JAAS file of `KAFKA_OPTS`.
+/// Ensures that a mirror that uses SASL has credentials of its own. Sets an empty `sasl.jaas.config` if there is none,
+/// because the client would otherwise take the broker's credentials from the JAAS file of `KAFKA_OPTS`.
 pub(super) fn require_own_credentials(settings: &mut Settings) -> Result<(), String> {
     let has = |name: &str| settings.get(name).is_some_and(|text| !text.trim().is_empty());
     let protocol = settings.get("security.protocol");

@@ -30,7 +30,7 @@ const OWN_SETTINGS: [&str; 10] = [
     MirrorSettings::REVERSE,
 ];
 
-/// Topics with these prefixes describe the source's own brokers.
+/// Topics with these prefixes are not mirrored, because they describe the source cluster's own brokers.
 const BROKER_TOPICS: [&str; 6] = [
     "__cluster_metadata",
     "__remote_log_metadata",
@@ -42,7 +42,8 @@ const BROKER_TOPICS: [&str; 6] = [
 
 const INTERVAL_MS: u32 = 5_000;
 const INTERVAL_MS_MIN: u32 = 50;
-/// The caller retries a failed call, and reports the error meanwhile.
+/// The timeout of each request that a mirror's admin clients send. The caller retries a failed request, and reports the
+/// error until it succeeds.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const BOOTSTRAP_ATTEMPTS_MAX: u32 = 3;
 const CLIENT_ID: &str = "headwater-mirror";
@@ -101,7 +102,7 @@ impl Config {
     }
 }
 
-/// An empty value counts as unset.
+/// Returns a setting's value. An empty value counts as unset.
 fn value<'a>(settings: &'a MirrorSettings, name: &str) -> Option<&'a str> {
     settings.get(name).filter(|text| !text.is_empty())
 }
@@ -167,7 +168,8 @@ fn split(list: &str) -> Vec<&str> {
     patterns.into_iter().map(str::trim).filter(|pattern| !pattern.is_empty()).collect()
 }
 
-/// Resolves references, and builds a new client for the source. The error holds no secret.
+/// Resolves the `${…}` config references in the settings, and builds a new client for the source cluster. The error
+/// contains no secret.
 pub(super) fn connect(shared: &Shared, settings: &MirrorSettings) -> Result<AdminClient, String> {
     let mut given = settings.0.clone();
     given.retain(|name, _| !OWN_SETTINGS.contains(&name.as_str()));

@@ -11,8 +11,7 @@ use std::collections::BTreeMap;
 #[derive(Clone, Copy, Default)]
 pub(super) struct FetchStats {
     pub bytes: u64,
-    /// The time of the last successful fetch of the partition that has waited longest. `None` while there is nothing to
-    /// fetch.
+    /// The oldest of the partitions' last successful fetch times. `None` while there is nothing to fetch.
     pub oldest_fetch_ms: Option<u64>,
 }
 
@@ -31,8 +30,8 @@ pub(crate) fn render(page: &mut Page, shared: &Shared) {
         let labels = [("mirror", name)];
         page.add("headwater_mirror_bytes_total", &labels, stats.bytes);
         page.add("headwater_mirror_source_silence_seconds", &labels, silence_ms / 1_000);
-        // Count paused topics separately, because they do not affect the silence metric and their lag is frozen or
-        // unknown.
+        // Report the number of paused topics, because other metrics hide them: they do not affect
+        // `headwater_mirror_source_silence_seconds`, and their lag is frozen or unknown.
         let paused =
             view.image.topics_of_mirror(name).filter(|entry| entry.state == MirrorState::Paused);
         page.add("headwater_mirror_paused_topics", &labels, paused.count());

@@ -1,7 +1,8 @@
 //! Mirrors: the thread that copies other clusters.
 //!
-//! Each broker fetches the records of the partitions that it leads (`fetch`). One broker copies all the rest and finishes
-//! cut-overs (`sync`). Their state is in the metadata, so a task may end at any await.
+//! Each broker fetches the records of the partitions that it leads (`fetch`). One broker copies topics, configs,
+//! offsets, ACLs and quotas, and finishes cut-overs (`sync`). The tasks keep their state in the metadata, so they may
+//! be cancelled at any await.
 
 mod allowed;
 mod config;
@@ -107,7 +108,7 @@ fn run(shared: &Arc<Shared>, stopped: oneshot::Receiver<()>) -> io::Result<()> {
             _ = stopped => {}
         }
     });
-    // A lookup of a host name must not hold up the broker's stop.
+    // Do not wait for blocking tasks, because a slow DNS lookup must not delay the broker's shutdown.
     runtime.shutdown_background();
     Ok(())
 }

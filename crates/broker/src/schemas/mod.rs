@@ -47,7 +47,8 @@ pub(crate) fn checked_settings(server: &ServerConfig) -> Result<Option<Settings>
     Ok(Some(settings))
 }
 
-/// Starts the lookups, if the broker has a registry. Its own settings win over the embedded one.
+/// Starts the task that sends schema lookups, if the broker has a registry. A registry named in the broker's settings
+/// takes precedence over the embedded one.
 pub(crate) fn start(
     shared: &Arc<Shared>,
     server: &ServerConfig,
@@ -67,7 +68,7 @@ pub(crate) fn start(
 async fn look_up(shared: Arc<Shared>, settings: EmbeddedRegistry) {
     let known = shared.node.schema_cache();
     let mut running: JoinSet<(Lookup, Result<bool, String>)> = JoinSet::new();
-    // After a failure the client is rebuilt, so that it reads renewed TLS stores.
+    // `kept` caches the registry client. After a failure the client is rebuilt, so that it reads renewed TLS stores.
     let (mut kept, mut is_failing) = (None, false);
     loop {
         while running.len() < LOOKUPS_MAX

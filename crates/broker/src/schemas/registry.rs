@@ -16,11 +16,12 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// The largest response: a schema, or the list of subjects that hold one.
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
 
-/// A follower registry may not have a new registration yet. So a negative result counts only if it repeats after this
-/// pause.
+/// The pause before a lookup that found no schema is repeated. Only the second miss counts, because a follower registry
+/// may not have a new registration yet.
 const CONFIRMATION_PAUSE: Duration = Duration::from_millis(250);
 
-/// A GUID has an id in each context that holds its schema. At most this many are tried.
+/// The most registry contexts that are tried when a record names its schema by GUID. The schema has a numeric id in
+/// each context that holds it.
 const CONTEXTS_MAX: usize = 100;
 
 #[derive(Clone)]
@@ -59,7 +60,8 @@ impl Registry {
         Ok(false)
     }
 
-    /// Without a context, the id is resolved as for a deserializer that passes the topic's subject.
+    /// Whether schema `id` is registered under a subject that fits `subjects`. Without a `context`, the registry
+    /// resolves the id as it would for a deserializer that passes the topic's subject.
     async fn has_id(
         &self,
         id: i64,
@@ -70,7 +72,8 @@ impl Registry {
             .then(|| format!("{}-{}", subjects.topic, subjects.part));
         let scope = context.map(|context| format!(":{context}:")).or_else(|| by_topic.clone());
         let scope = scope.map(|it| format!("subject={}", encoded(&it))).unwrap_or_default();
-        // A soft-deleted version stays readable, and running producers keep its id.
+        // Include soft-deleted versions (`deleted=true`), because they stay readable and running producers still use
+        // their ids.
         let holders = self.get(&format!("/schemas/ids/{id}/subjects?deleted=true&{scope}")).await?;
         let holders: Vec<&str> = items(&holders).filter_map(Value::as_str).collect();
         if holders.is_empty() {

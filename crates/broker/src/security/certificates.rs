@@ -40,10 +40,10 @@ struct LoadAttempt {
     refused_at: Option<Instant>,
 }
 
-/// Reads the stores as a start does, and returns the warnings.
+/// Loads the TLS key and trust stores as startup does, and returns the warnings.
 ///
 /// # Errors
-/// The node would not start, for this reason.
+/// If the stores would prevent the node from starting. The error gives the reason.
 #[doc(hidden)]
 pub fn check_certificates(server: &ServerConfig) -> Result<Vec<String>, String> {
     Ok(Certificates::load(server)?.warnings(server))
@@ -75,7 +75,7 @@ impl Certificates {
         Ok(Certificates { listeners, refreshing: Mutex::new(()) })
     }
 
-    /// `None` for a listener without TLS.
+    /// The listener's current TLS configuration, or `None` if it does not use TLS.
     pub fn of(&self, listener: &str) -> Option<CurrentTls> {
         self.listeners.iter().find(|one| one.name == listener).map(|one| one.current.clone())
     }
@@ -97,7 +97,8 @@ impl Certificates {
                 }
                 _ => {}
             }
-            // This is no error, because each peer decides whether it checks the name.
+            // A certificate that does not match the advertised host is only a warning, because each peer decides
+            // whether it verifies host names.
             if let Some(own) = advertised.iter().find(|one| *one.name == *stores.name)
                 && !tls.names_host(&own.host)
             {
@@ -119,12 +120,12 @@ impl Certificates {
 }
 
 impl Stores {
-    /// Negative once the certificate has expired.
+    /// The days until the listener's certificate expires. Negative once it has expired.
     pub fn days_left(&self) -> Option<f64> {
         Some((self.current.get().expires_s()? as f64 - UnixTime::now().as_secs() as f64) / 86_400.0)
     }
 
-    /// Whether the broker has rejected newer stores.
+    /// Whether the last reload was rejected, so that the listener still uses its older key and trust stores.
     pub fn is_outdated(&self) -> bool {
         self.last_load.lock().refused_at.is_some()
     }
@@ -140,8 +141,9 @@ impl Stores {
         }
         let (next, reading) = load(&self.name, layers);
         *last = reading;
-        // Do not compare new settings with the current stores, because they have already passed `check`. After a
-        // restart they may be several certificate rotations ahead of the broker's config file.
+        // Skip `check_next` if the settings have changed, because `check` validated them when they were altered. After
+        // a restart, the current stores come from the broker's config file and may be several certificate rotations
+        // behind.
         let checked = next.and_then(|next| match has_new_settings && next.has_key() {
             true => Ok(next),
             false => self.check_next(&next, false).map(|()| next),
@@ -231,7 +233,7 @@ fn load(listener: &str, layers: Layers<'_>) -> (Result<ListenerTls, TlsError>, L
 }
 
 fn read(path: &str) -> io::Result<Vec<u8>> {
-    // Opening a pipe could block for ever.
+    // Accept only regular files, because opening a named pipe could block forever.
     if !std::fs::metadata(path)?.is_file() {
         return Err(io::Error::other("this is not a regular file"));
     }

@@ -23,13 +23,14 @@ pub(crate) async fn watch(shared: Arc<Shared>) {
 
 /// Updates all listeners from the current metadata and files.
 pub(crate) fn refresh(shared: &Shared) {
-    // Hold the lock, or a thread with older metadata could finish last.
+    // Run one refresh at a time. Otherwise a thread with older metadata could finish last and install outdated stores.
     let _turn = shared.certificates.refreshing.lock();
     let own = own_overrides(shared);
     shared.certificates.listeners.iter().for_each(|stores| stores.refresh(layers(shared, &own)));
 }
 
-/// Whether a command must go through [`submit`].
+/// Whether a command alters this broker's own configs while it has TLS listeners. Such a command must go through
+/// [`submit`], which validates the TLS stores.
 pub(crate) fn applies_to(shared: &Shared, command: &OpenCommand) -> bool {
     !shared.certificates.listeners.is_empty() && own_changes(shared, command).is_some()
 }
@@ -74,7 +75,8 @@ fn check(shared: &Shared, command: &OpenCommand) -> Result<(), String> {
             (ConfigOp::Set, Some(value)) => {
                 proposed.insert(name.as_str().into(), value.as_str().into())
             }
-            // No TLS store setting is a list, and the controller rejects these operations on anything but lists.
+            // Ignore Append and Subtract. The controller accepts them only for list configs, and no TLS store setting
+            // is a list.
             (ConfigOp::Append | ConfigOp::Subtract, _) => None,
             _ => proposed.remove(name.as_str()),
         };
@@ -105,7 +107,8 @@ fn own_overrides(shared: &Shared) -> Overrides {
     shared.node.view().image.configs(&me).map(|own| Overrides::clone(own)).unwrap_or_default()
 }
 
-/// TLS stores have no cluster-wide dynamic default.
+/// The config layers for TLS stores: the static settings plus the per-broker overrides in `broker`. TLS stores have no
+/// cluster-wide dynamic default.
 fn layers<'a>(shared: &'a Shared, broker: &'a Overrides) -> Layers<'a> {
     Layers { broker, ..Layers::at_start(shared.node.server()) }
 }

@@ -59,7 +59,7 @@ pub(crate) async fn handshake(
         Ok(stream) => return Some(stream),
         Err(failure) => failure,
     };
-    // A peer that stops or restarts leaves without an alert.
+    // Do not count a plain disconnect as a failed handshake, because a peer that stops or restarts sends no TLS alert.
     if matches!(
         error.kind(),
         ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe
@@ -73,7 +73,8 @@ pub(crate) async fn handshake(
         }
         _ => refuse("failed TLS handshakes", format!("the TLS handshake failed: {error}")),
     }
-    // Closing a socket with unread bytes resets it, and the client would lose the alert.
+    // Discard the client's remaining bytes before closing. Closing a socket with unread bytes resets it, and the client
+    // would lose the TLS alert.
     let _ = stream.shutdown().await;
     let _ = timeout(
         LINGER_TIME,
@@ -86,13 +87,14 @@ pub(crate) async fn handshake(
 /// A connection's TLS after the handshake.
 pub(crate) struct Session {
     tls: ServerConnection,
-    /// Bytes from the socket for which the last read had no room.
+    /// Encrypted bytes that were read from the socket, but whose plaintext did not fit into the caller's buffer in the
+    /// last `read`.
     undecrypted: Bytes,
 }
 
 impl Session {
     pub fn new(mut tls: ServerConnection) -> Session {
-        // `encrypt` bounds the buffer.
+        // Disable rustls's send buffer limit, because `encrypt` adds only a bounded batch at a time.
         tls.set_buffer_limit(None);
         Session { tls, undecrypted: Bytes::new() }
     }
@@ -124,7 +126,8 @@ impl Session {
         })
     }
 
-    /// Returns `None` if all of `input` yielded no plaintext, and 0 if the peer has closed.
+    /// Decrypts `input` into `buffer`, and returns the number of plaintext bytes. Returns `None` if `input` yielded no
+    /// plaintext, and 0 if the peer has closed.
     fn decrypt(
         &mut self,
         input: &mut impl Buf,

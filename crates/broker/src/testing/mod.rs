@@ -52,7 +52,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 use wait::wait_for;
 
-// Former names, which released programs use.
+// Former names, kept for programs written against earlier releases.
 pub use self::verify_log_dir as demand_sound_files;
 
 static OPEN_STORE: OnceLock<OpenStore> = OnceLock::new();
@@ -72,7 +72,7 @@ pub struct TestBroker {
     listeners: String,
     pub(crate) faults: Arc<InjectedFaults>,
     disk: Arc<DiskFaults>,
-    /// `None` while it is down.
+    /// The running broker, or `None` while it is stopped.
     running: Option<Broker>,
     log_dir: tempfile::TempDir,
     _port: Port,

@@ -11,7 +11,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 #[derive(Debug)]
 pub(crate) struct Port {
     pub number: u16,
-    /// Linux only: on other systems this socket would block the broker too.
+    /// The bound socket that reserves the port. Linux only, because on other systems it would also keep the broker from
+    /// binding the port.
     #[cfg(target_os = "linux")]
     _held: Socket,
 }

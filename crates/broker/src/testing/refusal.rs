@@ -87,7 +87,8 @@ pub(crate) fn refuse(api: Api, frame: Bytes, code: ErrorCode) -> Option<Injected
             (request.acks != 0).then(|| (request.refused(code, None), true))
         }),
         Api::Fetch => build_response(frame, |request| Some(fetch(&request, code))),
-        // Versions before 6 name topics in a list of their own.
+        // DeleteTopics before version 6 lists topics in `topic_names`, so move them to `topics` before building the
+        // response.
         Api::DeleteTopics => build_response(frame, |mut request: DeleteTopicsRequest| {
             let by_name = |name| DeleteTopicState { name: Some(name), ..Default::default() };
             request.topics.extend(request.topic_names.drain(..).map(by_name));
@@ -130,8 +131,9 @@ fn build_response<R: Refuse>(
     })
 }
 
-/// An incremental fetch names only changed partitions, which may be none. So respond with FETCH_SESSION_ID_NOT_FOUND
-/// first, which makes the client send a full fetch.
+/// Builds the error response for a Fetch, and returns whether it carries `code`. An incremental fetch may name no
+/// partition to put the error on, so it first gets FETCH_SESSION_ID_NOT_FOUND, which makes the client send a full
+/// fetch.
 fn fetch(request: &FetchRequest, code: ErrorCode) -> (FetchResponse, bool) {
     if request.session_epoch > 0 {
         let error_code = ErrorCode::FetchSessionIdNotFound.code();

@@ -34,7 +34,7 @@ pub struct TestSecurity {
 }
 
 impl TestSecurity {
-    /// Neither TLS nor SASL yet.
+    /// Creates settings with neither TLS nor SASL enabled.
     pub fn new() -> Self {
         Self::default()
     }

@@ -167,7 +167,8 @@ fn verify(shared: &Shared, tier: &Tier, name: &str, request: &TierRequest) -> Ac
     let partition = PartitionIndex(index);
     let location =
         RemoteLocation { topic: Arc::clone(&topic.name), tier_id: entry.tier_id, partition };
-    // Take the in-memory manifest first. The stored one is read afterwards, so it must be at least as new.
+    // Read the in-memory manifest before the one in the store. In this order, the stored manifest must be at least as
+    // new, so an older one is a real problem.
     let known = view.partition(topic.id, index).and_then(|one| one.tier_status()?.manifest);
     let (mut response, mut problems) = (success(tier), Vec::new());
     match finding(load(store, &location))? {
@@ -203,7 +204,8 @@ fn verify(shared: &Shared, tier: &Tier, name: &str, request: &TierRequest) -> Ac
     Ok(response)
 }
 
-/// Returns the number of bytes checked, or 0 if retention has deleted the segment meanwhile.
+/// Verifies one remote segment. Returns the number of bytes checked, or 0 if retention has deleted the segment
+/// meanwhile.
 fn check_segment(
     tier: &Tier,
     store: &dyn Store,
@@ -294,7 +296,8 @@ fn restore(shared: &Arc<Shared>, tier: &Tier, name: &str, request: &TierRequest)
     Ok(success(tier))
 }
 
-/// Checks the replication factor early. The controller checks it too, but by then the old cluster is already fenced.
+/// Checks a restore's replication factor before the store is taken over. The controller checks it too, but by then the
+/// take-over has already fenced the cluster that owned the store.
 fn check_replication_factor(image: &Image, factor: i16) -> Result<(), CommandError> {
     let brokers = image.brokers().count();
     if factor == -1 || usize::try_from(factor).is_ok_and(|it| (1..=brokers).contains(&it)) {
@@ -319,7 +322,8 @@ fn restored_configs(
         first.iter().map(|&(name, value)| (name.into(), value.into())).collect();
     let (resource, none) = (ConfigResource::topic(topic), Configs::new());
     if rules.validate(&resource, &configs, &none).is_err() {
-        // This cluster may compact by default, which a tiered topic cannot.
+        // Override `cleanup.policy`, because this cluster's default may be `compact`, which a tiered topic does not
+        // allow.
         configs.insert("cleanup.policy".into(), "delete".into());
     }
     let mut kept: Vec<_> =

@@ -1,14 +1,14 @@
 //! Decides which objects of the remote tier are in memory, and which are downloaded next. It has no threads and no clock.
 //!
-//! A download continues after its fetch has ended, and its result is kept until the first read. So every reader makes
-//! progress, however slow the store and however small the cache.
+//! A download continues even if the fetch that requested it has ended, and the object stays cached until it is first
+//! read. So every reader makes progress, however slow the store and however small the cache.
 
 use headwater_tier::internal::Error;
 use headwater_types::{Ticket, WorkerId};
 use std::collections::{BTreeMap, VecDeque};
 
-/// How long a requested object is protected from eviction until its first read. Read-ahead evicts objects that were
-/// idle for this long.
+/// How long a downloaded object that a reader requested is protected from eviction while it is still unread. Read-ahead
+/// may also evict objects that have been unused for this long.
 const FIRST_READ_MS: u64 = 5_000;
 /// How long a partly read chunk is protected from eviction, for the reader's next fetch.
 const NEXT_READ_MS: u64 = 500;
@@ -25,7 +25,7 @@ pub(super) struct Limits {
     pub queued: usize,
 }
 
-/// An object to download. `job` tells the shell how.
+/// An object to download. `job` holds the details that the shell needs to download it.
 pub(super) struct Download<K, J> {
     pub key: K,
     pub job: J,
@@ -53,7 +53,7 @@ pub(super) struct Cache<K, J, V> {
     queue: VecDeque<Download<K, J>>,
     /// Recent failures, each with its time.
     failures: BTreeMap<K, (Error, u64)>,
-    /// The requests that found the queue full.
+    /// The parked requests whose downloads did not fit into the queue.
     overflow: Tickets,
     bytes: usize,
     running: usize,
@@ -63,8 +63,8 @@ pub(super) struct Cache<K, J, V> {
 /// The eviction rank: whether the object has unread records, and the sequence number of its last use.
 type Rank = (bool, u64);
 
-/// Waiting requests, by worker and slot. A request replaces the earlier one in its slot, so a hung download does not
-/// accumulate tickets.
+/// The tickets of parked requests, keyed by worker and by the request's slot in that worker. A new ticket replaces an
+/// older one for the same slot, so a hung download does not accumulate tickets.
 type Tickets = BTreeMap<(WorkerId, u32), Ticket>;
 
 struct CacheEntry<V> {
@@ -77,10 +77,10 @@ struct CacheEntry<V> {
 
 #[derive(Default)]
 struct PendingDownload {
-    /// Zero until the download runs.
+    /// The cache space reserved for the download. Zero while it is still queued.
     bytes: usize,
     is_demanded: bool,
-    /// Whether this is the last object of its request to the store.
+    /// Whether this object is the last of the adjacent objects that one request to the store downloads.
     ends_request: bool,
     tickets: Tickets,
 }
@@ -127,7 +127,7 @@ impl<K: Clone + Ord, J, V: Clone> Cache<K, J, V> {
     pub fn demand(&mut self, download: Download<K, J>, ticket: Option<Ticket>) {
         let is_new = !self.pending.contains_key(&download.key);
         let waiting = ticket.map(|ticket| ((ticket.worker, ticket.place), ticket));
-        // Indexes get extra room, so they can enter a queue that is full of chunks.
+        // Indexes have twice the queue limit, so that they can enter a queue that is full of chunks.
         let queued_max = self.limits.queued.saturating_mul(1 + usize::from(download.is_index));
         if is_new && self.queue.len() >= queued_max {
             return self.overflow.extend(waiting);
@@ -164,7 +164,8 @@ impl<K: Clone + Ord, J, V: Clone> Cache<K, J, V> {
         is_far: bool,
         now_ms: u64,
     ) -> Vec<Download<K, J>> {
-        // Refresh these objects, so that only the read-ahead of a departed reader ages out.
+        // Mark the already cached objects as recently used, so that read-ahead data expires only after its reader has
+        // gone.
         for one in &objects {
             if let Some(ready) = self.ready.get_mut(&one.key) {
                 ready.used_ms = now_ms;

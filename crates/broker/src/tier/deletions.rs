@@ -11,13 +11,13 @@ use std::collections::BTreeMap;
 
 /// Objects of one topic that are deleted before the next topic has its turn.
 const OBJECTS_PER_PASS: usize = 1_000;
-/// How many task intervals to wait after a topic's objects are all deleted before a final pass. An old leader may still
-/// upload during that time.
+/// How many remote storage task intervals to wait after a topic's objects are all deleted, before checking once more. A
+/// former leader may still upload during that time.
 const INTERVALS_OF_GRACE: u64 = 20;
 
 #[derive(Default)]
 pub(super) struct Deletions {
-    /// By tier id.
+    /// The progress of each deletion, by the topic's tier id.
     progress: Mutex<BTreeMap<Uuid, Progress>>,
     pool: Pool,
 }

@@ -36,7 +36,8 @@ struct Growth {
 }
 
 impl Growth {
-    /// A replica counts from its second sample on, because the opening of a log is no growth.
+    /// Records a sample of the replica sizes. A replica's first sample is only a baseline, because the size of a newly
+    /// opened log is not growth.
     fn add(&mut self, now_ms: u64, sizes: Sizes) {
         let mut grown: BTreeMap<DirectoryId, i128> = BTreeMap::new();
         for (replica, &bytes) in &sizes {
@@ -51,7 +52,8 @@ impl Growth {
         self.samples.push_back((now_ms, grown));
     }
 
-    /// `None` if the directory does not grow.
+    /// The seconds until the directory has used up `usable_bytes` at its recent growth rate. `None` if it is not
+    /// growing.
     fn seconds_left(&self, directory: DirectoryId, usable_bytes: u64) -> Option<u64> {
         let elapsed_ms = self.samples.back()?.0.saturating_sub(self.samples.front()?.0);
         let samples = self.samples.iter().skip(1);

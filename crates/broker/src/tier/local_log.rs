@@ -77,9 +77,9 @@ pub(super) fn with_low_priority<T: Send>(
     })
 }
 
-/// Only Linux has a priority for each thread.
+/// Lowers the calling thread's CPU priority. Does nothing except on Linux, which alone has per-thread priorities.
 fn lower_priority() {
-    // On a busy machine this leaves the thread about a tenth of another's share.
+    // On a busy machine, a nice value of 10 gives this thread about a tenth of a normal thread's CPU time.
     #[cfg(target_os = "linux")]
     let _ = rustix::process::nice(10);
 }

@@ -16,7 +16,7 @@ const KINDS: [&str; 5] = ["unavailable", "misconfigured", "damaged", "missing", 
 pub(super) struct Counters {
     pub uploaded_bytes: AtomicU64,
     pub downloaded_bytes: AtomicU64,
-    /// By operation and kind.
+    /// Error counts, keyed by operation and error kind.
     errors: Mutex<BTreeMap<(&'static str, &'static str), u64>>,
 }
 

@@ -49,7 +49,7 @@ use std::time::Duration;
 /// The bounds of the interval between two checks for due work.
 const TICK_MS_MIN: u64 = 5;
 const TICK_MS_MAX: u64 = 500;
-/// A thread that waits for a rate limit notices a new rate or a stop after this time.
+/// The longest single sleep of a throttled thread, so that it soon notices a changed rate limit or a shutdown.
 const PAUSE_MS_MAX: u64 = 100;
 /// How long the controller may take for a command.
 const SUBMIT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -175,7 +175,7 @@ impl Tier {
         self.clock.monotonic_ms()
     }
 
-    /// Whether such an event is to be logged now. Otherwise it is counted.
+    /// Whether an event of the kind `events` should be logged now. Repeats are rate-limited and only counted.
     fn should_log(&self, events: &str) -> bool {
         self.with_node(|shared| shared.warning_limiter.should_log(events, self.now_ms()))
             .unwrap_or(false)
@@ -235,7 +235,8 @@ impl Tier {
             let view = shared.node.view();
             let (image, me) = (&view.image, shared.node.me());
             *self.settings.lock() = Arc::clone(&view.settings);
-            // Until the broker has registered, stale metadata may assign it work that is no longer its own.
+            // Do no uploads or deletions until the broker has registered. Before that, stale metadata may assign it
+            // work that now belongs to another broker.
             let is_registered = shared.node.own_registration(image).is_some();
             if followed.replace(image.position()) != Some(image.position()) {
                 self.update_leaderships(is_registered.then_some(&**image), me);

@@ -1,4 +1,5 @@
-//! Reads the remote tier through the cache. The node's calls never wait: they start downloads, and are woken later.
+//! Reads the remote tier through the cache. A read never blocks: on a cache miss it starts a download, and the parked
+//! request is woken when that ends.
 
 use super::Tier;
 use super::cache::{Cache, Download, Limits, Use};
@@ -24,7 +25,8 @@ const FAR_AHEAD_CHUNKS: usize = 8;
 const ENTRY_BYTES: usize = 512;
 
 pub(super) struct Reader {
-    /// Lock order: the node takes this lock while it holds a partition's lock.
+    /// The cache of downloaded indexes and chunks. Lock order: the node takes this lock while it holds a partition's
+    /// lock.
     cache: Mutex<Cache<Key, Job, Object>>,
     downloads: Pool,
     throttle: Mutex<Throttle>,
@@ -264,8 +266,8 @@ impl ReadContext<'_> {
     }
 }
 
-/// Groups the chunks `from..count` into requests. The boundaries are fixed, so that a reader's progress does not split
-/// requests.
+/// Groups the chunks `from..count` into requests to the store. Groups are aligned to multiples of `CHUNKS_PER_REQUEST`,
+/// so they do not shift as the reader advances.
 fn requests(from: usize, count: usize) -> impl Iterator<Item = Range<usize>> {
     let starts = (from - from % CHUNKS_PER_REQUEST..count).step_by(CHUNKS_PER_REQUEST);
     starts.map(move |start| start.max(from)..count.min(start + CHUNKS_PER_REQUEST))
@@ -302,7 +304,8 @@ impl Tier {
         });
     }
 
-    /// Gives `each` the result of each object, unless the request cannot begin.
+    /// Downloads `objects` in one request, and calls `each` with each object's result. Returns an error instead if the
+    /// request cannot start.
     fn download(
         &self,
         objects: &[Download<Key, Job>],

@@ -37,7 +37,7 @@ impl Tier {
         let mut lookups = self.replica_starts.lookups.lock();
         match lookups.insert(location.clone(), Lookup::Running) {
             Some(Lookup::Running) => return RemoteLookup::Pending,
-            // The result is below the leader's start offset by now, so look it up again.
+            // The offset found earlier is now below the leader's start offset, so start a new lookup.
             Some(Lookup::Ended { result: Ok((start, _)), .. }) if start < leaders_start => {}
             Some(Lookup::Ended { result, .. }) => {
                 lookups.remove(location);

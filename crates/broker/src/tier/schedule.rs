@@ -1,8 +1,9 @@
 //! Decides when each partition's uploader runs a step, and of which kind (quick or upload). It has no threads and no
 //! clock.
 //!
-//! A partition runs one step at a time. Each kind of step has its own queue, and a partition may be in both. So taking
-//! ownership of its manifest or advancing its start offset does not wait behind other partitions' uploads.
+//! A partition runs one step at a time. Quick steps and upload steps have separate queues, and a partition may be in
+//! both. So a quick step, such as taking ownership of the manifest or advancing the start offset, does not wait behind
+//! other partitions' uploads.
 
 use super::backoff_ms;
 use super::reader::Key;
@@ -28,7 +29,7 @@ pub(super) struct RunningStep {
     pub key: TopicPartition,
     pub kind: StepKind,
     pub lead: TierLeadership,
-    /// `None` at the first step of a leader epoch.
+    /// The partition's uploader. `None` in the first step of a leader epoch, which creates it.
     pub uploader: Option<Uploader>,
 }
 
@@ -58,7 +59,7 @@ pub(super) struct Schedule {
 
 #[derive(Default)]
 struct Entry {
-    /// `None` if the leadership has ended during a step.
+    /// This broker's leadership of the partition. `None` if it ended while a step was still running.
     lead: Option<TierLeadership>,
     uploader: Option<Uploader>,
     is_running: bool,
@@ -120,8 +121,8 @@ impl Entry {
                 } else if kind == StepKind::Quick {
                     self.upload.is_wanted = true;
                 }
-                // Keep the failure count after such a step. Taking ownership of the manifest may succeed before every
-                // failed upload, and must not reset the backoff.
+                // Do not reset the failure count after a step that only prepared for uploads. Taking ownership of the
+                // manifest may succeed before every failed upload, and would otherwise keep resetting the backoff.
                 if kind == StepKind::Quick || (has_more && !has_uploaded) {
                     return None;
                 }
@@ -135,7 +136,7 @@ impl Entry {
                 if error.kind == ErrorKind::Fenced {
                     self.uploader = None;
                 }
-                // Do not report the first such error, because any leader change may cause one.
+                // Do not report a first `Fenced` or `Conflict` error, because any leader change may cause one.
                 if matches!(error.kind, ErrorKind::Fenced | ErrorKind::Conflict)
                     && self.failures == 1
                 {
@@ -266,7 +267,7 @@ impl Schedule {
         false
     }
 
-    /// Forgets the damage of an object that the partition no longer has.
+    /// Clears the partition's report of a missing or damaged object, if `manifest` no longer lists that object.
     pub fn record_manifest(&mut self, key: TopicPartition, manifest: &Manifest) {
         if let Some(entry) = self.entries.get_mut(&key) {
             entry.damage.take_if(|(object, _)| !object.is_in(manifest));

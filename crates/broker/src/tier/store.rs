@@ -25,7 +25,7 @@ pub(crate) struct Bucket {
 
 #[derive(Default)]
 struct Health {
-    /// Whether the full check has passed, and no error other than unavailability has occurred since.
+    /// Whether the store has passed `check_store`, with no error other than unavailability since then.
     is_checked: bool,
     problem: Option<Error>,
     failures: u32,
@@ -97,7 +97,7 @@ impl Tier {
         })
     }
 
-    /// Empty without a store.
+    /// The store's URL, or an empty string if the broker has no store.
     pub(super) fn url(&self) -> &str {
         &self.bucket.url
     }
@@ -111,7 +111,7 @@ impl Tier {
         health.is_checked && health.problem.is_none()
     }
 
-    /// Runs the full check on this thread.
+    /// Checks now, on the calling thread, that the store works and belongs to this cluster.
     pub(super) fn check_store_now(&self) -> Result<(), Error> {
         let checked = check_store(&**self.store()?, self.cluster_id(), self.bucket.node_id);
         self.record_check(checked.clone());

@@ -24,7 +24,8 @@ const QUICK_THREADS: usize = 2;
 
 #[derive(Default)]
 pub(super) struct Uploads {
-    /// Lock order: the node takes this lock while it holds a partition's lock.
+    /// Decides when each partition's uploader runs. Lock order: the node takes this lock while it holds a partition's
+    /// lock.
     schedule: Mutex<Schedule>,
     quick: Pool,
     copiers: Pool,
@@ -54,7 +55,7 @@ impl Tier {
         self.uploads.schedule.lock().problem_of(partition).map(Error::to_string)
     }
 
-    /// Without an image the broker leads nothing.
+    /// Tells the upload schedule which tiered partitions this broker leads. If `image` is `None`, it leads none.
     pub(super) fn update_leaderships(&self, image: Option<&Image>, me: BrokerId) {
         let leads = image.map(|image| leads_of(image, me)).unwrap_or_default();
         self.schedule(|schedule, out| schedule.set_leaderships(leads, out));
@@ -64,7 +65,8 @@ impl Tier {
         self.schedule(|schedule, out| schedule.tick(self.now_ms(), out));
         if self.uploads.reports.is_idle() && !self.uploads.unreported.lock().is_empty() {
             self.run(&self.uploads.reports, 1, |tier| {
-                // If a command fails, each partition's next step adds it to `unreported` again.
+                // Report these uploads to the controller. A failed command needs no retry here, because each
+                // partition's next step adds it to `unreported` again.
                 let all = Vec::from_iter(std::mem::take(&mut *tier.uploads.unreported.lock()));
                 for some in all.chunks(ITEMS_PER_COMMAND_MAX) {
                     tier.record(TierChange::Uploaded(some.to_vec()));
@@ -94,8 +96,8 @@ impl Tier {
             schedule.end(running, outcome, self.now_ms(), &settings, out)
         });
         let (topic, partition) = (&*name, key.partition.0);
-        // An outage hits all partitions, so its errors are rate-limited, and the store's health check logs the
-        // recovery.
+        // A store outage affects all partitions. So `Unavailable` errors are rate-limited, and their end is logged by
+        // the store's health check instead of here.
         match change {
             Some(ProblemChange::Began(error))
                 if error.kind != ErrorKind::Unavailable || self.should_log("failed uploads") =>

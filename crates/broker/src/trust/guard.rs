@@ -23,7 +23,8 @@ use tokio_rustls::TlsAcceptor;
 /// The first byte of a TLS handshake.
 const TLS_HANDSHAKE: u8 = 0x16;
 
-/// The guards of the node's controller listeners, in their order.
+/// Builds a `Guard`, which authenticates and authorizes new connections, for each controller listener, in listener
+/// order.
 pub(crate) fn guards(shared: &Arc<Shared>) -> Result<Vec<Arc<dyn Guard>>, getrandom::Error> {
     let salt = random()?;
     let guards = shared.node.server().controller_listeners.iter().map(|listener| {
@@ -152,7 +153,7 @@ async fn log_in(
     }
 }
 
-/// Every failure gets the same text, so that a caller learns nothing about the users.
+/// Rejects a failed login. Every failure gets the same message, so that the peer cannot learn which users exist.
 async fn refuse_login(streams: Streams, sasl: &SaslListener, error: io::Error) -> io::Error {
     if error.kind() == ErrorKind::InvalidData {
         sasl.failed_logins.fetch_add(1, Ordering::Relaxed);
@@ -190,8 +191,9 @@ fn own_users(server: &Server, salt: &[u8]) -> Vec<OwnUser> {
     ScramHash::ALL.into_iter().filter_map(own).collect()
 }
 
-/// The node's own credentials take precedence over the metadata, because a controller with empty or stale metadata must
-/// admit the leader that updates it. Nodes cannot use delegation tokens.
+/// The users that may log in to a controller listener. The node's own credentials take precedence over the metadata,
+/// because a controller with empty or stale metadata must admit the leader that updates it. Nodes cannot use delegation
+/// tokens.
 struct NodeUsers<'a> {
     own: &'a [OwnUser],
     known: KnownUsers<'a>,

@@ -23,7 +23,7 @@ const CONTROLLER_MECHANISM: &str = "sasl.mechanism.controller.protocol";
 #[derive(Default)]
 pub(crate) struct PeerSecurity {
     pub brokers: Security,
-    /// For each of `controller.listener.names`.
+    /// The settings for connecting to controllers, one for each name in `controller.listener.names`.
     pub controllers: Vec<(String, Security)>,
     pub warnings: Vec<String>,
 }
@@ -48,7 +48,8 @@ impl PeerSecurity {
                 match with_login(security.clone(), server, &listener, setting, logins) {
                     Ok(with_login) => security = with_login,
                     Err(why) if server.names_other_controllers() => return Err(problem(why)),
-                    // A single node needs no login until another one joins it.
+                    // On a single node this is at most a warning, because the node logs in nowhere until another one
+                    // joins it.
                     Err(why) => peer_security
                         .warnings
                         .extend(server.uses_quorum_network().then(|| problem(why))),
@@ -71,10 +72,10 @@ impl PeerSecurity {
     }
 }
 
-/// Reads the stores and the login modules as a start does, and returns the warnings.
+/// Loads the TLS stores and the SASL login modules as startup does, and returns the warnings.
 ///
 /// # Errors
-/// The node would not start, for this reason.
+/// If the security settings would prevent the node from starting. The error gives the reason.
 #[doc(hidden)]
 pub fn check_security(server: &ServerConfig) -> Result<Vec<String>, String> {
     let certificates = Certificates::load(server)?;

@@ -70,7 +70,7 @@ fn rejection(stopped: &TestBroker, client: &str) -> Option<String> {
     let security = Security::from_properties(lines(client)).unwrap();
     let mut others = OtherControllers::of(&recovery).unwrap().with_security(security);
     assert!(!others.running().unwrap().is_empty(), "a controller passes for stopped");
-    // An election may take long on a loaded machine.
+    // Retry, because a controller election may take a long time on a loaded machine.
     for _ in 0..30 {
         match others.submit(&Command::DescribeQuorum) {
             Ok(_) => return None,
@@ -183,7 +183,7 @@ async fn an_anonymous_caller_needs_cluster_action_too() {
         let shared = cluster.broker(1).shared();
         let port = shared.node.server().controller_listeners[0].port;
         let peer = Peer::new(format!("http://127.0.0.1:{port}")).unwrap();
-        // A loaded machine may let a call time out.
+        // Retry until the call succeeds or is denied, because it may time out on a loaded machine.
         while peer.follow(FollowRequest::default()).await.is_err()
             && shared.node.denied_accesses().total() == 0
         {}
@@ -223,7 +223,8 @@ async fn a_plaintext_quorum_moves_to_a_secured_listener_by_rolling_restarts() {
                 &[1, 2, 3].map(|node| address(names[0], node)).join(","),
             );
             broker.stop();
-            // The other two must be a quorum, whichever listeners they prefer.
+            // While this node is down, the other two must still form a quorum, even if they prefer different controller
+            // listeners.
             cluster.wait_until_active();
             cluster.start_stopped();
         }
@@ -278,7 +279,7 @@ fn a_check_names_each_advertised_host_that_the_certificate_lacks() {
     assert_eq!(check("node", &["b1.test", "c1.test"]), Vec::<String>::new());
     assert_eq!(check("node", &["b2.test", "c2.test"]), [broker, controller]);
     assert_eq!(check("node", &["b1.test"]), [controller]);
-    // The common name counts only without DNS names.
+    // The certificate's common name is matched against the host only if the certificate has no DNS names.
     assert_eq!(check("c1.test", &[]), [broker]);
     assert_eq!(check("c1.test", &["b1.test"]), [controller]);
 }

@@ -202,7 +202,7 @@ async fn wait_for_readyz(metrics: Option<SocketAddr>, words: &str) {
 
 #[tokio::test]
 async fn an_active_controller_whose_disk_hangs_hands_over_and_returns() {
-    // No other timeout may cause the hand-over.
+    // Set the other timeouts to a day, so that only the hung disk can cause the hand-over.
     let never = "86400000";
     let settings = [
         ("metrics.listener", "127.0.0.1:0"),
@@ -279,7 +279,8 @@ async fn nodes_that_bootstrapped_separate_clusters_are_not_ready_in_one_quorum()
     }
     let start =
         |node, dir: usize| Broker::start(ports.dynamic(node, "broker,controller", 2, &dirs[dir]));
-    // Until node 2 starts, this looks like a single node that grows into a cluster.
+    // Node 1 is ready until node 2 starts, because so far it looks like a single node that is being expanded into a
+    // cluster.
     let one = start(1, 0).await.unwrap();
     wait_for_readyz(one.metrics_address(), "200 OK").await;
     let two = start(2, 1).await.unwrap();
@@ -400,7 +401,7 @@ async fn the_only_voter_is_replaced_through_a_broker_only_node() {
         .await
         .unwrap();
     wait_for_voters(&admin, &[3]).await;
-    // Node 1 is the only controller that broker 2's settings name.
+    // Broker 2's settings name only node 1 as a controller, but it must still find the new voter after node 1 is gone.
     cluster.broker(1).kill();
     cluster.broker(2).restart();
     cluster.wait_until_active();
@@ -502,8 +503,8 @@ async fn a_broker_that_catches_up_from_a_snapshot_removes_a_topic_that_was_delet
     let key = TopicKey::Name("gone".to_owned());
     let call = DeleteTopics { topics: [key.clone()].into(), ..Default::default() };
     admin.delete_topics(call).await.remove(&key).unwrap().unwrap();
-    // A voter keeps two snapshots, and the log since the older one. So after a few more snapshots, neither voter has
-    // the deletion record.
+    // Force more snapshots, until neither voter's log has the topic's deletion record. A voter keeps two snapshots, and
+    // only the log entries after the older one.
     for node in [1, 2] {
         let dir = cluster.broker(node).log_dir().join("__cluster_metadata-0");
         let newest_snapshot = || {

@@ -41,7 +41,7 @@ impl Client {
         self.try_send(request, version).expect("sent");
     }
 
-    /// Fails if the broker has closed the connection.
+    /// Sends a request. Returns an error if the broker has closed the connection.
     fn try_send<R: Request>(&mut self, request: &R, version: i16) -> std::io::Result<()> {
         let mut writer = Writer::new();
         encode_request(&mut writer, request, version, 1, None).expect("it can be said");
@@ -65,7 +65,7 @@ impl Client {
         self.try_create_topic(name, false).expect("an answer")
     }
 
-    /// Returns `None` if the broker closed the connection.
+    /// Creates a topic and returns the error code, or `None` if the broker closed the connection.
     fn try_create_topic(&mut self, name: &str, validate_only: bool) -> Option<i16> {
         let request = CreateTopicsRequest {
             topics: vec![CreatableTopic {
@@ -178,7 +178,7 @@ async fn a_request_that_panics_at_its_deadline_closes_only_its_connection() {
     assert_eq!(other.create_topic("boom"), 0);
     reader.begin_fetch("boom", 1);
     assert!(reader.receive::<FetchRequest>(12).is_none(), "closed");
-    // Request deadlines still fire.
+    // After the panic, other parked requests must still time out.
     assert_eq!(other.create_topic("quiet"), 0);
     other.begin_fetch("quiet", 1);
     assert!(other.receive::<FetchRequest>(12).is_some());
@@ -195,7 +195,7 @@ fn config_with_log_dirs(dirs: &[&Path]) -> ServerConfig {
     ServerConfig::embedded().set("log.dirs", &names.join(",")).build().expect("sound settings")
 }
 
-/// The thread that runs the commits must not keep the directory locked.
+/// After a shutdown, the disk thread that runs group commits must not keep the log directory locked.
 #[tokio::test(flavor = "multi_thread")]
 async fn pipelined_produces_are_answered_in_order_and_a_stop_releases_the_directory() {
     let place = tempfile::tempdir().expect("a folder");
@@ -210,8 +210,8 @@ async fn pipelined_produces_are_answered_in_order_and_a_stop_releases_the_direct
         if life == 0 {
             assert_eq!(client.create_topic("orders"), 0);
         }
-        // After bursts of one size, a group commit may wait for that many requests. A smaller burst must still
-        // complete.
+        // After several bursts of five requests, a group commit may wait for five again. The smaller bursts check that
+        // it still completes with fewer.
         for in_flight in [5, 5, 5, 5, 2, 1, 5, 5] {
             (0..in_flight).for_each(|_| client.begin_produce("orders"));
             for _ in 0..in_flight {
@@ -270,7 +270,7 @@ async fn a_metadata_log_that_a_changed_setting_has_left_behind_is_reported() {
         assert!(!new.exists(), "nothing was written");
     }
 
-    // The check connects to no controller.
+    // No controller needs to run at this address, because `check_start` opens no connection.
     let member = config(old_name, new_name)
         .set("node.id", "1")
         .set("process.roles", "broker")
@@ -293,7 +293,8 @@ async fn a_start_that_fails_leaves_nothing_running() {
     let proof = dir.path().join(".kafka_cleanshutdown");
     let proven = std::fs::read(&proof).expect("stopped cleanly");
 
-    // The cluster id differs from the metadata's. Startup detects that only after the controller has started.
+    // Make the start fail late: give `meta.properties` a cluster id that differs from the metadata's, which startup
+    // detects only after the controller has started.
     let file = dir.path().join("meta.properties");
     let right = std::fs::read_to_string(&file).expect("there");
     let wrong: String = right
@@ -318,7 +319,7 @@ async fn a_start_that_fails_leaves_nothing_running() {
         Broker::start(config_with_log_dir(dir.path())).await.expect("the lock was given back");
     broker.shutdown().await.expect("stopped cleanly");
 
-    // Another log directory is in use.
+    // Now make the start fail because its second log directory is locked.
     let proven = std::fs::read(&proof).expect("stopped cleanly");
     let used = tempfile::tempdir().expect("a folder");
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::start(DiskOptions::default()).expect("threads"));
@@ -333,7 +334,7 @@ async fn a_formatted_directory_still_counts_as_new_after_a_failed_first_start() 
     let place = tempfile::tempdir().expect("a folder");
     let [data, metadata] = ["data", "metadata"].map(|name| place.path().join(name));
     std::fs::create_dir(&data).expect("made");
-    // As `kafka-storage format` writes it.
+    // Write `meta.properties` as `kafka-storage format` does.
     let identity = "version=1\nnode.id=1\ndirectory.id=Lb8DDGUfQAi5SVSBR6iOEA\ncluster.id=c\n";
     std::fs::write(data.join("meta.properties"), identity).expect("written");
     let config = || {
@@ -357,7 +358,7 @@ async fn a_broker_whose_metadata_cannot_be_written_stops_by_itself() {
     let log_dirs = dir.path().to_str().expect("a name in Unicode");
     let server = ServerConfig::embedded()
         .set("log.dirs", log_dirs)
-        // A snapshot, and with it a new segment, after each command.
+        // Make the controller write a snapshot, and roll a new log segment, after each command.
         .set("metadata.log.max.record.bytes.between.snapshots", "1")
         .build()
         .expect("sound settings");
@@ -369,7 +370,7 @@ async fn a_broker_whose_metadata_cannot_be_written_stops_by_itself() {
     assert_eq!(client.try_create_topic("second", true), Some(0));
     let metadata = dir.path().join("__cluster_metadata-0");
     std::fs::rename(&metadata, dir.path().join("gone")).expect("renamed");
-    // A request is rejected, or gets no response because the broker has already stopped.
+    // At least one of these requests must be rejected, or get no response because the broker has already stopped.
     let refused =
         ["a", "b", "c"].iter().any(|name| client.try_create_topic(name, false) != Some(0));
     assert!(refused);

@@ -50,7 +50,8 @@ async fn a_requests_total_time_includes_its_wait() {
     let partitions =
         vec![FetchPartition { partition_max_bytes: 1_000_000, ..FetchPartition::default() }];
     let fetch = FetchRequest {
-        // The wait counts from the start of the handler, which a busy machine may hold up.
+        // Use a generous wait, because it counts from the start of the handler, and a busy machine may spend part of it
+        // inside the handler.
         max_wait_ms: 3_000,
         min_bytes: 1,
         max_bytes: 1_000_000,

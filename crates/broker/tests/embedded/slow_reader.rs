@@ -19,8 +19,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// More than the kernel's socket buffers on either side hold.
 const ANSWER_BYTES_MIN: usize = 16 << 20;
 
-/// Long config values make a large response cheaply. With only short ones, an unoptimised broker needs many seconds to
-/// build it.
+/// Starts a broker with long config values, which make a large DescribeConfigs response cheap to build. With only short
+/// values, a debug build would need many seconds.
 async fn start() -> Broker {
     let names = ["expected.issuer", "scope", "scope.claim.name", "sub.claim.name"];
     let lines = names.map(|name| format!("sasl.oauthbearer.{name}={}\n", "x".repeat(30_000)));

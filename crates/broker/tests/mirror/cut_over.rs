@@ -47,13 +47,14 @@ async fn mirror_with_conflict(pair: &Pair) {
     pair.source.write("_schemas", 0..2).await;
     pair.target.create_topic("_schemas", 1, &[]).await;
     pair.source.create_topic("orders", 1, &[]).await;
-    // If the source dies during a pass, each remaining call takes this long.
+    // Use short timeouts, because if the source dies while the mirror syncs its metadata, each remaining request waits
+    // for the full timeout.
     pair.create(&[("default.api.timeout.ms", "3000"), ("request.timeout.ms", "3000")]).await;
     pair.until_state("orders", State::Mirroring).await;
     pair.until_finding(finding::CONFLICT).await;
 }
 
-/// The topic of each conflict, and whether it blocks.
+/// The topic of each name conflict, and whether the conflict blocks the cut-over.
 fn conflicts(findings: &[Finding]) -> Vec<(&str, bool)> {
     let found = findings.iter().filter(|one| one.kind == finding::CONFLICT);
     found.map(|one| (one.subject.as_str(), one.is_blocker)).collect()

@@ -58,7 +58,7 @@ async fn records_that_expire_unread_fail_the_partition() {
     let (_source, mut target, pair) = start();
     pair.mirror_topic("orders", 3).await;
     pair.must("the pause", mirror::pause(&pair.target.admin, MIRROR, &[])).await;
-    // The restart ends any fetch from before the pause.
+    // Restart the target, so that no fetch from before the pause can copy the next records.
     target.restart();
     pair.source.write("orders", 3..7).await;
     let before = [(PartitionKey::new("orders", 0), Some(EndOffset(5)))].into();

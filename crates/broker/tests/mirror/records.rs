@@ -100,7 +100,7 @@ async fn a_paused_topic_stays_behind_until_it_is_resumed() {
     pair.mirror_topic("orders", 2).await;
     let (admin, orders) = (&pair.target.admin, ["orders".to_owned()]);
     pair.must("the pause", mirror::pause(admin, MIRROR, &orders)).await;
-    // The restart ends any fetch from before the pause.
+    // Restart the target, so that no fetch from before the pause can copy the next records.
     target.restart();
     pair.until_state("orders", State::Paused).await;
 
@@ -176,7 +176,8 @@ async fn our_leader_epoch_follows_a_jump_at_the_source() {
     lower.until_copied("orders").await;
     let before = lower.target.leader_epoch("orders").await.unwrap();
 
-    // Stopping the upper mirror raises its leader epoch by more than the margin that the lower mirror keeps above it.
+    // Stopping `upper` makes the second cluster's leader epoch jump, beyond the epoch that `lower` had given the third
+    // cluster's copy.
     upper.stop().await;
     upper.write_to_target("orders", 2..4).await;
     lower.until_copied("orders").await;
@@ -231,7 +232,8 @@ async fn mirroring_continues_while_each_of_three_brokers_is_killed_in_turn() {
         write_to_all().await;
         target.broker(node).kill();
         write_to_all().await;
-        // Another broker takes over the copying of topics from broker 1.
+        // New topics must still be mirrored. When broker 1, which creates their copies, is killed, another broker takes
+        // over.
         let topic = format!("without-{node}");
         pair.source.create_topic(&topic, 1, &[]).await;
         pair.until_copied("orders").await;

@@ -8,7 +8,7 @@ use headwater_client::http::Call;
 
 #[tokio::test]
 async fn a_change_needs_the_token_or_a_listed_certificate() {
-    /// The request has passed the access check, and its handler does not know the topic.
+    /// The HTTP status of a request that passed the access check. It is 404 because the requested topic does not exist.
     const PASSED: u16 = 404;
     let security = TestSecurity::new().mutual_tls();
     let broker = TestBroker::start_with(security.settings().chain([

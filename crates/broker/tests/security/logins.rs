@@ -68,7 +68,7 @@ fn a_request_pipelined_after_a_raw_sasl_token_is_answered_only_if_the_login_succ
     }
 }
 
-/// Also CVE-2026-111108 and CVE-2026-111115.
+/// This test also covers CVE-2026-111108 and CVE-2026-111115.
 #[test]
 fn cve_2022_34917_only_a_client_that_has_logged_in_may_claim_memory() {
     let broker = TestBroker::start_with(SETTINGS);

@@ -116,7 +116,8 @@ async fn altered_tls_stores_are_validated_first_and_survive_a_restart() {
     let second = fixture.issue("second", "broker");
     alter(&second, true).await.unwrap();
     assert!(fixture.serves(&broker, &first).await);
-    // The second time the config is unchanged, and only the file is new.
+    // Alter the config twice. The second time its value is unchanged, but the broker must still load the rewritten
+    // file.
     for _ in 0..2 {
         alter(&fixture.issue("second", "broker"), false).await.unwrap();
         assert!(fixture.serves(&broker, &second).await);

@@ -141,7 +141,7 @@ async fn connections_with_bad_input_are_closed_and_counted_while_others_keep_wor
     let mut nameless =
         connect(&broker, security.settings().filter(|(name, _)| !name.contains("keystore"))).await;
     assert_eq!(until_closed(&mut nameless).await, b"");
-    // The broker counts the failure after it sends the alert, and before it closes the socket.
+    // Wait for the socket to close, because the broker counts the failure only after it has sent the TLS alert.
     until_closed(nameless.into_inner().0).await;
 
     let mut huge = connect(&broker, security.settings()).await;

@@ -14,7 +14,7 @@ async fn work(fixture: &Fixture) -> Member {
     a
 }
 
-/// Checks that a new member gets what [`work`] has left.
+/// Checks that a new member receives the records that [`work`] left unaccepted.
 async fn finish(fixture: &Fixture) {
     fixture.until_at(1, 2).await;
     fixture.produce(4..5).await;

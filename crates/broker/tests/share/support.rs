@@ -29,7 +29,7 @@ pub const WAIT_MAX: Duration = Duration::from_secs(120);
 pub const TIMEOUT_MS: i32 = 120_000;
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// Locks last an hour, so they expire only when a test advances the clock.
+/// The broker settings. Record acquisition locks last an hour, so they expire only when a test advances the clock.
 const SETTINGS: [(&str, &str); 11] = [
     ("auto.create.topics.enable", "false"),
     ("broker.heartbeat.interval.ms", "250"),
@@ -100,7 +100,8 @@ pub struct Fixture {
 }
 
 impl Fixture {
-    /// With three brokers, 1 leads the topic, 2 is the share coordinator and 3 the group's coordinator.
+    /// Starts the cluster. With three brokers, broker 1 leads the topic, broker 2 is the share coordinator and broker 3
+    /// is the group coordinator.
     pub async fn start(brokers: usize) -> Self {
         let mut cluster = TestCluster::start_with(brokers, SETTINGS);
         let addresses = (1..=brokers).map(|id| cluster.broker(id).bootstrap().to_owned()).collect();

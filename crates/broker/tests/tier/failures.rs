@@ -71,7 +71,7 @@ async fn a_missing_or_changed_object_is_reported_and_never_skipped() {
         if kind == "missing" {
             fs::remove_file(&path).unwrap();
         } else {
-            // The batch's own checksum does not cover its offset.
+            // Corrupt the batch's base offset, which the batch's own checksum does not cover.
             let mut changed = sound.clone();
             changed[7] ^= 1;
             fs::write(&path, changed).unwrap();
@@ -112,7 +112,8 @@ async fn a_missing_manifest_is_not_replaced() {
 async fn nothing_is_written_below_the_prefix_of_another_cluster() {
     let (bucket, first, _) = start(&[]).await;
     until_positive(&first, "store_up").await;
-    // In an outage the broker cannot know the owner, and accepts a tiered topic.
+    // While the store is down, the second cluster cannot see that another cluster owns it, so it accepts a tiered
+    // topic.
     bucket.set(State::Down);
     let second = bucket.broker("second");
     let side = Side::new(second.bootstrap(), Vec::new());

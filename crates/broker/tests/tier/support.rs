@@ -110,7 +110,8 @@ impl Side {
         Ok(seen)
     }
 
-    /// Reads the whole topic. A read may fail, but the first that succeeds must be right.
+    /// Reads the whole topic and asserts that it equals `wanted`. Failed reads are retried, but the first successful
+    /// read must match.
     pub async fn expect(&self, wanted: &[(i64, String)]) {
         let read = until("the records", async || self.read(StartAt::Earliest, UNCOMMITTED).await);
         assert_eq!(read.await, wanted);

@@ -1,4 +1,5 @@
-//! Calls: the path from a core's request to a broker's response, written once for all shells.
+//! Sends a client's request to the right broker and returns the response. This code is shared by all shells (the I/O
+//! layers).
 //!
 //! Cores decide what to request, and shells provide connections and time. This module sits between them: it chooses a
 //! broker and a version, fetches missing metadata, and updates the cached metadata from responses. This straight-line
@@ -24,13 +25,14 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-// Former names, which released programs use.
+// Former names, kept for programs written against earlier releases.
 pub use self::InFlightCalls as UnderWay;
 
 /// The target of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Peer {
-    // Brokers sort first, so that requests for any broker prefer a connected broker to a bootstrap server.
+    // The variant order matters: `Broker` sorts first, so a request that may go to any broker prefers a connected
+    // broker to a bootstrap server.
     /// A broker from a Metadata response.
     Broker(BrokerId),
     /// A bootstrap address, by its index in the configuration.
@@ -54,8 +56,8 @@ pub trait Brokers: Clone + Send + Sync + 'static {
     /// Updates the cached metadata. If `change` returns `None`, nothing changes.
     fn update_cluster(&self, change: impl FnOnce(&Cluster) -> Option<Cluster>);
 
-    /// Gives access to the count of responses that left the metadata unchanged. The default implementation counts
-    /// nothing, so the client never switches brokers for that reason.
+    /// Calls `act` with the count of responses that left the cached metadata unchanged. The client uses that count to
+    /// decide when to ask a different broker. The default implementation keeps no count.
     fn with_repeats<T>(&self, act: impl FnOnce(&mut Repeats) -> T) -> T {
         act(&mut Repeats::default())
     }

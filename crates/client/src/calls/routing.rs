@@ -15,7 +15,7 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
 
-/// How long a client waits for an alternative broker while it has one that responds, in ms.
+/// How long the client waits for an alternative broker to respond before it falls back to its usual broker, in ms.
 const OTHER_BROKER_MS_MAX: u64 = 500;
 
 /// Requests metadata from any broker, and caches the result.
@@ -76,8 +76,8 @@ fn update_metadata<B: Brokers>(brokers: &B, change: impl FnOnce(&Cluster) -> Clu
     brokers.with_repeats(|repeats| repeats.note(is_news, now_ms));
 }
 
-/// Chooses the broker for a metadata request: any broker, but occasionally a different one if the responses change
-/// nothing. See [`Repeats`](crate::core::Repeats).
+/// Chooses the broker for a metadata request. If responses keep leaving the cached metadata unchanged, it occasionally
+/// tries a different broker than usual. See [`Repeats`](crate::core::Repeats).
 async fn metadata_connection<B: Brokers>(brokers: &B) -> Result<B::Link, CallError> {
     let usual = any_connection(brokers).await?;
     let now_ms = brokers.now_ms();
@@ -87,7 +87,8 @@ async fn metadata_connection<B: Brokers>(brokers: &B) -> Result<B::Link, CallErr
     Ok(alternative_connection(brokers, &usual, turn).await.unwrap_or(usual))
 }
 
-/// Chooses any broker, but avoids one that is suspected of being isolated if another one responds.
+/// Returns a connection to any broker. A broker that is suspected of being isolated from its cluster is avoided, if an
+/// alternative responds.
 async fn unsuspected_connection<B: Brokers>(brokers: &B) -> Result<B::Link, CallError> {
     let usual = any_connection(brokers).await?;
     let now_ms = brokers.now_ms();
@@ -102,7 +103,8 @@ pub fn mark_suspect<B: Brokers>(brokers: &B, broker: &Broker) {
     brokers.with_repeats(|repeats| repeats.mark_suspect(broker.id, now_ms));
 }
 
-/// Marks an error's broker as suspect, if an isolated broker would cause that error.
+/// Calls `mark_suspect` for the broker named in `error`, if the error suggests that this broker is isolated from its
+/// cluster.
 #[doc(hidden)]
 pub fn mark_suspect_after<B: Brokers>(brokers: &B, error: &AdminError) {
     if let Some(broker) = suspect(error) {
@@ -110,7 +112,8 @@ pub fn mark_suspect_after<B: Brokers>(brokers: &B, error: &AdminError) {
     }
 }
 
-/// A connection to the next alternative broker in rotation, if that broker responds soon.
+/// Connects to a broker other than `usual`, chosen round-robin by `turn`. Returns `None` if `turn` is `None`, or if
+/// that broker does not respond in time.
 async fn alternative_connection<B: Brokers>(
     brokers: &B,
     usual: &B::Link,
@@ -210,7 +213,7 @@ async fn any_connection<B: Brokers>(brokers: &B) -> Result<B::Link, CallError> {
     }
     let cluster = brokers.cluster();
     let known = cluster.brokers().map(|broker| (Peer::Broker(broker.id), address_of(broker)));
-    // Clients of one cluster should not all ask the same broker first.
+    // Start at a random broker, so that the clients of a cluster do not all contact the same one first.
     let mut candidates: Vec<_> = known.collect();
     if !candidates.is_empty() {
         let first = brokers.seed() % u64::try_from(candidates.len()).unwrap_or(1);

@@ -83,8 +83,8 @@ pub async fn run<B: Brokers, O: Operation>(
         }
         if let Some(broker) = run.take_suspect() {
             mark_suspect(brokers, &broker);
-            // If the suspect broker is the cached controller, forget that, so that the next call looks the controller
-            // up at another broker.
+            // If the possibly isolated broker is the cached controller, clear that entry, so that the next call looks
+            // the controller up at another broker.
             brokers.update_cluster(|cluster| cluster.without_controller(broker.id?));
         }
     }
@@ -114,7 +114,8 @@ async fn exchange<B: Brokers, O: Operation>(
             }
             Ok((broker, version, response))
         }
-        // The runtime is shutting down. To the caller, the broker is unreachable.
+        // This side closed the connection because the runtime is shutting down. Report it as `ClosedByPeer`, so that
+        // the caller sees an unreachable broker.
         Err(CallError::Connection { cause: ConnectionError::Closed, .. }) => {
             Err(CallError::Connection { broker, api, cause: ConnectionError::ClosedByPeer })
         }

@@ -245,7 +245,8 @@ impl Cluster {
         for FoundCoordinator { group, outcome } in found {
             let outcome = outcome.map(|address| {
                 let known = next.brokers.get(&address.id);
-                // Only Metadata reports racks, so a broker with an unchanged address keeps its entry.
+                // Keep the cached broker entry if its address is unchanged. FindCoordinator reports no rack, so
+                // replacing the entry would lose it.
                 let same = known
                     .is_some_and(|known| known.host == address.host && known.port == address.port);
                 let id = address.id;
@@ -301,7 +302,7 @@ impl Cluster {
     }
 
     fn insert(&mut self, topic: &MetadataResponseTopic, before: &BTreeMap<String, Arc<Topic>>) {
-        // A topic that was requested by an unknown id has no name.
+        // Skip an entry without a name. The broker sends one when a topic was requested by an unknown id.
         let Some(name) = topic.name.as_ref().map(|name| name.to_string()) else { return };
         if topic.error_code != ErrorCode::None.code() {
             if let Some(gone) = self.topics.remove(&name) {

@@ -88,8 +88,8 @@ impl ClientConfig {
         Self { call_timeout: timeout, ..self }
     }
 
-    /// The settings for a new connection. ApiVersions is limited by the request timeout too. Otherwise a frozen broker,
-    /// which still accepts connections, would block a client beyond that timeout.
+    /// The settings for a new connection, with the ApiVersions timeout capped at the request timeout. Otherwise a
+    /// frozen broker, which still accepts connections, would block the client for longer than the request timeout.
     pub fn of_connection(&self) -> ConnectionConfig {
         let request_ms = u64::try_from(self.request_timeout.as_millis()).unwrap_or(u64::MAX);
         let negotiation_timeout_ms = self.connection.negotiation_timeout_ms.min(request_ms);

@@ -28,7 +28,7 @@ pub struct ConnectionConfig {
     /// The name of the client software, for the broker's metrics (KIP-511): letters, digits,
     /// dots and hyphens.
     ///
-    /// Headwater offers its own APIs only to a name that begins with `headwater`.
+    /// A Headwater broker advertises its non-Kafka APIs only to clients whose software name begins with `headwater`.
     pub software_name: Str,
     /// The version of the client software, with the same allowed characters.
     pub software_version: Str,
@@ -104,8 +104,8 @@ pub enum Event<T> {
     Closed(ConnectionError),
 }
 
-/// A SASL login is not a phase, because re-authentication happens while requests are in flight. The shell holds other
-/// requests back during it.
+/// The connection's lifecycle state. There is no state for a SASL login, because re-authentication happens while
+/// requests are in flight. Instead, the shell holds new requests back during a login.
 #[derive(Debug)]
 enum Phase {
     Negotiating { negotiation: Negotiation, started_ms: u64 },
@@ -120,7 +120,7 @@ struct InFlight<T> {
     version: i16,
     sent_ms: u64,
     deadline_ms: u64,
-    /// `None` for the connection's own requests.
+    /// The token that identifies the caller. `None` for the ApiVersions requests that the connection sends itself.
     token: Option<T>,
 }
 
@@ -130,7 +130,7 @@ pub struct Connection<T> {
     config: ConnectionConfig,
     phase: Phase,
     inbox: Inbox,
-    /// Oldest first; `<= config.in_flight_max`.
+    /// The requests that await a response, oldest first. `send` accepts at most `config.in_flight_max`.
     in_flight: VecDeque<InFlight<T>>,
     next_correlation_id: i32,
     outbox: Vec<Bytes>,

@@ -295,7 +295,8 @@ impl CallError {
             Self::Send { cause, .. } => match cause {
                 SendError::NotReady | SendError::Full { .. } => Disposition::Retriable,
                 SendError::Closed(cause) => match cause {
-                    // The connection closed between its lookup and its use, so a new one will work.
+                    // This client closed the connection after the caller obtained it, but before the request was sent.
+                    // A retry opens a new one.
                     ConnectionError::Closed => Disposition::Retriable,
                     other => other.disposition(),
                 },
@@ -319,8 +320,8 @@ impl CallError {
     /// A suggested fix for the user, if one is known.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
-            // A broker with a known id has its address from the cluster's metadata, not from the caller's bootstrap
-            // list.
+            // Point to `advertised.listeners`, because the address of a broker with a known id came from the cluster's
+            // metadata, not from the bootstrap list.
             Self::Connect { broker: Broker { id: Some(_), .. }, .. } => Some(
                 "start the broker; if it runs, its advertised.listeners must name an address that can be reached from here",
             ),
@@ -472,7 +473,8 @@ impl Refusal {
         if code == ErrorCode::None.code() {
             return None;
         }
-        // A broker without further details sends the code's generic text, or an empty message.
+        // Treat an empty message as missing. A broker with no further details sends either that or the code's generic
+        // text.
         let message = message.filter(|text| !text.is_empty()).map(str::to_owned);
         Some(Self { api, broker: None, subject: subject(), code, message })
     }
@@ -620,7 +622,7 @@ impl AdminError {
 
 fn code_text(code: i16) -> String {
     match ErrorCode::from_code(code) {
-        // Use plain words for a user who has just named the topic.
+        // Add "does not exist", which is clearer than the code's name to a user who has just typed the topic name.
         Some(known @ (ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId)) => {
             format!("does not exist [{}]", known.name())
         }

@@ -22,7 +22,8 @@ pub struct GroupMember {
 }
 
 impl GroupMember {
-    /// A program that keeps its offsets in a group without being a member. No rebalance can fence it.
+    /// Creates the identity for a program that commits offsets to a group without joining it. No rebalance can fence
+    /// its commits.
     pub fn outside(group: impl Into<String>) -> Self {
         Self {
             group: group.into(),
@@ -46,7 +47,7 @@ impl GroupMember {
         self.metadata.insert(partition, metadata);
     }
 
-    /// The text of [`GroupMember::set_metadata`].
+    /// The offset metadata that [`GroupMember::set_metadata`] stored for this partition.
     pub fn metadata(&self, partition: &PartitionKey) -> Option<&str> {
         self.metadata.get(partition).map(String::as_str)
     }

@@ -58,5 +58,5 @@ pub use route::{Destination, Route, Unroutable};
 pub use trace::TraceContext;
 pub use versions::{BrokerVersions, FinalizedFeature, SupportedFeature, Unsupported, VersionRange};
 
-// Former names, which released programs use.
+// Former names, kept for programs written against earlier releases.
 pub use self::RawResponse as Answer;

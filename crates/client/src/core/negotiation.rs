@@ -58,7 +58,7 @@ impl Negotiation {
         if code == ErrorCode::None.code() {
             return Ok(Step::Agreed(BrokerVersions::from_response(&response)));
         }
-        // Some brokers reject the software name of version 3 by their own rules. Version 2 has no such field.
+        // Retry with version 2, which has no software name field. Some brokers reject that name by their own rules.
         if code == ErrorCode::InvalidRequest.code() && self.version >= 3 && !self.downgraded {
             return self.downgrade(Some(VersionRange { min: 0, max: 2 }));
         }

@@ -209,7 +209,8 @@ pub struct Run<O: Operation> {
     in_flight: BTreeMap<CallId, BTreeMap<O::Key, PendingKey>>,
     results: BTreeMap<O::Key, Result<O::Value, AdminError>>,
     next_call: u64,
-    /// A broker that may be isolated from its cluster. It is kept here until the shell takes it.
+    /// A broker whose error suggests that it is isolated from its cluster. The shell fetches it with `take_suspect`, so
+    /// that later requests avoid that broker.
     suspect: Option<Broker>,
 }
 
@@ -332,7 +333,8 @@ impl<O: Operation> Run<O> {
         }
     }
 
-    /// The broker that the client should avoid after the last response.
+    /// Takes the broker whose last error suggests that it is isolated from the cluster, so that the client can avoid
+    /// it.
     pub(crate) fn take_suspect(&mut self) -> Option<Broker> {
         self.suspect.take()
     }
@@ -415,7 +417,8 @@ impl<O: Operation> Run<O> {
         }
         let most = match &error {
             AdminError::Call(CallError::NoBootstrap { .. }) => self.policy.bootstrap_attempts_max,
-            // The cached error may predate this call, so look the coordinator up once more.
+            // Allow two attempts despite the fatal error. It may be cached from before this call, so the coordinator is
+            // looked up once more.
             AdminError::Call(CallError::Unroutable(Unroutable::NoCoordinator { .. }))
                 if error.disposition() == Disposition::Fatal =>
             {

@@ -27,7 +27,7 @@ const POLICY: RunPolicy = RunPolicy {
     seed: 1,
 };
 
-/// Brokers 1 to 3, broker 3 the controller; `leaders` are those of partitions 0.. of topic `t`.
+/// A cluster of brokers 1 to 3, with broker 3 as the controller. `leaders[i]` leads partition `i` of topic `t`.
 fn cluster(leaders: &[i32]) -> Cluster {
     let partition = |(index, &leader): (i32, &i32)| MetadataResponsePartition {
         partition_index: index,
@@ -232,7 +232,8 @@ fn an_unreachable_cluster_has_its_own_attempt_limit() {
     assert_eq!(run.poll(0, &Cluster::default()), topic_t());
     run.refreshed(0, Err(unreachable.clone()));
     let outcome = run.finish().into_values().next();
-    // Routing with empty metadata was the first attempt, and the failed refresh the second of two.
+    // The limit is two attempts. Routing with empty metadata counted as the first, and the failed refresh as the
+    // second.
     assert_eq!(outcome, Some(Err(AdminError::Call(unreachable))));
 }
 

@@ -61,8 +61,9 @@ const IGNORED_SETTINGS: &[(&str, &str)] = &[
 const PLAINTEXT: &str =
     "this config is for PLAINTEXT connections; the client's own from_properties takes TLS and SASL";
 
-/// Handles a setting that all Java clients have but that has no effect here. It is ignored with a warning, or rejected
-/// if users must not believe that it applies. Returns `None` for any other setting.
+/// Handles a setting that all Java clients have but that has no effect here. Most are ignored with a warning. Security
+/// settings and `config.providers` are rejected, so that users do not rely on them. Returns `None` for any other
+/// setting.
 pub fn setting_without_effect(name: &str, value: &str) -> Option<Result<(), ConfigError>> {
     let refused = |missing| Some(Err(ConfigError::not_supported(name, missing)));
     match name {
@@ -156,7 +157,7 @@ impl ClientConfig {
                 self.attempts_max = retries.saturating_add(1);
                 Ok(())
             }
-            // Admin calls fetch metadata on demand.
+            // This setting has no effect, because admin calls fetch metadata on demand.
             "metadata.max.age.ms" => {
                 warn_without_effect(name);
                 Ok(())

@@ -24,9 +24,10 @@ const SUSPECT_MS: u64 = 5_000;
 pub struct Repeats {
     count: u32,
     since_ms: u64,
-    /// How often another broker was asked.
+    /// A round-robin counter for choosing another broker. It grows each time the client switches brokers.
     rotations: usize,
-    /// The broker that failed last. `None` for a bootstrap server, whose id the client does not know.
+    /// The broker to avoid until `suspect_until_ms`, because it may be isolated. `None` for a bootstrap server, whose
+    /// id the client does not know.
     suspect: Option<BrokerId>,
     suspect_until_ms: u64,
 }
@@ -54,7 +55,8 @@ impl Repeats {
         (self.suspect, self.suspect_until_ms) = (broker, now_ms.saturating_add(SUSPECT_MS));
     }
 
-    /// Whether `broker` may be the suspect one. A bootstrap server (`None`) always may be, because its id is unknown.
+    /// Whether the client should avoid `broker` as possibly isolated. While any broker is suspect, so is a bootstrap
+    /// server (`None`), because its id is unknown.
     pub(crate) fn is_suspect(&self, broker: Option<BrokerId>, now_ms: u64) -> bool {
         now_ms < self.suspect_until_ms && (broker.is_none() || broker == self.suspect)
     }
@@ -68,7 +70,7 @@ impl Repeats {
     }
 }
 
-/// The error's broker, if an isolated broker would cause this error.
+/// Returns the broker that caused `error`, if the error is typical of a broker that is isolated from the cluster.
 pub(crate) fn suspect(error: &AdminError) -> Option<&Broker> {
     match (error, error.error_code()) {
         (

@@ -19,7 +19,7 @@ const TEXT_BYTES: usize = 55;
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TraceContext {
-    /// The trace; not all zeros.
+    /// The id of the trace. It must not be all zeros.
     pub trace_id: [u8; 16],
     /// The span that caused the record; not all zeros.
     pub parent_id: [u8; 8],

@@ -303,7 +303,7 @@ impl AdminClient {
     /// If the future is dropped, the change may still take effect.
     ///
     /// # Errors
-    /// A node does not support a level.
+    /// A node does not support a requested feature level.
     pub async fn update_features(&self, call: UpdateFeatures) -> Result<(), AdminError> {
         single_result(self.client.run(call).await)
     }
@@ -511,7 +511,7 @@ impl AdminClient {
         Ok(cluster.brokers.iter().map(|broker| broker.id).collect())
     }
 
-    /// Replaces a broker-side timeout of 0 with the client's timeout for the whole request.
+    /// If a request's `timeout_ms` is 0, sets it to the client's request timeout or call timeout, whichever is shorter.
     fn fill_timeout(&self, timeout_ms: &mut i32) {
         if *timeout_ms == 0 {
             let config = self.client.config();
@@ -530,7 +530,7 @@ pub(super) fn single_result<V>(outcomes: Outcomes<(), V>) -> Result<V, AdminErro
     outcomes.into_values().next().unwrap_or_else(|| Err(none()))
 }
 
-/// The groups that no describe call has found so far.
+/// The groups whose result in `outcomes` is `GROUP_ID_NOT_FOUND`.
 fn not_found(outcomes: &Outcomes<String, GroupDescription>) -> Vec<String> {
     let is_unknown = |error: &AdminError| error.error_code() == Some(ErrorCode::GroupIdNotFound);
     let unknown = outcomes.iter().filter(|(_, outcome)| outcome.as_ref().is_err_and(is_unknown));

@@ -12,11 +12,13 @@ pub struct ExponentialBackoff {
 }
 
 impl ExponentialBackoff {
-    /// If `longest` is not above `first`, each pause is `longest`.
+    /// Creates a backoff whose pauses grow from `first` to `longest`. If `longest` is not above `first`, each pause is
+    /// `longest`.
     pub fn new(first: Duration, longest: Duration) -> Self {
         let [initial_ms, max_ms] =
             [first, longest].map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));
-        // Drawing a seed from the simulation would change the seeds of all clients that it creates later.
+        // Use a fixed seed in simulation. Drawing one from the simulator would change the seeds of all clients created
+        // later.
         let seed = if environment::simulated().is_some() { 0 } else { environment::seed() };
         let backoff = Backoff::new(BackoffPolicy { initial_ms, max_ms }, seed);
         Self { backoff, min_ms: initial_ms.min(max_ms) }

@@ -78,7 +78,7 @@ impl Client {
         Self::with_transport(config, Box::new(security))
     }
 
-    /// The client's TLS and login, for a further client of the same cluster.
+    /// The client's TLS and SASL settings, for creating another client of the same cluster.
     pub fn security(&self) -> Security {
         self.inner.common.transport.security_settings().cloned().unwrap_or_default()
     }
@@ -162,7 +162,7 @@ impl Client {
         calls::connection_to(self, destination).await
     }
 
-    /// Sends one request, in the best version, and waits for its answer; no retries.
+    /// Sends one request in the highest version that both sides support, and waits for its response. Does not retry.
     ///
     /// If dropped early, the request may still take effect. Its response is discarded, and other callers still get
     /// theirs.
@@ -197,7 +197,7 @@ impl Client {
         calls::run(self, operation).await
     }
 
-    /// Milliseconds since the client was created. Its cores use this clock.
+    /// Milliseconds since the client was created. The client passes this time to its state machines.
     pub fn now_ms(&self) -> u64 {
         u64::try_from(self.inner.common.started.elapsed().as_millis()).unwrap_or(u64::MAX)
     }

@@ -43,7 +43,7 @@ type Reply = oneshot::Sender<Result<RawResponse, ConnectionError>>;
 /// Delivers a response to its caller, and frees the in-flight slot when dropped.
 struct Waiter {
     reply: Reply,
-    /// `None` for a SASL request.
+    /// The request's in-flight slot. `None` for a SASL request, which needs no slot.
     _permit: Option<OwnedSemaphorePermit>,
 }
 
@@ -51,7 +51,8 @@ struct State {
     core: core::Connection<Waiter>,
     /// When the connection task's timer fires.
     timer_ms: u64,
-    /// From this time on requests wait for a login. It is `u64::MAX` without SASL.
+    /// The time at which the next SASL login is due. From then on, requests wait until that login has finished.
+    /// `u64::MAX` without SASL.
     login_due_ms: u64,
     /// Whether the broker has answered a request after ApiVersions.
     has_responded: bool,
@@ -164,7 +165,7 @@ impl Connection {
     /// The highest version of a request that both sides know.
     ///
     /// # Errors
-    /// When there is none.
+    /// The client and the broker have no version of this API in common.
     pub fn version<R: Request>(&self) -> Result<i16, CallError> {
         Link::version::<R>(self)
     }
@@ -439,7 +440,8 @@ async fn run_connection(
         error
     };
     let error = tokio::select! {
-        // Reading cannot starve the branches below it, because a broker only responds to requests that were written.
+        // Poll the branches in order. Reading cannot starve writing or the timer, because a broker only responds to
+        // requests that were written.
         biased;
         error = login::serve(&shared, security) => error,
         error = reading => error,
@@ -457,7 +459,7 @@ struct CloseGuard {
 
 impl Drop for CloseGuard {
     fn drop(&mut self) {
-        // The core keeps its first error, so this one only applies if the task was aborted.
+        // The core keeps the first error that closed it, so callers only see `Closed` if the task was aborted.
         self.shared.state.lock().core.close(ConnectionError::Closed);
         *self.shared.write_side.lock() = WriteSide { writer: None, unwritten: VecDeque::new() };
         deliver_responses(&self.shared, &mut self.ready);
@@ -594,7 +596,8 @@ async fn run_timer(shared: &Shared) -> ConnectionError {
             let now_ms = shared.now_ms();
             state.core.tick(now_ms);
             if state.core.is_closed() {
-                // The core has already queued the real error as an event, so callers never see this one.
+                // The returned error is a placeholder that callers never see. The core has already queued the real
+                // error as an event.
                 return ConnectionError::Closed;
             }
             state.timer_ms = state.core.deadline_ms().unwrap_or(u64::MAX);

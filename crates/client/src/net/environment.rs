@@ -47,7 +47,7 @@ pub fn enter(environment: Arc<dyn Environment>) -> EnvironmentGuard {
     }
 }
 
-/// The environment that this thread has entered.
+/// The simulated environment of this thread, or `None` outside a simulation.
 pub fn simulated() -> Option<Arc<dyn Environment>> {
     // Use `try_with`, because another thread-local's destructor may use a client after `CURRENT` is destroyed.
     CURRENT.try_with(|current| current.borrow().clone()).ok().flatten()

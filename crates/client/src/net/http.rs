@@ -1,4 +1,4 @@
-//! HTTP/1.1 calls with a limit on their time and on the size of their answer.
+//! HTTP/1.1 calls with a timeout and a limit on the response size.
 //!
 //! A [`Call`] used directly opens its own connection. A [`ServiceClient`] adds a service's URLs, credentials and a
 //! connection pool. No call follows a redirect or uses a proxy, so credentials reach only the host that the URL names.
@@ -29,7 +29,7 @@ const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// A request. It has no `Debug`, because its headers may hold a secret.
 pub struct Call<'a> {
-    /// Such as `GET`.
+    /// The HTTP method, such as `GET`.
     pub method: &'a str,
     /// The URL, which begins with `http://` or `https://`.
     pub url: &'a str,
@@ -43,7 +43,7 @@ pub struct Call<'a> {
     pub timeout: Duration,
     /// The maximum size of the response body.
     pub bytes_max: usize,
-    /// A [`ServiceClient`] may send the request again, even if a server has carried it out.
+    /// Whether a [`ServiceClient`] may send the request again, even if a server has already executed it.
     pub is_repeatable: bool,
 }
 

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 /// A lookup that takes longer than this counts as slow.
 const SLOW_LOOKUP: Duration = Duration::from_millis(100);
 
-/// How long a result counts as recent. Java remembers a name for the same time.
+/// How long a cached DNS result counts as recent. Java caches a name for the same time.
 const CACHE_TTL: Duration = Duration::from_secs(30);
 
 /// The maximum number of names that a process caches.

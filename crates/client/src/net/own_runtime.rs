@@ -22,7 +22,7 @@ impl OwnRuntime {
     /// The thread cannot be started, or the program is simulated.
     pub fn start(thread_name: &str) -> Result<Self, ConfigError> {
         if environment::simulated().is_some() {
-            // The new thread would use the real network.
+            // Fail in simulation, because the new thread would use the real network.
             let reason = "a simulated program must use the async clients".to_owned();
             return Err(ConfigError::NoThread { reason });
         }
@@ -52,7 +52,7 @@ impl OwnRuntime {
 impl Drop for OwnRuntime {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
-            // A plain drop waits for the threads, and so panics in async code.
+            // Shut down without waiting. A plain drop waits for the runtime's threads, which panics in async code.
             runtime.shutdown_background();
         }
     }

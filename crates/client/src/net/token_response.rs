@@ -13,19 +13,20 @@ pub struct TokenResponse {
     pub token: Option<String>,
     /// The token's lifetime, if the server names one.
     pub lifetime: Option<Duration>,
-    /// The escaped error code of a refusal. The description is left out, because it may repeat the secret.
+    /// The server's error code if it rejected the request, escaped for display. The error description is left out,
+    /// because it may repeat the secret.
     pub code: String,
     /// Whether a refused request may succeed later.
     pub is_transient: bool,
 }
 
 impl TokenResponse {
-    /// Takes any body, also one that is not JSON.
+    /// Parses a token response. A body that is not JSON gives a result without a token.
     pub fn parse(status: u16, body: &[u8]) -> Self {
         let body: Value = serde_json::from_slice(body).unwrap_or_default();
         let text = |name: &str| body.get(name).and_then(Value::as_str);
         let token = text("access_token").or_else(|| text("id_token"));
-        // Some servers send the number as text.
+        // Some servers send `expires_in` as a string instead of a number.
         let seconds = body.get("expires_in").and_then(Value::as_u64);
         let seconds = seconds.or_else(|| text("expires_in")?.parse().ok());
         let code = text("error").unwrap_or("no access_token");

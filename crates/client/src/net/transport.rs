@@ -34,7 +34,8 @@ pub trait Transport: Send + Sync + 'static {
     /// Opens a connection. `timeout` applies to each address that the host name resolves to.
     fn connect<'a>(&'a self, address: &'a Address, timeout: Duration) -> ConnectFuture<'a>;
 
-    /// The settings with which a new connection logs in. A transport that wraps a [`Security`] must pass it on here.
+    /// The settings with which a new connection logs in. A transport that wraps a [`Security`] must return it from this
+    /// method.
     fn security_settings(&self) -> Option<&Security> {
         None
     }
@@ -154,7 +155,7 @@ mod tests {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         prepare(&stream, Some(5_000)).unwrap();
-        // Linux doubles the size.
+        // Linux doubles the requested buffer size.
         assert!(matches!(SockRef::from(&stream).recv_buffer_size().unwrap(), 5_000 | 10_000));
         assert!(SockRef::from(&stream).keepalive().unwrap());
     }

@@ -18,15 +18,16 @@ pub trait Deserialize<'a>: Sized {
     /// Deserializes `bytes`; `None` stands for null.
     ///
     /// # Errors
-    /// The bytes are not in the format.
+    /// The bytes are not a valid encoding of this type.
     fn deserialize(bytes: Option<&'a [u8]>) -> Result<Self, FormatError>;
 
     /// Reads the key or the value of a record of `topic`. Consumers and streams call this.
     ///
-    /// A type that wraps another one must pass the topic on, because it can decide which schema an id names.
+    /// A wrapper type must pass `topic` on to the inner type, because the schema that a schema id refers to can depend
+    /// on the topic.
     ///
     /// # Errors
-    /// The bytes are not in the format.
+    /// The bytes are not a valid encoding of this type.
     fn deserialize_in(
         topic: &str,
         part: Part,
@@ -36,8 +37,8 @@ pub trait Deserialize<'a>: Sized {
         Self::deserialize(bytes)
     }
 
-    /// Announces that `deserialize` will receive this topic's original bytes from the state store of a Streams global
-    /// table.
+    /// Notifies the type that `deserialize`, which has no topic parameter, will receive bytes of this topic. They come
+    /// unchanged from the state store of a Streams global table.
     #[doc(hidden)]
     fn expect_bytes_of(_topic: &str, _part: Part) {}
 }

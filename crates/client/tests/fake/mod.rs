@@ -1,6 +1,6 @@
 //! A fake broker that handles requests with a closure, over in-memory pipes or TCP.
 
-// Each test file uses a part of it.
+// Each test file uses only a part of this module.
 #![allow(dead_code)]
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)]
 
@@ -34,7 +34,7 @@ impl ReceivedRequest {
         M::decode(&mut Reader::new(self.body.clone()), self.version).unwrap()
     }
 
-    /// An answer of this request's version.
+    /// Encodes `body` as a response in this request's version.
     pub fn respond<M: Message>(&self, body: &M) -> Reply {
         let mut writer = Writer::new();
         body.encode(&mut writer, self.version).unwrap();

@@ -40,7 +40,7 @@ async fn requests_wait_for_one_reauthentication_even_if_its_caller_is_dropped() 
             sleep(2 * SECOND).await;
             Ok(OAuthToken::new("token", Duration::ZERO))
         });
-    // The waiting caller holds the only in-flight slot.
+    // Allow one request in flight, so that the caller that waits for the login holds the only slot.
     let config = ConnectionConfig { in_flight_max: 1, ..Default::default() };
     let connection =
         Connection::open(&security, &address("one:1"), None, config, SECOND).await.unwrap();

@@ -41,7 +41,8 @@ pub enum Call {
     Commit(CommitOffsets),
     /// A request to the group's coordinator.
     Group {
-        /// The member's serial number, which the shell returns with the outcome.
+        /// Identifies the group membership that sent the request. The shell returns it with the outcome, so that
+        /// responses for an earlier membership can be ignored.
         member: u64,
         /// The request.
         call: GroupCall,

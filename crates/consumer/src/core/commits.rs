@@ -49,7 +49,7 @@ pub(super) struct Commits {
     backoff: Backoff,
     waiting: VecDeque<Commit>,
     in_flight: Vec<Commit>,
-    /// The assignment was lost while the request was in flight, so it is not retried.
+    /// Whether the assignment was lost while a commit request was in flight. That request is then not retried.
     lost: bool,
     /// Partitions that were revoked while the request was in flight. A retry omits them.
     revoked: BTreeSet<PartitionKey>,
@@ -85,7 +85,7 @@ impl Commits {
         if offsets.is_empty() && self.is_idle() {
             self.done.push((id, Ok(())));
         } else {
-            // Even an empty commit waits for the earlier ones.
+            // Queue the commit even if it has no offsets, so that it completes only after the earlier commits.
             self.waiting.push_back(Commit { id, offsets, has_revoked: false });
         }
         Ok(id)
@@ -171,8 +171,8 @@ impl Commits {
         self.lost
     }
 
-    /// Removes revoked partitions from the pending commits. A later generation of this member must not commit them,
-    /// because the new owners resume from an earlier offset.
+    /// Removes revoked partitions from the pending commits. This member must not commit them in a later generation,
+    /// because their new owners have already resumed from the previous committed offsets.
     pub(super) fn remove_revoked(&mut self, gone: &[TopicPartition]) {
         let gone: BTreeSet<PartitionKey> = gone.iter().map(TopicPartition::key).collect();
         self.waiting.iter_mut().for_each(|commit| commit.remove_revoked(&gone));

@@ -45,7 +45,8 @@ enum SubscriptionType {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Closing {
     No,
-    /// The final commits are pending. The first poll in this state sets the deadline.
+    /// The consumer waits for its final commits, at most until `until_ms`. The first `poll` in this state sets that
+    /// deadline.
     Committing {
         until_ms: Option<u64>,
     },
@@ -56,15 +57,17 @@ enum Closing {
 /// A member that leaves once its commits have completed. The coordinator would reject them after it has left.
 #[derive(Debug)]
 struct LeavingMember {
-    /// `None` if the group does not know the member, which then cannot commit.
+    /// The member id and epoch for the remaining commits. `None` if the group does not know the member, which then
+    /// cannot commit.
     identity: Option<Identity>,
     /// The member leaves once all commits before this barrier have completed.
     after: CommitBarrier,
     /// The request to leave the group. `None` if no request is needed, e.g. for a static member that is expected to
     /// return.
     leave_request: Option<Call>,
-    /// The member's serial number, while its first heartbeat is in flight. The leave request waits for that heartbeat.
-    /// Otherwise the coordinator could see the leave first, and keep a dead member until its session times out.
+    /// The member's serial number while its joining heartbeat is in flight, otherwise `None`. The leave request waits
+    /// for that heartbeat. If the coordinator saw the leave before the join, it would keep a dead member until its
+    /// session times out.
     joining: Option<u64>,
 }
 
@@ -81,7 +84,8 @@ struct DeliveredPosition {
 pub struct Consumer {
     settings: Settings,
     subscription: SubscriptionType,
-    /// The current member's serial number, used to ignore responses for earlier members.
+    /// Identifies the current group membership, and grows each time the consumer leaves. It is used to ignore responses
+    /// for an earlier membership.
     member_serial: u64,
     /// The consumer's previous group member, until it has left the group.
     leaving: Option<LeavingMember>,
@@ -153,7 +157,8 @@ impl Consumer {
         }
         self.refresher.observe(cluster);
         if self.refresher.needs_bootstrap() {
-            // Request metadata first, because any other call would retry for a long time without reporting an error.
+            // No broker has returned metadata yet, so request it first. If the cluster is unreachable, any other call
+            // would retry for a long time without reporting an error.
             self.request_full_refresh();
         }
         self.check_missing_topics(cluster);
@@ -256,15 +261,16 @@ impl Consumer {
                 } else if let Some(leaving) = &mut self.leaving
                     && leaving.joining == Some(member)
                 {
-                    // Leave regardless of the outcome: the coordinator may know the member even if the response was
-                    // lost.
+                    // The joining heartbeat has ended, so the leave request may follow. Send it even after a failure,
+                    // because the join may have succeeded and only its response was lost.
                     leaving.joining = None;
                 }
                 Vec::new()
             }
         };
         for error in errors {
-            // Report only fatal errors. The lookup is retried until it succeeds.
+            // Report only fatal errors to the application. After other errors, the offset lookup is retried until it
+            // succeeds.
             if error.disposition() == Disposition::Fatal {
                 self.fetcher.report_error(error);
             }
@@ -293,7 +299,7 @@ impl Consumer {
         self.ownership.has_events() || self.fetcher.has_records_or_errors()
     }
 
-    // ---- Shared by both sides ----
+    // ---- Helpers for both the shell's and the application's calls ----
 
     fn poll_closing(&mut self, now_ms: u64, cluster: &Cluster) -> Action {
         if let Closing::Committing { until_ms } = &mut self.closing {
@@ -336,7 +342,7 @@ impl Consumer {
         Action::Finished
     }
 
-    /// Executes the member's steps, and returns the time at which to poll it again.
+    /// Drives the group membership state machine, and returns the time at which to poll it again.
     fn poll_member(&mut self, now_ms: u64, cluster: &Cluster) -> u64 {
         self.maybe_send_leave();
         if self.leaving.is_some() {
@@ -345,8 +351,9 @@ impl Consumer {
         if self.ownership.can_apply_target() && self.commits.is_complete(self.revocation_barrier) {
             self.apply_assignment(now_ms);
         }
-        // A fenced member rejoins only after its last commit has ended. It keeps its id, and a recreated group reuses
-        // the same epochs. So a retry of that commit could be mistaken for one of the new membership.
+        // Do not let a fenced member rejoin while one of its commits is in flight. It rejoins with the same member id,
+        // and a recreated group may give it the same epoch. The coordinator could then accept a retry of the stale
+        // commit.
         while !self.refresher.is_member_waiting() && !self.commits.has_lost_in_flight() {
             let SubscriptionType::Group { topics, member: Some(member) } = &mut self.subscription
             else {
@@ -422,8 +429,8 @@ impl Consumer {
     fn poll_commits_now(&mut self, now_ms: u64) -> u64 {
         let identity = match (&self.leaving, &self.subscription) {
             (Some(leaving), _) => leaving.identity.clone(),
-            // Commit only as a member. An empty group accepts commits from non-members, including one that it has
-            // removed, which would rewind its offsets.
+            // A subscribed consumer commits only while it is a group member. An empty group also accepts commits from
+            // non-members, so a removed member could otherwise rewind the group's offsets.
             (None, SubscriptionType::Group { member, .. }) => {
                 member.as_ref().and_then(|member| member.identity())
             }
@@ -491,7 +498,8 @@ impl Consumer {
         let joining = self.member_serial;
         self.member_serial += 1;
         if self.leaving.is_some() {
-            // The previous member has not left yet, so the current member never joined and need not leave.
+            // No leave request is needed. This member never joined, because it was still waiting for the consumer's
+            // previous membership to end.
             return;
         }
         let identity = member.identity();
@@ -499,8 +507,8 @@ impl Consumer {
             self.commits.fail_lost();
         }
         let leave_request = member.leave();
-        // Delay the leave only for a KIP-848 join heartbeat, which the coordinator answers at once. The response to a
-        // classic JoinGroup may itself be waiting for this leave request.
+        // If the member is still joining under KIP-848, delay the leave until the join's response, which comes at once.
+        // Do not wait for a classic JoinGroup, because its response may itself be waiting for this leave request.
         let is_heartbeat = matches!(leave_request, Some(GroupCall::ConsumerHeartbeat(_)));
         let joining = (identity.is_none() && is_heartbeat).then_some(joining);
         let leave_request = leave_request.map(|call| {

@@ -47,7 +47,7 @@ pub enum ConsumerError {
         partition: TopicPartition,
         /// The first record that cannot be read.
         offset: i64,
-        /// The defect.
+        /// The reason why the batch cannot be read.
         cause: BatchError,
     },
     /// A broker rejected a fetch, or the group's coordinator rejected the member.
@@ -137,7 +137,7 @@ pub enum ConsumerError {
         partition: TopicPartition,
         /// The first offset that could not be read.
         offset: i64,
-        /// The defect.
+        /// The reason why the batch cannot be read.
         cause: BatchError,
     },
     /// The cluster lacks a feature.
@@ -159,7 +159,8 @@ impl ConsumerError {
     /// Whether a retry may succeed.
     pub fn disposition(&self) -> Disposition {
         match self {
-            // This code is retriable for producers, but a corrupt log does not repair itself.
+            // `CORRUPT_MESSAGE` is retriable for producers, but fatal for a consumer, because a corrupt log does not
+            // repair itself.
             Self::Refused(refusal) if refusal.error_code() == Some(ErrorCode::CorruptMessage) => {
                 Disposition::Fatal
             }
@@ -168,8 +169,8 @@ impl ConsumerError {
             Self::TooManyCommits { .. } | Self::Rebalanced | Self::Abandoned { .. } => {
                 Disposition::Retriable
             }
-            // This build lacks the codec, so continuing would use up the delivery attempts of every record compressed
-            // with it.
+            // A codec that is missing from this build is fatal. Continuing would use up the delivery attempts of every
+            // record compressed with it.
             Self::BatchReleased {
                 cause: BatchError::Compression { source: CompressionError::NotBuilt(_), .. },
                 ..

@@ -20,7 +20,8 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub struct Fetched {
     source: TopicPartition,
-    /// The generation of the position that they were fetched for. A seek starts a new one.
+    /// The partition's generation (a number that changes with each seek) at the time of the fetch. If it has changed
+    /// since, these records are obsolete.
     pub(super) generation: u64,
     /// The offset of the next record to deliver.
     next: i64,
@@ -28,9 +29,10 @@ pub struct Fetched {
     epoch: i32,
     batches: VecDeque<ReceivedBatch>,
     open_batch: Option<OpenBatch>,
-    /// The error that follows the remaining readable batches.
+    /// A decoding error, which is returned once all records before the damage have been read.
     decode_error: Option<BatchError>,
-    /// `None` with `read_uncommitted`, which also delivers aborted records.
+    /// The aborted transactions whose records must be skipped. `None` with `read_uncommitted`, which delivers aborted
+    /// records too.
     aborted: Option<AbortedTransactions>,
     /// The fetched size in bytes.
     bytes: usize,

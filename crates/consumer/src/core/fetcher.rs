@@ -24,8 +24,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 struct BrokerFetchState {
     session: Session,
     in_flight: bool,
-    /// Whether the broker fetches by topic id. Kafka 2.8 to 3.0 has topic ids but fetches by name, so its responses
-    /// confirm no id.
+    /// Whether the broker's Fetch responses identify topics by id. Kafka 2.8 to 3.0 has topic ids but fetches by name,
+    /// so a successful fetch there does not prove that the topic id is current.
     fetches_by_id: bool,
     /// No fetch is sent to the broker before this time.
     resume_ms: u64,
@@ -117,8 +117,8 @@ impl Fetcher {
             backoff: Backoff::new(settings.backoff, seed),
         });
         source.in_flight = true;
-        // Omit the rack while a divergence is suspected. Apache Kafka's leader skips the divergence check when it
-        // returns a preferred read replica, and without a rack it returns none.
+        // Omit `client.rack` while the leader must confirm a log divergence. With a rack, Apache Kafka's leader may
+        // return a preferred read replica, and then it skips the divergence check.
         let may_diverge = |at| positions.get(at).is_some_and(|assigned| assigned.may_diverge);
         let rack = settings.rack.as_deref().filter(|_| !partition_params.keys().any(may_diverge));
         let session = source.session.request(partition_params);
@@ -211,7 +211,8 @@ impl Fetcher {
                 &mut changes,
             );
         }
-        // A response omits unchanged partitions, so it implicitly confirms their topic ids too.
+        // Record the topic id for each partition of the fetch session that has no error. An incremental response omits
+        // unchanged partitions, which means that the broker accepted their ids too.
         let source = self.brokers.get(&broker).filter(|it| it.fetches_by_id);
         for (at, params) in source.into_iter().flat_map(|it| it.session.partitions()) {
             if let Some(assigned) = positions.current(at, params.generation)
@@ -340,13 +341,15 @@ impl Fetcher {
         let Some(assigned) = positions.current(at, params.generation) else { return };
         if !matches!(assigned.fetch_state, FetchState::At(position) if position.offset == params.offset)
         {
-            // The partition has moved to another broker, whose response arrived first.
+            // Ignore this stale response. The partition has moved to another broker, whose response arrived first and
+            // advanced the position.
             return;
         }
         let retry_ms = now_ms.saturating_add(self.settings.backoff.initial_ms);
         let rest_ms = now_ms.saturating_add(self.settings.backoff.max_ms);
-        // Reset or stop the partition only after the application has processed all fetched records. Otherwise they
-        // would be skipped and then committed. Until then, repeat the fetch after a backoff.
+        // An error below may reset or stop the partition, but only once the application has processed all fetched
+        // records. Otherwise those records would be skipped and then committed. Until then, the fetch is repeated after
+        // a backoff.
         let is_done_so_far = assigned.processed.is_some_and(|done| done.offset >= params.offset);
         let code = ErrorCode::from_code(data.error_code);
         let is_recreated = matches!(code, Some(ErrorCode::None | ErrorCode::OffsetOutOfRange))
@@ -372,7 +375,8 @@ impl Fetcher {
         if code != Some(ErrorCode::None) {
             if code == Some(ErrorCode::OffsetOutOfRange) {
                 if assigned.preferred_replica.take().is_some() || params.from_follower {
-                    // A follower may be lagging, so check with the leader.
+                    // Do not reset the position yet. The error came from a follower, which may be lagging, so fetch
+                    // from the leader next.
                     return;
                 }
                 if assigned.awaits_newer_leader(params.leader_epoch, now_ms) {
@@ -419,8 +423,8 @@ impl Fetcher {
         if assigned.may_diverge {
             assigned.preferred_replica = None;
             if params.from_follower {
-                // Only the leader can confirm a divergence. A lagging follower of Apache Kafka returns the same
-                // response.
+                // Fetch from the leader next, because only it can confirm a log divergence. An Apache Kafka follower
+                // also reports a diverging epoch when it merely lags.
                 return;
             }
             if !is_done_so_far {
@@ -443,7 +447,8 @@ impl Fetcher {
                 .preferred_replica
                 .is_some_and(|(broker, until_ms)| broker == named && until_ms > now_ms)
             {
-                // This fetch still went to the leader, because the preferred replica is not in the metadata.
+                // The leader named the same preferred replica again, which means that the replica is missing from the
+                // cached metadata. Refresh the metadata and back off.
                 changes.outdated.insert(at.topic.to_string());
                 assigned.resume_ms = retry_ms;
             }
@@ -489,7 +494,8 @@ fn is_deliverable(fetched: &Fetched, positions: &Positions) -> bool {
 
 /// Whether the error is transient, so that it need not be reported to the application.
 pub(super) fn is_transient(error: &CallError) -> bool {
-    // The partitions of a removed broker get new leaders, which a metadata refresh will show.
+    // A routing error is transient too: the partitions of a removed broker get new leaders, which a metadata refresh
+    // will show.
     error.disposition() == Disposition::Retriable || matches!(error, CallError::Unroutable(_))
 }
 

@@ -240,7 +240,7 @@ fn records_come_once_when_the_old_leader_still_answers() {
     respond(&mut harness, 2, records(0, batch_at(0)));
     respond(&mut harness, 1, records(0, batch_at(0)));
     assert_eq!(offsets(&next_fetch(&mut harness).unwrap().1), [(0, BATCH)].into());
-    // `take` checks the offsets.
+    // `take` asserts that the offsets are consecutive, so it would catch a duplicate.
     (0..4).for_each(|_| harness.take(5));
     assert_eq!(harness.delivered[&0], BATCH);
 }
@@ -269,7 +269,8 @@ fn an_abandoned_record_is_reported_and_delivered_again() {
         harness.end(0, true);
         harness.take(20);
     }
-    // Holding records after they count as processed still works, because nothing was committed yet.
+    // `hold` can still keep these records from being committed after `mark_processed`, because no commit has been made
+    // yet.
     harness.core.mark_processed();
     let mut hold = |offset| harness.core.hold(&at(0), offset).unwrap();
     let since = hold(14);

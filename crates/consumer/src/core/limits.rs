@@ -8,8 +8,8 @@ pub const BATCH_BYTES_MAX: usize = 512 << 20;
 /// one large fetch into many small ones.
 pub const FETCH_BYTES_MIN: usize = 64 << 10;
 
-/// The maximum number of errors queued for the application. A broker that rejects a thousand partitions returns the
-/// same error a thousand times.
+/// The maximum number of errors queued for the application. Without a limit, a broker that rejects a thousand
+/// partitions would queue a thousand errors.
 pub const ERRORS_MAX: usize = 64;
 
 /// The maximum number of commits queued behind the one in flight.
@@ -31,7 +31,7 @@ pub(super) const SHARE_DECODED_BYTES_MAX: usize = BATCH_BYTES_MAX;
 /// The assumed duration of a record's acquisition lock until the broker reports the real one, in milliseconds.
 pub(super) const SHARE_LOCK_MS: u64 = 30_000;
 
-/// The shortest wait of a fetch while a share consumer holds records, in milliseconds.
+/// The lower bound for a ShareFetch's `max_wait_ms`, which is shortened while the consumer has unacknowledged records.
 pub(super) const SHARE_WAIT_MIN_MS: u64 = 10;
 
 /// How long a share consumer skips a broker that returned no records while another broker has records, in milliseconds.

@@ -1,5 +1,5 @@
-//! Schedules metadata refreshes: missing metadata with a backoff that spares a struggling cluster, and all metadata
-//! periodically.
+//! Schedules metadata refreshes. Missing metadata is requested with a backoff, so as not to overload a struggling
+//! cluster. All metadata is also refreshed periodically.
 
 use headwater_client::core::{Backoff, CallError, Cluster, ConnectionError, MetadataRequestFor};
 
@@ -46,7 +46,8 @@ impl MetadataRefresher {
         }
     }
 
-    /// Notes whether the cluster has answered, because another user of the client may have fetched metadata.
+    /// Sets `has_metadata` if the cache already lists brokers, because another user of the shared client may have
+    /// fetched metadata.
     pub(super) fn observe(&mut self, cluster: &Cluster) {
         self.has_metadata |= cluster.brokers().len() > 0;
     }

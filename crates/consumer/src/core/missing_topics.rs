@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 pub(super) struct MissingTopics {
     /// Whether the wanted topics or the metadata have changed since the last check.
     has_changed: bool,
-    /// Topics that metadata was asked for, once each.
+    /// The topics whose metadata was already requested, so that each is requested only once.
     requested: BTreeSet<String>,
     /// Topics already found not to exist.
     unknown: BTreeSet<String>,

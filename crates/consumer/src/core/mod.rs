@@ -43,5 +43,5 @@ pub use record::{Batch, Record, RecordHeader};
 pub use settings::{GroupProtocol, GroupSettings, Isolation, OffsetReset, Settings, StartAt};
 pub use unreadable::Unreadable;
 
-// Former names, which released programs use.
+// Former names, kept for compatibility with existing programs.
 pub use self::GroupResponse as GroupAnswer;

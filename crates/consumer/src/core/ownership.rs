@@ -52,7 +52,8 @@ impl Ownership {
         Some(leaving)
     }
 
-    /// Whether the application has released the revoked partitions, so that the target waits only for commits.
+    /// Whether a target assignment is pending and the application has confirmed any revocation. The caller must still
+    /// wait for pending commits.
     pub(super) fn can_apply_target(&self) -> bool {
         self.target.is_some() && !self.revocation_pending
     }
@@ -74,7 +75,7 @@ impl Ownership {
         self.target = None;
         self.revocation_pending = false;
         let owned: Vec<_> = std::mem::take(&mut self.owned).into_iter().collect();
-        // A revocation is obsolete now, even if the application is handling it.
+        // Drop all `Revoked` events, even one that the application is handling, because the `Lost` event replaces them.
         self.events.retain(|event| !matches!(event, Rebalance::Revoked(_)));
         self.current_event.take_if(|told| matches!(told, Rebalance::Revoked(_)));
         if !owned.is_empty() {

@@ -13,8 +13,8 @@ use headwater_client::core::{AdminError, Cluster, Refusal};
 use headwater_types::{BrokerId, LeaderEpoch, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How long a consumer waits for a leader whose epoch is at least that of its position, in ms. None appears if the
-/// topic was recreated, because epochs then restart at 0.
+/// How long the consumer delays an offset reset, in ms, if `OFFSET_OUT_OF_RANGE` comes from a leader with an older
+/// epoch than its position. It cannot wait forever for a newer leader, because a recreated topic restarts at epoch 0.
 const NEWER_LEADER_WAIT_MS: u64 = 30_000;
 
 /// An offset, and the leader epoch of the preceding record (-1 if it is unknown).
@@ -49,7 +49,8 @@ pub(super) enum FetchState {
 pub(super) struct PartitionState {
     pub generation: u64,
     pub fetch_state: FetchState,
-    /// The id of the topic that the position belongs to. Only a fetch confirms it, because metadata may be stale.
+    /// The id of the topic that the position belongs to, for detecting a recreated topic. It is set from fetch
+    /// responses only, because metadata may be stale.
     pub topic_id: Option<TopicId>,
     /// The id that the metadata gives for the topic's name.
     current_topic_id: Option<TopicId>,
@@ -64,7 +65,8 @@ pub(super) struct PartitionState {
     pub committed: Option<i64>,
     /// Where to begin if the pending lookup finds no committed offset, instead of `auto.offset.reset`.
     pub fallback: Option<i64>,
-    /// The epoch of a position that an older leader reported as out of range, and the time of the first such report.
+    /// Set when a possibly stale leader reports the position as out of range: the position's leader epoch, and the time
+    /// of the first such report.
     out_of_range_since: Option<(i32, u64)>,
     /// The application wants no records for now.
     pub paused: bool,
@@ -74,7 +76,8 @@ pub(super) struct PartitionState {
     pub resume_ms: u64,
     /// The preferred read replica, and when that preference expires.
     pub preferred_replica: Option<(BrokerId, u64)>,
-    /// The last response reported a diverging epoch, so the leader must serve the next fetch itself.
+    /// Whether the last fetch response reported a diverging epoch. The next fetch must then be served by the leader,
+    /// not by a preferred read replica.
     pub may_diverge: bool,
     /// The high watermark or last stable offset from the last response.
     pub end: Option<i64>,
@@ -82,8 +85,8 @@ pub(super) struct PartitionState {
     pub refused: Option<Refusal>,
     /// The offsets of records that are still being processed.
     pub held: BTreeSet<i64>,
-    /// The generation of the application's last seek. Requests to release or abandon a record that was held in an
-    /// earlier generation are ignored.
+    /// The value of `generation` at the application's last seek, which cleared `held`. Calls to release or abandon a
+    /// record from an earlier generation are ignored.
     pub held_since: u64,
 }
 
@@ -133,7 +136,7 @@ impl Positions {
         }
     }
 
-    /// The partition, if it is still in that generation.
+    /// The partition's state, unless a seek or reassignment has changed its generation from `generation`.
     pub(super) fn current(
         &mut self,
         source: &TopicPartition,
@@ -190,7 +193,8 @@ impl Positions {
         true
     }
 
-    /// Moves the position because the log has changed. Records in progress stay held, so they are not committed.
+    /// Moves the position, e.g. after log truncation. Unlike with `seek`, records that are still being processed keep
+    /// blocking commits.
     pub(super) fn reposition(&mut self, source: &TopicPartition, start: StartAt) {
         let generation = self.next_number();
         let Some(assigned) = self.partitions.get_mut(source) else { return };
@@ -241,8 +245,8 @@ impl Positions {
         }
     }
 
-    /// Records the current topic ids. A commit identifies its topic by name, so a deleted topic's offsets would
-    /// otherwise apply to a recreated one.
+    /// Stores each topic's id from the metadata, so that a deleted topic's offsets are not committed. A commit
+    /// identifies its topic by name, so they would apply to a recreated topic.
     pub(super) fn record_topic_ids(&mut self, cluster: &Cluster) {
         for (source, assigned) in &mut self.partitions {
             let id = cluster.topic(&source.topic).map(|topic| topic.id);
@@ -347,7 +351,8 @@ impl Positions {
             let source = TopicPartition::from(&key);
             let Some(assigned) = self.awaiting_lookup(&source, ticket) else { continue };
             match outcome {
-                // Ignore the returned epoch: it belongs to the record at that offset, not to the preceding one.
+                // Ignore the leader epoch from ListOffsets. It belongs to the record at that offset, but a position
+                // needs the epoch of the preceding record.
                 Ok(ListedOffset { offset: Some(offset), .. }) => {
                     assigned.start_at(Position::at(offset))
                 }

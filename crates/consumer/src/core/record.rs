@@ -27,7 +27,7 @@ pub(super) struct BatchData {
 #[derive(Clone, Copy)]
 struct Span {
     start: u32,
-    /// [`Span::NONE`] for null.
+    /// The length in bytes, or [`Span::NONE`] for null.
     length: u32,
 }
 

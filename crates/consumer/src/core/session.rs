@@ -22,7 +22,8 @@ pub(super) struct FetchParams {
     pub last_epoch: i32,
     /// The maximum bytes for this partition in a response.
     pub bytes_max: i32,
-    /// The position's generation. It is not sent to the broker.
+    /// The partition's generation, a number that changes with each seek, for detecting stale responses. It is not sent
+    /// to the broker.
     pub generation: u64,
     /// Whether the fetch goes to a follower as the preferred read replica. It is not sent to the broker.
     pub from_follower: bool,
@@ -49,12 +50,12 @@ pub(super) struct SessionRequest {
 pub(super) struct Session {
     /// The session id; 0 if the broker has no session (yet).
     id: i32,
-    /// Counts the requests from 1 on; 0 asks for a new session.
+    /// The session epoch, which counts the requests from 1. Epoch 0 asks for a new session.
     epoch: i32,
     partitions: BTreeMap<TopicPartition, FetchParams>,
     names: BTreeMap<TopicId, Arc<str>>,
-    /// Rotates the partition order after each response without a session. The broker reads partitions in request order
-    /// until the response is full, so a fixed order could starve the later ones.
+    /// How far to rotate the partition order in a request. It advances only while the broker grants no fetch session.
+    /// The broker fills its response in request order, so a fixed order could starve the later partitions.
     rotation: usize,
 }
 
@@ -95,7 +96,8 @@ impl Session {
             }
         }
         for (source, known) in &before {
-            // A recreated topic has a new id, so the old topic's partition is removed from the session too.
+            // Keep a partition in the session only if it is still wanted with the same topic id. If the topic was
+            // recreated, the entry with the old id is removed.
             if partition_params.get(source).is_some_and(|params| params.topic_id == known.topic_id)
             {
                 continue;
@@ -120,7 +122,7 @@ impl Session {
         request
     }
 
-    /// The broker answered the last request without an error.
+    /// Advances the session after a Fetch response without a top-level error.
     pub(super) fn handle_response(&mut self, session_id: i32) {
         if session_id == 0 {
             // The broker created no session, so each request lists all partitions.

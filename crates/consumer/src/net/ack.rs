@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 /// twice. If a record can never be processed, set it aside and call [`Ack::done`], or it is redelivered forever.
 #[must_use = "a record that is never done is read again"]
 pub struct Ack {
-    /// `None` if this `Ack` holds back no commit.
+    /// The consumer whose commits this `Ack` holds back. `None` if the `Ack` is done or has no effect.
     shared: Option<Arc<Shared>>,
     partition: TopicPartition,
     generation: u64,

@@ -25,7 +25,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 pub struct TopicIdentity {
     /// A checksum of the cluster's id.
     cluster: u32,
-    /// Zero on brokers before Kafka 2.8.
+    /// The topic id. Zero on brokers before Kafka 2.8.
     topic: TopicId,
 }
 
@@ -107,7 +107,7 @@ impl Fingerprint {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Checkpoint {
     identity: TopicIdentity,
-    /// The offset of the record itself.
+    /// The offset of the last record that was read or written, not of the next one.
     offset: i64,
     timestamp: i64,
     fingerprint: Fingerprint,
@@ -119,8 +119,8 @@ pub struct Checkpoint {
 pub enum Verdict {
     /// The log has the same record at that offset.
     Valid,
-    /// Cluster and topic are the same, but retention or compaction has removed the record. Nothing proves the
-    /// position right or wrong. A program that can rebuild its data should do so; a sink may continue.
+    /// The cluster and topic match, but retention or compaction has removed the record, so the position cannot be
+    /// verified. A program that can rebuild its data should do so; a sink may continue.
     Unknown,
     /// The checkpoint comes from another cluster.
     OtherCluster,
@@ -148,8 +148,8 @@ impl Checkpoint {
         Self { identity, offset, timestamp, fingerprint }
     }
 
-    /// The offset at which to resume. No later offset is safe, because a restored log may have records at offsets where
-    /// the consumer skipped transaction markers.
+    /// The offset at which to resume, directly after the checkpoint's record. Do not skip any transaction markers that
+    /// followed it, because a restored log may have records at their offsets.
     pub fn next_offset(&self) -> i64 {
         self.offset.saturating_add(1)
     }
@@ -228,7 +228,8 @@ impl Checkpoint {
         let response = client.call(&leader, &request).await.map_err(AdminError::from)?;
         check(ApiKey::Fetch, &subject, response.error_code)?;
         let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
-        // A broker that throttles the client leaves the partition out.
+        // Treat a missing partition as a retriable error, because a broker that throttles the client leaves it out of
+        // the response.
         let unavailable = || check(ApiKey::Fetch, &subject, ErrorCode::OffsetNotAvailable.code());
         let Some(data) = data else { return unavailable().map(|()| Verdict::Unknown) };
         if data.error_code == ErrorCode::OffsetOutOfRange.code() {
@@ -254,7 +255,7 @@ impl Checkpoint {
     }
 
     fn request(&self, at: &TopicPartition, id: TopicId, isolation: Isolation) -> FetchRequest {
-        // A broker sends the first batch whatever the limit is (KIP-74).
+        // A limit of 1 byte fetches exactly one batch, because a broker always sends the first batch whole (KIP-74).
         let partition = FetchPartition {
             partition: at.partition,
             fetch_offset: self.offset,

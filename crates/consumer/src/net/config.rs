@@ -66,7 +66,8 @@ impl ConsumerConfig {
     /// [`ConfigError::Bootstrap`] if an address is invalid.
     pub fn new(bootstrap: &str) -> Result<Self, ConfigError> {
         Ok(Self {
-            // A consumer keeps idle connections longer than an admin client.
+            // Use the default connection settings instead of the admin client's, because a consumer keeps idle
+            // connections open longer.
             client: ClientConfig {
                 connection: Default::default(),
                 ..ClientConfig::new(parse_bootstrap(bootstrap)?)

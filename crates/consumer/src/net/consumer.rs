@@ -51,7 +51,7 @@ pub struct Consumer {
     listener: Option<Listener>,
     /// The assigned partitions, as last reported to the listener.
     reported_assignment: BTreeSet<TopicPartition>,
-    /// Whether the core believes that the application waits for records.
+    /// Whether a poll is in progress: the core has seen `begin_poll`, but not yet `end_poll`.
     waiting: bool,
     records_max: usize,
     pub(super) isolation: Isolation,
@@ -451,8 +451,8 @@ impl Consumer {
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Result<Record, ConsumerError>> {
-        // Take only one record. The rest stays in the core, which then knows the exact position for a pause, a
-        // revocation or a commit.
+        // Take only one record from the core instead of buffering a batch here. The core then knows the exact position
+        // for a pause, a revocation or a commit.
         if !self.handle.shared.is_intercepted() {
             let now_ms = self.handle.shared.client.now_ms();
             if let Some(record) = self.handle.shared.state.lock().core.read_on(now_ms) {
@@ -475,7 +475,7 @@ impl Consumer {
         count: usize,
     ) -> Poll<Result<Batch, ConsumerError>> {
         let batch = ready!(self.poll_next(cx, count, OnRevoke::Continue))?;
-        // Only `OnRevoke::Stop` gives no batch.
+        // `batch` is always `Some` here, because `poll_next` returns `None` only with `OnRevoke::Stop`.
         Poll::Ready(batch.ok_or(ConsumerError::Rebalanced))
     }
 
@@ -510,7 +510,8 @@ impl Consumer {
                     let source = fetched.source().clone();
                     match taken {
                         Ok(mut records) => {
-                            // An exhausted fetch frees prefetch space, so the task is woken to fetch more.
+                            // Once all of this fetched data is read, prefetch space is free, so the background task is
+                            // woken below to fetch more.
                             let exhausted = fetched.is_exhausted();
                             let metrics = &self.handle.shared.metrics;
                             metrics.records.add(records.len());

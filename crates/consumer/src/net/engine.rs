@@ -224,7 +224,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
             yield_to_application(false).await;
         }
         let outcome = tokio::select! {
-            // No branch starves, because the core is polled after each of them.
+            // Polling the branches in order starves none of them, because the loop polls the core whichever one fires.
             biased;
             outcome = poll_fn(|cx| in_flight.poll_next(cx)) => Some(outcome),
             () = shared.changed.notified() => None,
@@ -255,17 +255,17 @@ fn has_few_records(outcome: &Outcome) -> bool {
 /// Lets the application, which was just woken, run and take its records.
 async fn yield_to_application(has_few_records: bool) {
     if Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread {
-        // With one thread, either this task or the application runs. At the log end, yield, because the application's
-        // latency matters more. Otherwise send the next fetch first, so that the broker works while the application
-        // does.
+        // On a single-threaded runtime, this task and the application cannot run at once. A small response suggests
+        // that the consumer is at the log end, so yield to deliver it with low latency. Otherwise send the next fetch
+        // first, so that the broker works while the application does.
         if has_few_records {
             tokio::task::yield_now().await;
         }
         return;
     }
-    // Tokio runs the woken application next on this thread, possibly for a long time, and wakes another thread only for
-    // a task that can be stolen. This task wakes itself to become stealable, so that heartbeats continue. With
-    // `yield_now` it would wait until the application yields.
+    // Reschedule this task by waking itself, so that another worker thread can steal it and heartbeats continue. Tokio
+    // runs the just-woken application next on this thread, possibly for a long time. With `yield_now`, this task would
+    // wait until the application yields.
     let mut has_waited = false;
     poll_fn(|cx| {
         if std::mem::replace(&mut has_waited, true) {

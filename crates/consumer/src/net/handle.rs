@@ -104,9 +104,9 @@ impl ConsumerHandle {
     }
 
     /// A generation number that stays the same while a partition is read without interruption. It changes with each
-    /// seek, and when the partition is revoked or lost and then assigned again. Before seeking back into a long-running
-    /// batch, check that it is unchanged; otherwise the group may have committed further than the program knows. `None`
-    /// if the partition is not assigned, or the last poll reported its revocation.
+    /// seek, and when the partition is revoked or lost and then assigned again. Before seeking back to retry records
+    /// after lengthy processing, check that it is unchanged; otherwise another member may have committed past them.
+    /// `None` if the partition is not assigned, or the last poll reported its revocation.
     pub fn reading(&self, partition: &TopicPartition) -> Option<u64> {
         self.shared.state.lock().core.reading(partition)
     }

@@ -7,9 +7,9 @@ use parking_lot::Mutex;
 /// Callbacks for assignment changes, each with a handle to the consumer. They run during a poll, so no record of these
 /// partitions is being processed, except those with an [`Ack`](super::Ack).
 ///
-/// Offsets that it commits, to the group or to another system, are stored before another member resumes. Partitions are
-/// released only after [`RebalanceListener::revoked`] has returned and the commits that it started have completed, so
-/// it need not await them.
+/// Offsets that the listener commits, to the group or to another system, are stored before another member resumes.
+/// Partitions are released only after [`RebalanceListener::revoked`] has returned and the commits that it started have
+/// completed, so it need not await them.
 ///
 /// This listener stores its offsets in a database, together with the results of processing:
 ///

@@ -60,7 +60,8 @@ const CONSUMER_SETTINGS: &[(&str, Setter)] = &[
     ("max.poll.interval.ms", |config, value| {
         number(value).map(|ms| config.settings.poll_interval_max_ms = ms)
     }),
-    // These two settings are fixed. Reject the other value, so that the user is not misled.
+    // This consumer never creates topics, and its patterns never match internal topics. Reject a value that asks for
+    // either, so that the user is not misled.
     ("allow.auto.create.topics", |_, value| {
         if boolean(value)? { Err("false (consumers create no topics)") } else { Ok(()) }
     }),
@@ -179,7 +180,8 @@ pub(super) fn read<K: AsRef<str>, V: AsRef<str>>(
     if !auto_commit {
         config.settings.auto_commit_ms = None;
     }
-    // Java defaults to the classic protocol, so a program that sets a classic-only config relies on that protocol.
+    // Without `group.protocol`, the first protocol-specific config selects the protocol. Java defaults to classic, so a
+    // Java program may set a classic-only config without naming the protocol.
     let protocol = protocol.or_else(|| Some(of_protocols.first()?.0)).unwrap_or_default();
     if let Some((_, error)) = of_protocols.into_iter().find(|(knows, _)| *knows != protocol) {
         return Err(error);

@@ -89,8 +89,8 @@ impl Stream for AckedRecords<'_> {
             let record = record?;
             let consumer = &self.records.consumer;
             let ack = consumer.ack_later(&record);
-            // From now on only the ack holds the record back. Once the ack is done, the next commit includes the
-            // record.
+            // Mark the record as processed, so that only its pending ack keeps it from being committed. Once the ack is
+            // done, the next commit includes the record.
             consumer.mark_processed();
             Ok((record, ack))
         }))

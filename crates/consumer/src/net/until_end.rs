@@ -90,7 +90,8 @@ impl UntilEnd<'_> {
         self.consumer.mark_processed();
         loop {
             let positions = self.consumer.assignment();
-            // Drop revoked partitions too, because their new owner reads them.
+            // Stop tracking partitions that have reached their end offset, and also revoked ones, because their new
+            // owner reads them.
             self.ends.retain(|at, end| match positions.get(at) {
                 Some(next) => next.is_none_or(|next| next < *end),
                 None => false,
@@ -112,7 +113,8 @@ impl UntilEnd<'_> {
         let end = self.ends.get(&partition).copied().unwrap_or(0);
         let count = batch.iter().take_while(|record| record.offset() < end).count();
         let Some(newer) = batch.get(count) else { return Some(batch) };
-        // Do not seek, because that would mark the earlier records as processed.
+        // Return the newer records with `give_back`. A seek would wrongly mark the earlier records of this batch as
+        // processed.
         let is_back =
             self.consumer.handle().change(|core| core.give_back(&partition, newer.offset()));
         if is_back && self.consumer.pause(&partition).is_ok() {

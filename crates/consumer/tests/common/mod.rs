@@ -81,7 +81,7 @@ pub async fn write_batch(client: &Client, topic: &str, partition: i32, batch: by
         loop {
             match client.connection_to(&destination).await {
                 Ok(connection) => return connection,
-                // Each attempt asks the broker anew.
+                // The leader is not known yet. Retry, because each attempt requests the metadata again.
                 Err(CallError::Unroutable(_)) => {}
                 Err(error) => panic!("{error}"),
             }

@@ -249,7 +249,7 @@ async fn a_record_whose_task_panicked_is_redelivered() {
     let record = soon(consumer.poll_one()).await.unwrap();
     let ack = consumer.ack_later(&record);
     assert_eq!(soon(consumer.poll_one()).await.unwrap().offset(), 2);
-    // A poll that waits at the log end gets the error.
+    // Start a poll that waits at the log end. It must return an error when the task that holds the ack panics.
     let waiting = tokio::spawn(async move {
         let error = consumer.poll_one().await.unwrap_err();
         (error, consumer.poll_one().await.unwrap().offset())

@@ -51,7 +51,7 @@ async fn a_checkpoint_is_valid_only_after_its_own_record() {
 
 #[test]
 fn the_stored_form_does_not_change() {
-    // The check value of CRC-32C is e3069283.
+    // The CRC-32C of "123456789" is the standard check value e3069283, which appears twice in the expected text.
     let identity = TopicIdentity::new("123456789", Uuid::ZERO);
     let checkpoint =
         Checkpoint::after_write(identity, 5, Fingerprint::of(None, Some(b"123456789")), -1);

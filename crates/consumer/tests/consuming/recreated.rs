@@ -26,7 +26,8 @@ async fn a_position_in_the_old_topic_does_not_count_in_the_new_one() {
         let mut consumer = Consumer::new(config).unwrap();
         consumer.assign([(partition.clone(), StartAt::Earliest)]);
         assert_eq!(read(&mut consumer, 3).await, numbers(0..3));
-        // The new log is longer than the old one, and then shorter.
+        // Recreate the topic twice: first with a log that is longer than the consumer's position, and then with a
+        // shorter one.
         for (offset, values) in [(3, numbers(10..15)), (5, numbers(20..22))] {
             consumer.pause(&partition).unwrap();
             recreate(&client, &values).await;
@@ -57,7 +58,7 @@ async fn a_position_in_the_old_topic_is_not_committed_for_the_new_one() {
     assert_eq!(read(&mut consumer, 3).await, numbers(0..3));
     consumer.pause(&partition).unwrap();
     recreate(&client, &numbers(10..15)).await;
-    // The consumer learns the new id, and then does some other work.
+    // The consumer learns the recreated topic's id, and then reads another topic.
     let topics = headwater_client::MetadataRequestFor::Topics(vec!["t".into()]);
     consumer.client().refresh(&topics).await.unwrap();
     create(&client, "other", 1).await;

@@ -1,4 +1,4 @@
-//! The released commands and effects of the core and the driver.
+//! The public command and effect API that earlier releases exposed on `Core` and `Driver`.
 
 use crate::core::{Committed, Core, CoreError, Environment, OpenEffect, SnapshotMark, Write};
 use crate::driver::{Driver, DriverEnvironment};
@@ -58,8 +58,8 @@ impl<T> Core<T> {
         self.handle_open_command(ticket, command.clone().into(), env);
     }
 
-    /// Decides an internal command that needs no response, clock or ids. It has no effect if this node is not the
-    /// active controller, or cannot propose now.
+    /// Validates and proposes a command of the controller itself, which needs no response, clock or random ids. It has
+    /// no effect if this node is not the active controller, or cannot propose now.
     pub fn decide_unasked(&mut self, command: &Command) {
         self.decide_internal(command.clone().into());
     }

@@ -33,8 +33,9 @@ pub enum Refusal {
 }
 
 impl<T> Core<T> {
-    /// Succeeds if the metadata matches the node's own description. Otherwise proposes the next change towards it.
-    /// `hears_leader` says whether this leader's messages reach the requesting process.
+    /// Handles a node's request to be a quorum member. Succeeds if the metadata already matches `requested`, and
+    /// otherwise proposes the next change towards it. `hears_leader` says whether this leader's messages reach the
+    /// requesting process.
     pub(crate) fn admit(
         &mut self,
         requested: &MemberImage,
@@ -91,7 +92,8 @@ impl<T> Core<T> {
             )));
         }
         let known = self.committed.member(node).and_then(|known| known.endpoint.as_ref());
-        // The same address suggests that the old process is gone, because two processes cannot listen on one address.
+        // Wait less for the old process if the new one has its address. Two processes cannot listen on one address, so
+        // the old one is probably gone.
         let has_its_port = known.is_some() && known == requested.endpoint.as_ref();
         let needed = match (holder == requested.raft_id, has_its_port) {
             (true, true) => 0,
@@ -133,7 +135,8 @@ impl<T> Core<T> {
     /// Raises `headwater.version` before the first record about a member.
     pub(super) fn allow_member_records(&mut self) -> Result<(), CommandError> {
         let proposed = self.proposed.as_ref().ok_or_else(not_controller)?;
-        // A program that embeds the controller may run it without the feature.
+        // Upgrade only from the first level. The level is 0 if a program that embeds the controller runs it without
+        // `headwater.version`.
         if proposed.image.feature_level(version::FEATURE) != version::FIRST {
             return Ok(());
         }

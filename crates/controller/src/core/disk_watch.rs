@@ -1,12 +1,14 @@
 //! Distinguishes a hanging disk from a busy one by periodically checking its in-flight operations.
 //!
-//! Time is measured in checks, so a process that was frozen does not blame its disk.
+//! Elapsed time is counted in calls of `check` and not by the clock, so a pause of the whole process is not mistaken
+//! for a slow disk.
 
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// The maximum number of checks from the end of one probe until the next one is seen in flight.
+/// The maximum number of checks between the end of one probe (a small test write) and the check that first sees the
+/// next probe in flight.
 const GAP_CHECKS: u32 = 4;
 
 const _: () = assert!(
@@ -27,7 +29,8 @@ pub struct DiskWatch {
     limit_checks: u32,
     probe: Age,
     sync: Age,
-    /// The wait seen at each recent check. The window is long enough that a persistently slow disk never seems fast.
+    /// For each recent check, how many checks the slowest operation had been in flight. The window spans the pause
+    /// between probes, so a persistently slow disk never seems fast.
     waits: VecDeque<u32>,
 }
 
@@ -84,11 +87,11 @@ impl DiskWatch {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskHealth {
     phase: Phase,
-    /// The longest recent wait.
+    /// The longest time that a recent disk operation was in flight, counted in checks.
     worst_checks: u32,
 }
 
-/// The numeric values are part of the wire format.
+/// Whether a disk works, has recently hung, or hangs now. The numeric values are part of the wire format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Phase {
     #[default]
@@ -113,7 +116,8 @@ impl DiskHealth {
         self.works() && self.worst_checks.saturating_mul(FASTER_FACTOR) <= other.worst_checks
     }
 
-    /// Encodes the context of a Raft heartbeat response: the phase, then the wait. Later releases may append to it.
+    /// Encodes the disk health for the context field of a Raft heartbeat response: `phase`, then `worst_checks`. Later
+    /// releases may append to it.
     pub(super) fn encode(self) -> Bytes {
         if self == Self::default() {
             return Bytes::new();

@@ -1,4 +1,4 @@
-//! Raft's in-memory log: the entries since the older snapshot.
+//! Raft's in-memory log. The controller keeps two snapshots, and this log holds the entries after the older one.
 //!
 //! Snapshots keep the log short enough to fit in memory, so the disk is read only at startup. This implements the
 //! `raft` crate's `Storage`, and never fails for a valid request from Raft.
@@ -71,7 +71,7 @@ impl Entries {
         self.snapshot_wanted.load(Ordering::Relaxed)
     }
 
-    /// A new snapshot is being written.
+    /// Clears the request for a new snapshot, because one is now being written.
     pub(crate) fn snapshot_begun(&mut self) {
         self.snapshot_wanted = AtomicBool::new(false);
     }

@@ -5,11 +5,11 @@ use super::{Core, DiskHealth, node_of};
 use raft::StateRole;
 use std::cmp::Reverse;
 
-/// The maximum number of early election attempts. After that, a node waits for its usual timeout, because the others
-/// evidently still hear the leader.
+/// How often a node campaigns early after it learns that the leader's process is gone. It then waits for the usual
+/// election timeout, because the other voters evidently still hear the leader.
 const ATTEMPTS_MAX: usize = 5;
 
-/// The state of the early election attempts.
+/// The schedule for campaigning before the usual election timeout expires.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EarlyElection {
     /// Ticks until this node stands for election.
@@ -52,7 +52,7 @@ impl<T> Core<T> {
         if !led || raft.state != StateRole::Follower || !raft.promotable() {
             return;
         }
-        // The term and the vote stay. Without a leader this node may vote at once.
+        // Forget the leader, but keep the term and the vote. A follower without a leader may grant votes at once.
         let term = raft.term;
         raft.become_follower(term, raft::INVALID_ID);
         self.timeouts.set(&mut self.node);
@@ -67,8 +67,8 @@ impl<T> Core<T> {
         }
     }
 
-    /// Whether an election is safe for the crate `raft` now. A sole voter wins at once, and a winner's log must be
-    /// durable.
+    /// Whether this node can campaign now without breaking an assumption of the `raft` crate. It must not be installing
+    /// a snapshot. A sole voter also needs a durable log, because it wins immediately.
     pub(super) fn may_campaign(&self) -> bool {
         let raft = &self.node.raft;
         let is_durable = raft.raft_log.persisted == raft.raft_log.last_index();
@@ -96,7 +96,8 @@ impl<T> Core<T> {
         Ok(())
     }
 
-    /// Acts on the timeouts that the crate `raft` does not have.
+    /// Runs the per-tick work that the `raft` crate lacks: a removed leader's handover, an observer's leader timeout,
+    /// election retries and early elections.
     pub(super) fn tick_failover(&mut self) {
         let raft = &mut self.node.raft;
         let is_due = self.timeouts.has_expired(raft.election_elapsed);

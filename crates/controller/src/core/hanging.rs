@@ -49,7 +49,8 @@ impl<T> Core<T> {
 
     /// Whether a fenced broker must stay so because of its disks.
     pub(crate) fn waits_for_disk(&self, broker: BrokerId) -> bool {
-        // A new leader may not have received the members' disk health yet.
+        // A new leader may not know the members' disk health yet. During its first lease period, a member stays fenced
+        // unless its disk is known to work.
         let is_new = self.contacts.age() < self.timeouts.lease_ticks();
         match self.disk_of_broker(broker) {
             Some(disk) => !disk.works() && (is_new || self.is_slower_than_peers(broker, disk)),

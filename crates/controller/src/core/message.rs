@@ -28,7 +28,8 @@ pub(super) struct LocalState<'a> {
     pub(super) last_index: u64,
     /// The index up to which its log is committed.
     pub(super) committed: u64,
-    /// Whether a granted vote is possible now. A candidate requests votes only once its log is durable.
+    /// Whether a peer can legitimately grant this node a vote now. False for a candidate whose log is not durable yet,
+    /// because it has not sent its vote requests.
     pub(super) can_be_elected: bool,
     /// The term of an entry of its log.
     pub(super) term_of: &'a dyn Fn(u64) -> Option<u64>,
@@ -83,7 +84,8 @@ impl MessageError {
 
 /// Whether a message is for this node, from a member of its quorum, and of its cluster.
 fn check_address(message: &wire::RaftMessage, local: &LocalState<'_>) -> Result<(), MessageError> {
-    // A new voter does not know its cluster id until the first leader has set it.
+    // Accept an empty cluster id unless the id was agreed in advance, because a new voter does not know it until the
+    // first leader has set it.
     if let Some(cluster_id) = local.cluster_id
         && (local.is_cluster_agreed || !message.cluster_id.is_empty())
         && message.cluster_id != cluster_id
@@ -151,7 +153,8 @@ pub(super) fn check(
     match kind {
         MessageType::MsgAppend => check_entries(&message, kind, local)?,
         _ if !message.entries.is_empty() => return Err(impossible("entry")),
-        // A heartbeat's commit index never exceeds the index that this follower has acknowledged.
+        // Reject a commit index beyond this node's log. A leader's heartbeat never commits more than this follower has
+        // acknowledged.
         MessageType::MsgHeartbeat if message.commit > local.last_index => {
             return Err(impossible(COMMIT_INDEX));
         }
@@ -161,7 +164,8 @@ pub(super) fn check(
         MessageType::MsgAppendResponse if !message.reject && message.index > local.last_index => {
             return Err(impossible("index"));
         }
-        // The library would fail an assertion on this vote.
+        // Reject a vote that this candidate cannot have requested yet, because the `raft` crate would fail an assertion
+        // on it.
         MessageType::MsgRequestVoteResponse if !message.reject && !local.can_be_elected => {
             return Err(impossible("vote"));
         }
@@ -179,15 +183,15 @@ pub(super) fn check(
     checked.reject = message.reject;
     checked.reject_hint = message.reject_hint;
     checked.priority = message.priority;
-    // Keep only the transfer context: the leader asked this candidate to take over, so the leader's lease does not
-    // apply. Other contexts belong to read requests, which we never send, so a peer must not inject one.
+    // Keep the context only if it marks a leadership transfer, which lets voters ignore the leader's lease. Drop any
+    // other context: those belong to Raft read requests, which we never send and a peer must not inject.
     if kind == MessageType::MsgRequestVote && message.context == CAMPAIGN_TRANSFER {
         checked.context = bytes::Bytes::from_static(CAMPAIGN_TRANSFER);
     }
     for entry in message.entries {
         let kind = EntryKind::from_code(entry.kind)
             .filter(|&kind| match kind {
-                // Once committed, an unreadable entry would stop this node at every start.
+                // Reject an entry that cannot be decoded. Once committed, it would stop this node at every startup.
                 EntryKind::Metadata => MetadataEntry::decode(entry.data.clone()).is_ok(),
                 EntryKind::Voters => voters::decode(&entry.data).is_some(),
                 EntryKind::VotersJoint => false,
@@ -243,7 +247,8 @@ fn check_entries(
             return Err(impossible("term of an entry"));
         }
         term = entry.term;
-        // A deposed leader may still send entries that its successor has replaced. The library ignores them.
+        // Compare with the committed entries only if the sender's term is not stale. A deposed leader may still send
+        // entries that its successor has replaced, and the `raft` crate ignores those.
         if index <= local.committed && message.term >= local.term {
             // The term is 0 where a snapshot has replaced the entry.
             let own = (local.term_of)(index);

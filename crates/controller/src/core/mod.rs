@@ -4,9 +4,9 @@
 //! that must wait for the disk are inside [`Effect::Persist`], and only one such write is in flight at a time.
 //! Meanwhile, a node with peers still sends heartbeats and responds to them.
 //!
-//! A command is decided against the newest image, which includes uncommitted proposals, so that many commands can share
-//! one write. Its response waits until all entries that it saw are committed. Rejections wait too, because they may
-//! depend on a change that is rolled back.
+//! A command is validated against the newest image, which includes uncommitted proposals, so that many commands can
+//! share one write. Its response waits until all entries in that image are committed. Rejections wait too, because they
+//! may depend on a change that is rolled back.
 
 mod admission;
 mod contacts;
@@ -79,7 +79,7 @@ const WAITING_MAX: usize = 100_000;
 /// A command's response that waits for a commit.
 #[derive(Debug)]
 struct PendingResponse<T> {
-    /// The index of the last entry that the decision saw.
+    /// The response is sent once this index is committed. It is the last entry that the command's outcome depends on.
     index: u64,
     ticket: T,
     outcome: OpenOutcome,
@@ -89,14 +89,15 @@ struct PendingResponse<T> {
 pub struct Core<T> {
     node: RawNode<Entries>,
     timeouts: Timeouts,
-    /// Set while the last leader's process is known to be gone.
+    /// The pending campaign ahead of the election timeout, for example because the last leader's process is known to be
+    /// gone.
     early_election: Option<EarlyElection>,
     options: CoreOptions,
     committed: Arc<Image>,
     /// The image with all proposals, and the last proposed index. It is set only while this node leads and has applied
     /// all earlier entries.
     proposed: Option<ProposedState>,
-    /// In the order of their index.
+    /// The responses that wait for a commit, ordered by log index.
     waiting: VecDeque<PendingResponse<T>>,
     /// Responses that need not wait, and other pending effects.
     ready: Vec<OpenEffect<T>>,
@@ -106,7 +107,7 @@ pub struct Core<T> {
     contacts: Contacts,
     /// The health of this node's disks.
     disk: DiskHealth,
-    /// The latest term that Raft needs to persist, and the number of the step that writes it.
+    /// The latest Raft term, and the number of the Raft `Ready` whose write makes that term durable.
     term_written: (u64, u64),
     partial_decision: PartialDecision,
     /// The cluster id, if the nodes agreed on it before the first election.
@@ -294,7 +295,7 @@ impl<T> Core<T> {
     }
 
     /// Handles a leader's snapshot offer, sent because this node lacks entries that the leader no longer has. Returns
-    /// the snapshot's mark if it is really needed. The caller then fetches it and passes it to
+    /// the snapshot's position and members if this node really needs it. The caller then fetches it and passes it to
     /// [`Core::handle_snapshot`].
     ///
     /// # Errors
@@ -309,7 +310,8 @@ impl<T> Core<T> {
         if mark.index > log.committed && !log.match_term(mark.index, mark.term) {
             return Ok(Some(mark));
         }
-        // This node has the entries. Raft tells the leader so, and installs nothing.
+        // This node already has the entries that the snapshot covers. Pass the offer to Raft, which reports that to the
+        // leader and installs nothing.
         let _ = self.node.step(snapshot_message(&mark, message.from, message.to, message.term));
         self.timeouts.set(&mut self.node);
         Ok(None)
@@ -397,7 +399,8 @@ impl<T> Core<T> {
             return Err(overloaded());
         }
         let changed = match command {
-            // Do not wait for any entry, because an operator needs this most when the quorum cannot commit.
+            // Respond to DescribeQuorum without waiting for a commit, because an operator needs it most when the quorum
+            // cannot commit.
             OpenCommand::Plain(Command::DescribeQuorum) => {
                 let reply = CommandReply::Quorum(self.progress(env.now_ms));
                 return Ok((0, Ok(OpenReply::Plain(reply))));
@@ -449,7 +452,7 @@ impl<T> Core<T> {
         self.installing = Some((mark, image));
         let _ = self.node.step(message);
         if self.node.snap().is_none() {
-            // The log has caught up meanwhile.
+            // Raft ignored the snapshot, because the log caught up during the transfer.
             self.installing = None;
         }
         self.timeouts.set(&mut self.node);
@@ -477,7 +480,7 @@ impl<T> Core<T> {
     pub fn handle_snapshot_written(&mut self, mark: SnapshotMark) -> u64 {
         self.snapshots.writing = false;
         if mark.index < self.snapshots.latest {
-            // A newer snapshot of a peer was installed meanwhile.
+            // This snapshot is obsolete, because a newer one from a peer was installed while it was being written.
             return self.snapshots.previous;
         }
         self.snapshots.previous = self.snapshots.latest;
@@ -525,8 +528,8 @@ impl<T> Core<T> {
         if self.node.raft.term != self.term_written.0 {
             self.term_written = (self.node.raft.term, ready.number());
         }
-        // A sole voter leads before its term is durable. If it sent entries to observers and then crashed, it would
-        // write other entries in the same term.
+        // Hold messages back until the term is durable, because a sole voter becomes leader before that. If it sent
+        // entries to observers and then crashed, it could write different entries in the same term.
         let is_term_durable = self.writes.is_durable(self.term_written.1);
         let mut then = Vec::new();
         for message in ready.take_messages() {
@@ -547,14 +550,16 @@ impl<T> Core<T> {
         let entries = ready.take_entries();
         write.entries = entries.iter().map(LogEntry::from_raft).collect();
         let hard_state = ready.hs().map(HardState::from_raft);
-        // Raft does not need a durable commit index, but startup uses it to distinguish a damaged log from a torn one.
+        // Persist the hard state even if only the commit index has changed. Raft does not need that, but startup uses
+        // the index to distinguish a damaged log from a torn one.
         write.hard_state = hard_state;
         for message in ready.take_persisted_messages() {
             match message.get_msg_type() {
-                // The response to a snapshot has no recipient if the leader is unknown.
+                // Drop a message without a recipient. That happens to a snapshot acknowledgement if the leader is
+                // unknown.
                 _ if message.to == 0 => {}
-                // Send a heartbeat response at once. It acknowledges no entries, and a leader steps down if responses
-                // stay away for long.
+                // Send a heartbeat response without waiting for the disk. It acknowledges no entries, and the leader
+                // steps down if responses are delayed for too long.
                 MessageType::MsgHeartbeatResponse => {
                     let context = self.disk.encode();
                     out.push(OpenEffect::Send(wire::RaftMessage { context, ..wire(message) }));
@@ -666,8 +671,8 @@ impl<T> Core<T> {
             self.track_members();
         }
         let log = &self.node.raft.raft_log;
-        // Until this leader proposes something, the last entry is the empty one that began its term. Once all entries
-        // before it are applied, the image has all changes of earlier leaders.
+        // A new leader becomes active once it has applied all entries of earlier leaders. That is every entry but the
+        // last, which is the empty entry that began its own term.
         let caught_up = log.applied.saturating_add(1) >= log.last_index();
         if self.proposed.is_none() && caught_up {
             self.proposed = Some(ProposedState {
@@ -681,8 +686,8 @@ impl<T> Core<T> {
         }
     }
 
-    /// Decides an internal command that needs no response, clock or ids. It has no effect if this node is not the
-    /// active controller, or cannot propose now.
+    /// Validates and proposes a command of the controller itself, which needs no response, clock or random ids. It has
+    /// no effect if this node is not the active controller, or cannot propose now.
     pub(crate) fn decide_internal(&mut self, command: OpenCommand) {
         let mut no_ids = || [0; 16];
         let mut env = Environment { now_ms: 0, ids: &mut no_ids };
@@ -706,8 +711,8 @@ impl<T> Core<T> {
             || self.snapshots.bytes_since >= every.bytes
             || (self.snapshots.entries_since > 0
                 && buggify::fires("controller: a snapshot is due"));
-        // Do not snapshot while a decision of several entries is incomplete, because the snapshot would lack the
-        // decision's first entries.
+        // Do not snapshot while a command that spans several entries is only partly committed. Its first entries are
+        // not in the image yet, so the snapshot would lose them.
         if !due || self.snapshots.writing || self.partial_decision.is_incomplete() {
             return;
         }

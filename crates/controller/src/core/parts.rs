@@ -1,4 +1,4 @@
-//! Splits one decision into several entries.
+//! Splits a decision (all records of one command) into several Raft entries.
 //!
 //! When a broker with 100,000 partitions joins or leaves, all of them change at once. A single entry for that would
 //! exceed the message size limit. So a decision is split into consecutive entries, and all but the last are marked as
@@ -76,7 +76,7 @@ fn split_within(
     Ok(entries)
 }
 
-/// The committed entries of a decision whose last entry has not come yet.
+/// Buffers the records of a command that spans several entries, until its last entry is committed.
 #[derive(Debug, Default)]
 pub(super) struct PartialDecision {
     term: u64,
@@ -84,7 +84,7 @@ pub(super) struct PartialDecision {
 }
 
 impl PartialDecision {
-    /// Whether a decision is incomplete.
+    /// Whether records are buffered, waiting for their command's last entry.
     pub(super) fn is_incomplete(&self) -> bool {
         !self.records.is_empty()
     }

@@ -19,9 +19,9 @@ impl Restored {
 
     /// The highest index that is known to be committed.
     ///
-    /// The index on disk may lag. But a leader proposes a membership change only after the previous one is committed,
-    /// so all but the last count as committed. Otherwise a node could count votes in a membership that is two changes
-    /// old, whose majority need not overlap with the current one's.
+    /// The commit index on disk may lag. But a leader proposes a membership change only after the previous one is
+    /// committed, so every membership change except the last counts as committed. Otherwise a node could count votes in
+    /// a membership that is two changes old, whose majority need not overlap with the current one's.
     pub(crate) fn committed_index(&self) -> u64 {
         let proven = self.member_changes().nth_back(1).map_or(0, |entry| entry.index);
         self.hard_state.commit.max(proven).clamp(self.snapshot.index, self.last_index())
@@ -129,7 +129,8 @@ pub(super) fn check_restored(options: &CoreOptions, restored: &Restored) -> Resu
             restored.hard_state.term
         ));
     }
-    // With a truncated log, this node could vote for a leader that lacks committed entries.
+    // Reject a log that ends before its commit index, because this node could then vote for a leader that lacks
+    // committed entries.
     let committed = restored.hard_state.commit;
     if committed > expected && restored.members(&options.voters).len() > 1 {
         return refuse(format!(

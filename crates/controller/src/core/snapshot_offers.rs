@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-/// Ticks without a request of the member after which the offer counts as lost.
+/// A snapshot offer counts as lost if the member requests no chunk for this many ticks.
 const SILENT_TICKS_MAX: usize = 30;
 
 /// Offers that members have not answered yet.

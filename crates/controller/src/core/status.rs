@@ -143,7 +143,7 @@ impl<T> Core<T> {
         };
         match leader {
             Some(leader) if leader != from => vec![sign(MsgHeartbeatResponse as u32, leader)],
-            // Send heartbeats only once the term is durable, because a sole voter leads before that.
+            // Send heartbeats only once the term is durable. A sole voter becomes leader before its term is on disk.
             Some(_)
                 if self.term_written.0 == term && self.writes.is_durable(self.term_written.1) =>
             {

@@ -358,7 +358,7 @@ impl Quorum {
             }
             for message in messages {
                 if let Some(wanted) = &message.snapshot {
-                    // In production, the shell fetches the marked snapshot from the sender.
+                    // Copy the offered snapshot directly from the sender. In production, the shell fetches it.
                     let (mark, image) = self.nodes[&message.from].snapshot.clone();
                     assert_eq!((mark.index, mark.term), (wanted.index, wanted.term));
                     self.snapshots += 1;

@@ -39,13 +39,15 @@ impl Default for QuorumTimeouts {
     }
 }
 
-/// The shortest lease of a leader, in ticks. It outlasts one lost heartbeat.
+/// The shortest leader lease, in ticks. The lease is the time after a leader's last message in which its followers vote
+/// for no other node. It must outlast one lost heartbeat.
 const LEASE_TICKS_MIN: usize = 5;
 
-/// The minimum number of distinct timeout values, because voters with equal timeouts split their votes.
+/// The minimum width, in ticks, of the range from which an election timeout is picked. Voters with equal timeouts would
+/// split their votes.
 const SPREAD_TICKS_MIN: usize = 3;
 
-/// The number of lease periods of silence after which a member's process counts as gone.
+/// A member's process counts as gone once it has been silent for this many times the leader lease (`lease_ticks`).
 const GONE_LEASES: usize = 9;
 
 /// Ticks between two heartbeats of a leader.

@@ -1,7 +1,7 @@
 //! Changes of the quorum's members: one at a time, and each is committed before the next is proposed.
 //!
-//! One entry holds Raft's change and the metadata record about the member, so both take effect together. A new member
-//! first observes, and votes only when it has the log.
+//! One log entry holds both Raft's membership change and the member's metadata record, so they take effect together. A
+//! new member starts as an observer, and becomes a voter only after it has caught up.
 
 use super::{Core, node_of, not_controller, overloaded, raft_id_of};
 use crate::generated::controller::VoterChange;
@@ -119,12 +119,13 @@ impl<T> Core<T> {
             } else {
                 continue;
             };
-            // The next tick repeats a proposal that Raft has dropped.
+            // Ignore a failed proposal, because the next tick proposes the change again.
             return drop(proposed);
         }
     }
 
-    /// Whether an observer is gone for good. A registered broker is expected back.
+    /// Whether an observer has been silent long enough to be removed from the quorum. Never true for a registered
+    /// broker, which is expected to return.
     fn has_left(&self, member: &MemberImage) -> bool {
         let is_unregistered_broker = member.is_broker && member.vote != Vote::Wanted;
         let limit =

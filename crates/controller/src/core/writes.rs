@@ -13,19 +13,20 @@ const MESSAGES_MAX: usize = 4_096;
 /// The in-flight write and the queued one.
 #[derive(Debug, Default)]
 pub(super) struct Writes {
-    /// The last Raft step that the in-flight write covers.
+    /// The number of the last `Step` in the write that is in flight, if there is one.
     in_flight: Option<u64>,
-    /// The last Raft step that is durable.
+    /// The number of the last `Step` whose data is durable.
     durable: u64,
     waiting: Option<Step>,
     /// Bytes of the entries of `waiting`.
     waiting_bytes: u64,
 }
 
-/// The data that Raft needs persisted, up to one of its steps.
+/// The data that Raft asks to persist at one time, and the messages that depend on it. Queued steps are merged into
+/// one.
 #[derive(Debug)]
 pub(super) struct Step {
-    /// Raft's number of the last step.
+    /// Raft's sequence number for this step. Merged steps keep the highest number.
     pub(super) number: u64,
     /// The data to write. It may be empty.
     pub(super) write: Write,
@@ -34,7 +35,7 @@ pub(super) struct Step {
 }
 
 impl Writes {
-    /// Whether everything that Raft wanted is durable.
+    /// Whether all of Raft's writes are durable, so none is queued or in flight.
     pub(super) fn are_done(&self) -> bool {
         self.in_flight.is_none() && self.waiting.is_none()
     }

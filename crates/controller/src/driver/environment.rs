@@ -33,12 +33,12 @@ pub trait DriverEnvironment {
         self.answer(ticket, outcome.map(CommandReply::from));
     }
 
-    /// Reports that a full disk stalls commands, with the reason, or with `None` that there is space again. It is
-    /// called before the response to a stalled command.
+    /// Called with the reason when a full disk stalls commands, and with `None` when there is space again. The call
+    /// comes before the response to a stalled command.
     fn stalled(&mut self, reason: Option<&str>);
 
-    /// Writes a large snapshot, which would hold up every command: on another thread, if there is one.
-    /// The outcome goes to [`Driver::snapshot_ended`](super::Driver::snapshot_ended).
+    /// Writes a large snapshot, on another thread if possible, because an inline write would delay every command. Pass
+    /// the result to [`Driver::snapshot_ended`](super::Driver::snapshot_ended).
     fn write_snapshot(&mut self, job: SnapshotJob);
 
     /// Sends a message to the member whose Raft id is in `to`. It may be lost, come late or come twice.

@@ -43,7 +43,8 @@ impl<T> Driver<T> {
         self.core.set_disk_health(health);
     }
 
-    /// The reason why this node is not ready as a quorum member, if any. It does not say whether there is a leader.
+    /// The reason why this node is not ready as a quorum member, if any. `None` does not imply that the quorum has a
+    /// leader.
     #[doc(alias = "obstacle")]
     pub fn not_ready_reason(&self) -> Option<&str> {
         if !self.has_peers() {

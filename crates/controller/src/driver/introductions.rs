@@ -23,11 +23,11 @@ pub(super) struct Introductions {
     pub(super) failure: Option<String>,
     pub(super) addresses: Addresses,
     pub(super) readiness: Readiness,
-    /// The last term whose leader has confirmed this node.
+    /// The last term in which the leader confirmed that this node is a quorum member.
     confirmed: Option<u64>,
     /// The number of consecutive responses that reject this node as a member.
     refusals: usize,
-    /// Heartbeats in a row that commit entries which this node lacks.
+    /// The number of consecutive Raft heartbeats whose commit index is beyond the end of this node's log.
     heartbeats_ahead: usize,
     /// Whether a response from another cluster's controller has been logged.
     logged_foreign_quorum: bool,
@@ -79,8 +79,8 @@ impl<T> Driver<T> {
         recorded.0.iter().chain(told).map(|(node, address)| (*node, address.clone())).collect()
     }
 
-    /// The report that this node must send to all controllers, if any. Call this every second tick, and pass the
-    /// responses to [`Driver::take_report`].
+    /// The report with which this node introduces itself to all controllers, or `None` if no introduction is needed.
+    /// Call this every second tick, and pass the responses to [`Driver::take_report`].
     #[doc(alias = "question")]
     pub fn introduction(&self) -> Option<Report> {
         let is_settled = match self.core.leadership() {
@@ -111,8 +111,9 @@ impl<T> Driver<T> {
             None => request.profile.cluster_id.as_ref().is_none_or(|id| *id == own.cluster_id),
         };
         let Some(raft_id) = request.raft_id().filter(|_| belongs) else {
-            // Tell the node to wait. It may be a voter when the response arrives, and would mistake a response without
-            // a rejection for its confirmation.
+            // If the sender is still in its first start, the leader tells it to wait. The sender may be a voter by the
+            // time the response arrives, and would take a response without a rejection as confirmation of its
+            // membership.
             let is_early = belongs && response.is_leader();
             response.refusal = is_early
                 .then(|| Refusal::Wait("the first start is not over on this node".to_owned()));
@@ -146,7 +147,8 @@ impl<T> Driver<T> {
         }
     }
 
-    /// Handles a controller's response to [`Driver::introduction`]. If it excludes this node, [`Driver::work`] fails.
+    /// Handles a controller's response to [`Driver::introduction`]. If the response shows that this node must not run
+    /// in the quorum, the next [`Driver::work`] fails.
     pub fn take_report(&mut self, response: Report) {
         let own = self.introductions.own.as_ref().and_then(Report::quorum).cloned();
         let (Some(own), Some(theirs)) = (own, response.quorum()) else { return };
@@ -173,7 +175,8 @@ impl<T> Driver<T> {
         }
     }
 
-    /// Compares this node's quorum with another node's. If a recovery has replaced one by the other, this node may stop.
+    /// Whether the other node belongs to this node's quorum. If one quorum replaced the other through
+    /// `headwater quorum recover`, this may also record a failure that stops this node.
     fn is_same_quorum(&mut self, own: &VoterSet, other: &Report, kind: ReportKind) -> bool {
         let is_same = other.quorum() == Some(own);
         if !is_same && let Some(report) = self.report() {
@@ -226,8 +229,9 @@ impl Introductions {
         Self { own, addresses, ..Self::default() }
     }
 
-    /// Detects a metadata directory that was rolled back. It has lost entries and perhaps votes, so this node must not
-    /// vote. A single message proves nothing, because it may be malformed.
+    /// Counts Raft heartbeats that show that this node has lost log entries, as after a restore from a backup. The node
+    /// may also have lost votes, so it must stop. It takes several such heartbeats in a row, because a single one may
+    /// be malformed.
     pub(super) fn record_heartbeat(&mut self, outcome: &Result<(), MessageError>) {
         match outcome {
             Ok(()) => self.heartbeats_ahead = 0,

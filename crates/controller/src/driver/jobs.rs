@@ -1,4 +1,4 @@
-//! Disk work of a member of a larger quorum, which may run on another thread.
+//! The disk jobs of a controller. If the quorum has other members, they may run on another thread.
 //!
 //! A job takes ownership of the storage, so the type system prevents other writes to the metadata directory meanwhile.
 

@@ -52,7 +52,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-// Former names, which released programs use.
+// Aliases that keep the former names working for programs written against earlier releases.
 pub use self::ChunkJob as PieceJob;
 pub use self::DriverEnvironment as Surroundings;
 
@@ -71,9 +71,9 @@ pub struct ControllerOptions {
     pub log_folder: PathBuf,
     /// This node.
     pub node: BrokerId,
-    /// The first command of a new cluster's first leader.
+    /// The command that initializes a new cluster. The cluster's first leader runs it before any other.
     pub initialize: InitializeCluster,
-    /// The policy for deciding commands.
+    /// The policy that the controller applies when it validates commands.
     pub policy: Policy,
     /// When a snapshot is due.
     pub snapshot_every: SnapshotEvery,
@@ -93,7 +93,7 @@ impl std::fmt::Debug for ControllerOptions {
 pub struct Membership {
     /// The node's Raft id, never 0. It belongs to one metadata directory and is never reused.
     pub raft_id: u64,
-    /// The initial voters of the quorum. A snapshot lists the voters at its own position.
+    /// The Raft ids of the quorum's initial voters. Each snapshot stores the voters as of its own index.
     pub voters: Vec<u64>,
     /// The report with which the node introduces itself. A lone voter without a listener has none.
     pub report: Option<Report>,
@@ -116,7 +116,7 @@ pub struct Driver<T> {
     effects: Vec<OpenEffect<T>>,
     /// The metadata directory's storage. It is `None` while a job owns it, and stays `None` if that job fails.
     storage: Option<Box<Storage>>,
-    /// The next write. It waits for the storage, or for disk space.
+    /// The next Raft write. It waits here while another job uses the storage, or while the disk is full.
     pending_write: Option<PendingWrite>,
     /// The error message if the disk is too full for the write.
     disk_full: Option<String>,
@@ -141,8 +141,8 @@ pub struct Driver<T> {
     deferred: Vec<(T, OpenCommand)>,
     introductions: Introductions,
     split_brain: SplitBrainGuard,
-    /// The disk and the metadata directory's path. With them, the driver can store a conflicting recovered quorum's
-    /// term before it stops, even while a job owns the storage.
+    /// The disk and the metadata directory's path, for writing while a job owns `storage`. The driver uses them to save
+    /// `split_brain.rival_term` before it stops.
     metadata_dir: (Arc<dyn Disk>, PathBuf),
 }
 
@@ -172,7 +172,7 @@ impl<T> Driver<T> {
             }) => set.membership(options.node, dir),
             Some(_) | None => Membership::alone(options.node),
         };
-        // A member of a larger quorum must not decide alone, because it would begin a second cluster.
+        // Fail if the directory's quorum has other members. Running it as the sole voter would start a second cluster.
         let refuse_others = |members: BTreeSet<u64>| {
             let others: BTreeSet<_> =
                 members.into_iter().filter(|id| *id != membership.raft_id).map(node_of).collect();
@@ -236,8 +236,8 @@ impl<T> Driver<T> {
         }
         let home = (options.disk, storage.metadata_dir().to_owned());
         let mut split_brain = SplitBrainGuard::new(report.as_ref(), &restored.snapshot);
-        // Forget the log end from before the recovery if the recovery also jumped past another recovered quorum's term.
-        // That log end cannot be derived from the snapshot then.
+        // `recovered_from` assumes that the recovery advanced the term and index by one `EPOCH_JUMP`. Discard it if
+        // another recovered quorum's term is stored, because the recovery may then have jumped further.
         split_brain.recovered_from.take_if(|_| !matches!(rival_term(&*home.0, &home.1), Ok(0)));
         let mut core = Core::with_timeouts(core_options, restored, &timeouts)?;
         if let Some(set) = report.as_ref().and_then(Report::quorum) {
@@ -312,7 +312,8 @@ impl<T> Driver<T> {
     /// for example if all machines lose power and one does not return. Then no replica could lead, although the live
     /// ones have all records.
     ///
-    /// Returns `false` if it is too early to tell, because this node has just become the active controller.
+    /// Returns `false` if this node has only just become the active controller, and cannot tell yet which brokers are
+    /// dead.
     fn fence_dead_brokers(&mut self, leaving: BrokerId) -> bool {
         let Some(sessions) = self.sessions.as_ref().filter(|_| self.core.is_active()) else {
             return true;
@@ -359,7 +360,7 @@ impl<T> Driver<T> {
             let Some(known) = image.as_ref().and_then(|image| image.broker(broker)) else {
                 continue;
             };
-            // Without peers no other broker could take over.
+            // Do not fence this node's own broker if there are no peers, because no other broker could take over.
             let is_alone = broker == node_of(self.raft_id) && !self.has_peers();
             if is_alone || !self.change_state(known, BrokerStateChange::Fence) {
                 continue;
@@ -420,7 +421,7 @@ impl<T> Driver<T> {
         self.core.transfer_leadership()
     }
 
-    /// The port of another member refuses connections, so its process is gone.
+    /// Records that a member's port refuses connections, which means that its process is gone.
     pub fn refused(&mut self, member: u64) {
         self.core.handle_gone(member);
         if let Some(sessions) = &mut self.sessions {

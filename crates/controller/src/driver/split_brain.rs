@@ -1,14 +1,15 @@
-//! Decides which node stops when a recovered quorum meets the former one.
+//! Decides which node stops when a quorum created by `headwater quorum recover` comes into contact with the former
+//! quorum that it was meant to replace.
 //!
-//! The two must not serve side by side. If the former quorum has a leader, it has not lost its majority, so it
-//! continues and the recovered node (the survivor) stops. Otherwise the former member stops. No node changes its log:
+//! The two quorums must not both run. If the former quorum has a leader, it has not lost its majority, so it continues
+//! and the recovered node (the survivor) stops. Otherwise the former quorum's member stops. No node changes its log:
 //! the operator chooses which metadata to keep.
 
 use crate::core::SnapshotMark;
 use crate::first_start::{Report, View, VoterSet};
 use crate::recovery::EPOCH_JUMP;
 
-/// Ticks for which a former member waits for an election before it stops: ten seconds.
+/// Ticks without a leader after which a node stops if it learns that a recovery has replaced its quorum: ten seconds.
 const LEADERLESS_TICKS_MAX: usize = 100;
 
 const JUMP: u64 = EPOCH_JUMP.unsigned_abs() as u64;
@@ -35,7 +36,8 @@ pub(super) enum ReportKind {
 pub(super) struct SplitBrainGuard {
     /// The end of this node's log before it was recovered. It is known if the node started from the recovery's snapshot.
     pub(super) recovered_from: Option<LogEnd>,
-    /// The first term of the newest recovered quorum that this node has met. The driver stores it before the node stops.
+    /// The first term of the newest quorum that has replaced this node's quorum through a recovery. The driver saves it
+    /// before the node stops, so that a later recovery jumps past it.
     pub(super) rival_term: Option<u64>,
     has_had_leader: bool,
     leaderless_ticks: usize,
@@ -53,14 +55,15 @@ impl SplitBrainGuard {
         Self { recovered_from: before, ..Self::default() }
     }
 
-    /// `has_leader` is false for a node without other members.
+    /// Counts the ticks without a leader. Pass `false` if this node is its quorum's only member.
     pub(super) fn tick(&mut self, has_leader: bool) {
         self.has_had_leader |= has_leader;
         self.leaderless_ticks =
             if has_leader { 0 } else { self.leaderless_ticks.saturating_add(1) };
     }
 
-    /// Adds this node's log end from before the recovery to a response for a former member.
+    /// If the requester belongs to the quorum that this node's recovery replaced, adds this node's pre-recovery log end
+    /// to the response. The requester uses it to see whose metadata is newer.
     pub(super) fn add_former_log_end(&self, request: &Report, response: &mut Report) {
         if let Some(LogEnd { term, index }) = self.recovered_from
             && replaces(response, request).is_some()
@@ -79,14 +82,15 @@ impl SplitBrainGuard {
     ) -> Option<String> {
         if let Some(reason) = refusal_of_survivor(own, other) {
             if own.view.members.len() <= 1 {
-                // Stop only on a response, not on another node's request. This node has no peers, so it keeps
-                // introducing itself, and only to the controllers in its own settings.
+                // Stop only if `other` is a response, because responses come from the controllers in this node's own
+                // settings. A node without peers keeps polling those, so it can ignore requests.
                 return (kind == ReportKind::Response).then_some(reason);
             }
         } else {
             let (recovered, former) = replaces(other, own)?;
             self.rival_term = self.rival_term.max(Some(recovered.recovered_term));
-            // A starting node waits for the survivor's response, because only that shows which metadata is newer.
+            // A node that has had no leader since it started stops at once, but only on a response from the recovered
+            // node. Only that response shows whose metadata is newer.
             let is_survivor = recovered.voters.iter().any(|voter| voter.node == other.node);
             let is_starting = !self.has_had_leader && kind == ReportKind::Response && is_survivor;
             if !has_elected_leader(&own.view) {
@@ -116,12 +120,13 @@ pub(crate) fn refusal_of_survivor(own: &Report, other: &Report) -> Option<String
     ))
 }
 
-/// Whether a quorum has a leader. A node without other members proves nothing, because it elects itself.
+/// Whether `view` shows a leader in a quorum of several members. A sole member does not count, because it always elects
+/// itself.
 fn has_elected_leader(view: &View) -> bool {
     view.leader.is_some() && view.members.len() > 1
 }
 
-/// The quorums of two nodes, if the first is a later recovery of the second one's cluster.
+/// Returns both nodes' voter sets if `later`'s quorum replaced `former`'s through a recovery of the same cluster.
 fn replaces<'r>(later: &'r Report, former: &'r Report) -> Option<(&'r VoterSet, &'r VoterSet)> {
     later.quorum().zip(former.quorum()).filter(|(later, former)| {
         later.cluster_id == former.cluster_id && later.recovered_term > former.recovered_term

@@ -22,7 +22,7 @@ pub struct MetadataDir {
 #[derive(Debug, thiserror::Error)]
 #[doc(alias = "FolderError")]
 pub enum MetadataDirError {
-    /// Its record cannot be used.
+    /// The directory's `voter-set` file is damaged, or cannot be read or written.
     #[error(transparent)]
     Record(#[from] RecordError),
     /// Its Raft state file cannot be used.
@@ -184,7 +184,8 @@ mod tests {
         disk.open(&dir.join("raft-state"), OpenMode::Create).unwrap();
         assert_eq!(open(&disk, 1).unwrap().1.stage, Stage::Empty);
         create_hard_state(&disk, dir).unwrap();
-        // Power failed between the two writes that join a quorum.
+        // This simulates a power failure while joining a quorum: the Raft state file was written, but `voter-set` was
+        // not updated.
         let (_, record) = open(&disk, 2).unwrap();
         assert_eq!((record.folder, record.stage), (Uuid([1; 16]), Stage::Empty));
     }

@@ -34,7 +34,7 @@ use headwater_metadata::image::Endpoint;
 use headwater_types::BrokerId;
 use std::collections::{BTreeMap, BTreeSet};
 
-// Former names, which released programs use.
+// Aliases that keep the former names working for programs written against earlier releases.
 pub use self::MetadataDir as VoterFolder;
 pub use self::MetadataDirError as FolderError;
 pub use self::MetadataDirRecord as FolderRecord;
@@ -79,7 +79,7 @@ pub enum Obstacle {
     /// Its metadata directory was replaced during the first start.
     #[error("its metadata directory was replaced during the first start; {ADVICE}")]
     Replaced,
-    /// It is prepared for a different set of directories.
+    /// The voter has stored a different set of metadata directories as the initial voters.
     #[error("it is prepared for metadata directories that have been replaced since; {ADVICE}")]
     OtherSet,
 }
@@ -100,7 +100,8 @@ pub(crate) fn list(nodes: &BTreeSet<BrokerId>) -> String {
 #[derive(Clone, Debug)]
 pub struct FirstStart {
     node: BrokerId,
-    /// The initial voters. Empty while this node would not form a cluster.
+    /// The initial voters of a new cluster. Empty if this node only joins an existing cluster, or does not know the
+    /// voters yet.
     listed: BTreeSet<BrokerId>,
     /// The addresses of the first voters, and the node that has answered at each.
     addresses: BTreeMap<String, Option<BrokerId>>,
@@ -195,15 +196,16 @@ impl FirstStart {
         }
     }
 
-    /// Declares that the only address of [`FirstVoters::At`] resolves to this machine alone, although this node
-    /// advertises another one.
+    /// Declares that the only address in [`FirstVoters::At`] resolves to this machine alone, even though it is not this
+    /// node's advertised address. The node may then form a cluster by itself.
     pub fn trust_single_address(&mut self) {
         self.is_address_local = true;
     }
 
     /// Like [`FirstStart::take`], for a response from a known address.
     pub fn take_from(&mut self, address: &str, report: Report) {
-        // A single address may resolve to several nodes, and each of them could reach itself through it.
+        // Form a cluster from a single bootstrap address only if it is known to mean this node alone. If it resolved to
+        // several nodes, each could reach itself and form its own cluster.
         let is_unique = self.addresses.len() > 1
             || self.is_address_local
             || self.profile.endpoint.as_ref().map(Endpoint::address).as_deref() == Some(address);
@@ -377,7 +379,8 @@ impl FirstStart {
     fn obstacles_to_commit(&self, set: &VoterSet) -> BTreeMap<BrokerId, Obstacle> {
         let is_committed = |report: &Report| matches!(&report.record.stage, Stage::Committed(theirs) if theirs == set);
         if self.reports.values().any(is_committed) {
-            // A voter commits only after it has seen that all were prepared.
+            // Another voter has committed this set, which proves that all voters were prepared. So this node need not
+            // wait.
             return BTreeMap::new();
         }
         let others = set.voters.iter().filter(|voter| voter.node != self.node);

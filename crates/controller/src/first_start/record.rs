@@ -14,7 +14,7 @@ const FILE: &str = "voter-set";
 /// First bytes of the file; the last one is the format's version.
 const MAGIC: [u8; 8] = *b"HWVOTE\0\x01";
 
-/// Bytes of a cluster id.
+/// The maximum length of a cluster id, in bytes.
 const CLUSTER_ID_BYTES_MAX: usize = 1_000;
 
 /// The maximum file size: two cluster ids, and every voter's node id and directory id.
@@ -75,7 +75,8 @@ impl VoterSet {
 pub enum Stage {
     /// It belongs to no cluster.
     Empty,
-    /// It will vote in this set or in none.
+    /// The directory has stored this set of initial voters, and waits for the other voters to do so. It will never
+    /// accept another set.
     Prepared(VoterSet),
     /// It belongs to the quorum that began with this set.
     Committed(VoterSet),
@@ -85,7 +86,8 @@ impl Stage {
     /// Whether one stage may follow another.
     pub(super) fn may_become(&self, next: &Self) -> bool {
         match (self, next) {
-            // Either all voters prepare together, or an existing quorum has admitted a new directory.
+            // An empty directory becomes `Prepared` when it helps to form a new quorum, or directly `Committed` when an
+            // existing quorum admits it.
             (Self::Empty, Self::Prepared(_) | Self::Committed(_)) => true,
             (Self::Prepared(before), Self::Committed(after)) => before == after,
             _ => false,

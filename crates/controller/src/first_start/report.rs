@@ -10,7 +10,7 @@ use headwater_types::{BrokerId, DirectoryId};
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Bytes of a profile, an address, a cluster id or a reason.
+/// The maximum size in bytes of a profile, address, cluster id or rejection reason in a report.
 const FIELD_BYTES_MAX: usize = 2_000;
 
 /// A node gives up after this many consecutive responses saying that its node id is in use: about five seconds.
@@ -21,7 +21,8 @@ pub(crate) const REFUSALS_MAX: usize = 25;
 pub struct Report {
     /// The node.
     pub node: BrokerId,
-    /// The voters with which it would begin a cluster, itself included. Empty if it would not, or does not know them yet.
+    /// The initial voters with which the node would form a new cluster, including itself. Empty if it only joins an
+    /// existing cluster, or does not know the voters yet.
     pub listed: BTreeSet<BrokerId>,
     /// The record of its metadata directory.
     pub record: MetadataDirRecord,

@@ -21,7 +21,7 @@ struct Nodes {
     /// The number of requests sent. `answered` holds the number of the last answered request for each pair of nodes.
     request_count: u64,
     answered: BTreeMap<(usize, BrokerId), u64>,
-    /// Every set that ever had a voter.
+    /// Every voter set in which a node has ever started to vote.
     sets: BTreeSet<VoterSet>,
 }
 

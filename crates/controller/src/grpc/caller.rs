@@ -16,7 +16,8 @@ use tokio::net::TcpStream;
 /// A node's settings for its connections to controllers.
 #[derive(Default)]
 pub(crate) struct Credentials {
-    /// By listener, in the order of `controller.listener.names`. Without any, connections are plain.
+    /// The security settings of each listener, in the order of `controller.listener.names`. If empty, connections use
+    /// plaintext.
     pub listeners: Vec<(String, Security)>,
     /// The addresses in `controller.quorum.*`. They belong to the first listener.
     pub configured: BTreeSet<String>,
@@ -24,8 +25,9 @@ pub(crate) struct Credentials {
 }
 
 impl Credentials {
-    /// The security settings to try at an address. Several are tried only if the metadata does not have the address
-    /// yet, because a man in the middle could make the safest one fail.
+    /// The security settings to try at an address. A known address gets only its own listener's settings, because a man
+    /// in the middle could otherwise force a fallback to weaker ones. An address that is neither configured nor in the
+    /// metadata gets those of all listeners.
     pub(super) fn for_address(&self, address: &str) -> Vec<Security> {
         let image = self.metadata.as_ref().map(|newest| newest()).unwrap_or_default();
         let recorded = image

@@ -32,7 +32,7 @@ const _: () = assert!(KEEP_ALIVE.as_millis() + KEEP_ALIVE_TIMEOUT.as_millis() <=
 #[derive(Clone, Debug)]
 pub struct Peer {
     quorum: QuorumClient<Channel>,
-    /// For heartbeats of brokers.
+    /// The client for broker heartbeats.
     sessions: ClusterClient<Channel>,
     /// The client for commands. It has its own connection, because a connection carries a limited number of concurrent
     /// calls, and commands may wait for long.
@@ -150,7 +150,7 @@ impl Peer {
         Ok(self.cluster.clone().submit(request).await?.into_inner())
     }
 
-    /// Follows the metadata.
+    /// Opens a stream of metadata updates.
     ///
     /// # Errors
     ///

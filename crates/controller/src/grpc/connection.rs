@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::OwnedSemaphorePermit;
 use tonic::transport::server::Connected;
 
-/// A connection that holds a permit until it is closed.
+/// A controller connection. It holds a semaphore permit until it is closed, so that open connections can be counted.
 pub(crate) struct Connection {
     streams: Streams,
     /// Whether the other side may still use the connection.

@@ -32,7 +32,8 @@ const ADDRESSES_MAX: usize = 16;
 /// earlier.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a connection for introductions is reused. After that, the name may resolve to a better controller.
+/// How long a connection is reused for `Introduce` calls. The host name is then resolved again, because it may now lead
+/// to a more suitable controller.
 const INTRODUCTION_CONNECTION_TTL: Duration = Duration::from_secs(2);
 
 /// The pause after a rejected handshake or login. Each attempt costs both sides CPU.
@@ -58,8 +59,8 @@ pub(crate) struct Target {
 pub(crate) enum Purpose {
     /// Calls between members of one quorum.
     Members,
-    /// Introductions. They may reach another quorum, because each side sends its quorum's identity and checks the
-    /// other's.
+    /// `Introduce` calls, in which two nodes exchange their `Report`s. They may reach another quorum's controller,
+    /// because each side checks the other's quorum identity.
     Introductions,
 }
 
@@ -108,7 +109,7 @@ struct State {
 
 struct OpenConnection {
     peer: Peer,
-    /// The socket holds the only permit until it is closed.
+    /// Shows whether the socket is still open: the socket holds this semaphore's only permit until it closes.
     socket: Arc<Semaphore>,
     /// The session lifetime. The controller closes the connection this long after the login.
     session: Option<Duration>,
@@ -185,8 +186,9 @@ impl Target {
         Ok(self.dial_any(found.map_err(|error| DialError::Lookup(error.to_string()))?).await?.0)
     }
 
-    /// Tries all addresses at once. If none belongs to this node's quorum, introductions go to the largest quorum. So a
-    /// new node does not keep reaching itself through a name that resolves to all controllers.
+    /// Connects to all addresses at once. If none belongs to this node's quorum, a connection for introductions picks
+    /// the node with the largest quorum. Otherwise a new node could keep connecting to itself through a host name that
+    /// resolves to all controllers.
     async fn dial_any(
         &self,
         addresses: Vec<SocketAddr>,
@@ -211,8 +213,8 @@ impl Target {
         best.map(|(_, open)| open).ok_or(problem.unwrap_or(DialError::Silent))
     }
 
-    /// Whether the node that sent `report` is good enough to skip the name's other addresses. A bootstrap server
-    /// without a leader is not, because it may be this node itself.
+    /// Whether to use the node that sent `report` without waiting for the host name's other addresses. A bootstrap
+    /// server qualifies only if it has a leader and peers, because it may otherwise be this node itself.
     fn is_best(&self, report: &Report) -> bool {
         let has_company = report.view.leader.is_some() && report.view.members.len() > 1;
         report.quorum().is_some_and(|set| set.name() == self.quorum_name)
@@ -273,8 +275,8 @@ impl Target {
         }
     }
 
-    /// Logs the connection errors that an operator may have to fix. During a quorum's first start, that code reports
-    /// errors itself.
+    /// Logs the connection errors that an operator may have to fix. The first-start code reports its own connection
+    /// errors.
     fn log_error(&self, problem: &DialError) {
         let address = &self.address;
         match problem {

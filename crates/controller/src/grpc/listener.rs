@@ -17,7 +17,8 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tonic::codegen::tokio_stream::wrappers::UnboundedReceiverStream;
 
-/// The maximum number of callers in their handshake or login. One more closes the oldest.
+/// The maximum number of connections that are still in their TLS handshake or login. At the limit, a new connection
+/// closes the oldest one.
 const UNAUTHENTICATED_MAX: usize = 256;
 
 /// How long the handshake and the login may take.
@@ -57,14 +58,15 @@ pub(crate) struct Acceptor<F> {
     pub metadata: Metadata,
     /// The metadata for authorization. It is empty until the controller has caught up.
     pub acls: Metadata,
-    /// A permit for each admitted connection. Without one the connection is closed.
+    /// Limits the number of admitted connections. Each holds a permit, and a new connection is closed if none is free.
     pub permits: Arc<Semaphore>,
     /// Called with the kind and the detail of each rejection.
     pub on_refused: F,
 }
 
 impl<F: Fn(&'static str, &str) + Send + Sync + 'static> Acceptor<F> {
-    /// Accepts connections until the runtime ends. The permits in `permits` bound the queue.
+    /// Accepts connections until the runtime ends, and returns the admitted ones as a stream. Its channel needs no
+    /// bound, because `permits` limits the connections.
     pub fn open(self, listener: TcpListener) -> UnboundedReceiverStream<io::Result<Connection>> {
         let (admitted, connections) = mpsc::unbounded_channel();
         tokio::spawn(Arc::new(self).accept(listener, admitted));

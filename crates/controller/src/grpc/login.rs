@@ -28,9 +28,9 @@ pub enum Frame {
     Mechanism = b'1',
     /// A message of the mechanism.
     Message = b'M',
-    /// The session's lifetime in ms, in eight bytes. It is empty if there is no limit.
+    /// The login succeeded. The content is the session's lifetime in ms (eight bytes), or empty if there is no limit.
     Accepted = b'A',
-    /// A reason for the caller's log.
+    /// The caller is rejected. The content is the reason, for the caller to log.
     Refused = b'R',
 }
 

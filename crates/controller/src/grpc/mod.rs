@@ -44,5 +44,5 @@ const _: () = assert!(PROPOSED_BYTES_MAX + 1024 * 1024 < MESSAGE_BYTES_MAX);
 /// The size of one snapshot chunk.
 pub const SNAPSHOT_CHUNK_BYTES: usize = CHUNK_BYTES;
 
-/// Raft messages that may wait for one peer's stream.
+/// The maximum number of Raft messages queued for one peer's stream.
 pub const STREAM_QUEUE_MAX: usize = 256;

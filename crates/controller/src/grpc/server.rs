@@ -16,10 +16,10 @@ use tokio::sync::{mpsc, oneshot};
 use tonic::codegen::tokio_stream::Stream;
 use tonic::{Request, Response, Status, Streaming};
 
-/// Calls that one connection may have open. Further ones wait at the caller.
+/// The maximum number of concurrent calls on one connection. The client queues further calls.
 const STREAMS_MAX: u32 = 256;
 
-/// Bytes of the headers of one call.
+/// The maximum size of one call's headers, in bytes.
 const HEADER_BYTES_MAX: u32 = 8 * 1024;
 
 /// The interval and the timeout of keep-alive pings to an idle caller.
@@ -42,7 +42,7 @@ pub trait Service: Send + Sync + 'static {
         drop((report, reply));
     }
 
-    /// An observer without a listener wants its Raft messages; they go into `out`.
+    /// An observer that has no listener requests its Raft messages as a response stream. Send them into `out`.
     fn follow(&self, request: FollowRequest, out: mpsc::Sender<Result<RaftMessage, Status>>) {
         drop((request, out));
     }

@@ -27,7 +27,7 @@ pub type SessionAnswer = Box<dyn FnOnce(Result<SessionState, CommandError>) + Se
 /// that metadata, and must be quick and not block.
 pub type OnCommitted = Box<dyn FnMut(&Committed) + Send>;
 
-/// Commands that may wait for the controller's thread.
+/// The maximum number of commands queued for the controller's thread.
 pub(super) const QUEUE_MAX: usize = 10_000;
 
 /// How long a command waits for an active controller that takes it.
@@ -54,7 +54,7 @@ impl ControllerRequest {
 pub(super) struct PendingCommand {
     pub(super) command: OpenCommand,
     pub(super) caller: Caller,
-    /// Whether another node may answer it.
+    /// Whether the command must run on this node, or may be forwarded to the active controller.
     pub(super) target: Target,
 }
 
@@ -116,7 +116,7 @@ pub(super) struct Shared {
     pub(super) caught_up: OnceLock<()>,
     /// The end offset of the metadata that this process has applied.
     pub(super) applied: watch::Sender<i64>,
-    /// Why nothing can be written now.
+    /// The error message while a full disk blocks metadata writes.
     pub(super) stalled: Mutex<Option<String>>,
     pub(super) disk: Mutex<DiskHealth>,
     /// The reason why this node is not ready as a quorum member.
@@ -209,7 +209,8 @@ impl ControllerHandle {
         let keep_alive = lock(&self.shared.keep_alive).upgrade();
         match keep_alive.and_then(|keep_alive| keep_alive.other_leader().zip(Some(keep_alive))) {
             Some((leader, keep_alive)) => keep_alive.heartbeat(leader, &heartbeat, answer),
-            // The heartbeat may wait in the queue, because sessions do not age while the active controller is busy.
+            // No other node is known to lead, so queue the heartbeat for this node's controller thread. A delay there
+            // is harmless, because sessions do not age while the active controller is busy.
             None => self.enqueue(ControllerRequest::Heartbeat(heartbeat, answer)),
         }
     }

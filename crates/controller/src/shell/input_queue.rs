@@ -19,7 +19,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tonic::Status;
 
-/// Inputs of all peers that may wait for the controller.
+/// The maximum number of inputs queued for the controller's thread, from all peers together.
 const INPUTS_MAX: usize = 4_096;
 
 /// The maximum total size of the queued Raft messages and commands.
@@ -108,8 +108,8 @@ impl InputQueue {
         )
     }
 
-    /// Lets the input queue itself respond to the identity check of new connections. Otherwise the heartbeats that
-    /// follow the check would wait for the controller's thread.
+    /// Stores this node's `Report`, so that the network thread can answer when a new connection asks which node this
+    /// is. Otherwise that check, and the heartbeats behind it, would wait for the controller's thread.
     pub(super) fn identify_as(&self, report: Report) {
         self.identity.get_or_init(|| report);
     }

@@ -17,11 +17,12 @@ use tokio::time::Instant;
 /// The controller's thread counts as busy if its last tick is at least this old.
 const BUSY_MIN: Duration = TICK.saturating_mul(2);
 
-/// After this long the thread counts as stuck, and the node stops sending heartbeats. A change of a million partitions
-/// takes about 10 s.
+/// After this long without a tick, the controller's thread counts as stuck, and the node stops sending heartbeats. For
+/// comparison, changing a million partitions takes about 10 s.
 const BUSY_MAX: Duration = Duration::from_secs(30);
 
-/// The links of a member, shared between its threads.
+/// Sends heartbeats while the controller's thread is busy. It holds the connections to the other members, which the
+/// controller's thread and the network thread share.
 pub(super) struct KeepAlive {
     links: Mutex<Links>,
     state: Mutex<Option<ThreadState>>,
@@ -47,7 +48,8 @@ impl KeepAlive {
         keep_alive
     }
 
-    /// The caller must not decide or apply anything while it holds the links.
+    /// Locks the connections to the other members. The caller must not process commands or apply metadata under this
+    /// lock, because that would block heartbeats.
     pub(super) fn links(&self) -> MutexGuard<'_, Links> {
         lock(&self.links)
     }
@@ -60,7 +62,8 @@ impl KeepAlive {
         *lock(&self.state) = Some(state);
     }
 
-    /// Refreshes the stored state after an election, because a large change often follows before the next tick.
+    /// Refreshes the stored keep-alive messages if the term or leader has changed. This cannot wait for the next tick,
+    /// because a large metadata change often follows an election and keeps the thread busy.
     pub(super) fn renew_after_election<T>(&self, driver: &Driver<T>) {
         if lock(&self.state).as_ref().is_some_and(|state| state.leadership != driver.leadership()) {
             self.renew(driver);
@@ -84,7 +87,7 @@ impl KeepAlive {
         let (sender, outcome) = tokio::sync::oneshot::channel();
         let _entered = self.runtime.enter();
         self.links().heartbeat(leader, heartbeat, Box::new(|state| drop(sender.send(state))));
-        // The caller's code must not run under the lock, because it may send the next heartbeat.
+        // Run the callback in its own task, outside the lock on `links`, because it may send the next heartbeat.
         tokio::spawn(async { outcome.await.map(answer) });
     }
 }

@@ -31,7 +31,7 @@ const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// A stream that has lasted this long reconnects without a backoff.
 const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(2);
 
-/// How often a node introduces itself until it is confirmed.
+/// How often a node sends its `Report` to the controllers until the leader confirms that it is a member.
 pub(super) const INTRODUCE_EVERY: Duration = TICK.saturating_mul(2);
 
 /// The maximum number of forwarded commands that wait for the leader's response.
@@ -52,7 +52,7 @@ const FORWARD_BACKOFF: Duration = Duration::from_millis(50);
 /// The controllers that a node's settings name, as `host:port`, and the settings of connections.
 #[derive(Debug, Default)]
 pub(super) struct LinkConfig {
-    /// These addresses win over those in the metadata.
+    /// The addresses from `controller.quorum.voters`. They override the addresses in the metadata.
     pub(super) voters: BTreeMap<BrokerId, String>,
     pub(super) bootstrap: BTreeSet<String>,
     pub(super) connect_timeout: Option<Duration>,
@@ -60,7 +60,7 @@ pub(super) struct LinkConfig {
     pub(super) credentials: Arc<Credentials>,
 }
 
-/// The other members.
+/// This node's connections to the other quorum members.
 pub(super) struct Links {
     config: LinkConfig,
     timeouts: QuorumTimeouts,
@@ -72,7 +72,8 @@ pub(super) struct Links {
     observers: BTreeMap<u64, mpsc::Sender<Result<RaftMessage, Status>>>,
     /// The name of this node's quorum, once it has one.
     quorum_name: String,
-    /// This node's Raft id, if it has no listener and must ask for its messages.
+    /// This node's Raft id, set only if it has no controller listener. It then receives its Raft messages through
+    /// `Follow` calls to the controllers.
     follows_as: Option<u64>,
     input_queue: InputQueue,
     /// A permit for each forwarded command.
@@ -126,7 +127,7 @@ impl Links {
         links
     }
 
-    /// This node has become a member of a quorum.
+    /// Records that this node has joined a quorum, and reconnects under that quorum's name.
     pub(super) fn join(&mut self, quorum_name: String, follows_as: Option<u64>) {
         (self.quorum_name, self.follows_as) = (quorum_name, follows_as);
         self.reconnect_all();
@@ -242,7 +243,8 @@ impl Links {
         }
     }
 
-    /// Watches the ports of the brokers. Every controller does so, because it may be the next active one.
+    /// Updates the probes that detect a dead broker by its closed port. Every controller runs them, because it may
+    /// become the active one.
     pub(super) fn probe_brokers(&mut self, image: &Image) {
         if self.follows_as.is_none() {
             let has_stream =
@@ -311,7 +313,8 @@ impl Links {
                 let _ = inputs.send(Input::NotAccepted(request)).await;
                 return;
             }
-            // The outcome is known, so report it even if this node does not apply the metadata in time.
+            // Wait until this node's metadata includes the command. Respond even if that times out, because the
+            // command's outcome is known.
             let includes = applied.wait_for(|end| *end >= offset);
             let _ = tokio::time::timeout(APPLY_TIMEOUT, includes).await;
             request.caller.respond(outcome);

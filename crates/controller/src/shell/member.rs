@@ -22,7 +22,8 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc};
 
-/// Connections to the controller listener. Each member has up to three, and one of an earlier process may linger.
+/// The maximum number of connections to a controller listener. It allows four per member: up to three in use, and one
+/// left over from before the member restarted.
 const CONNECTIONS_MAX: usize = 4 * MEMBERS_MAX;
 
 /// How a node finds its quorum, and its role in it.
@@ -57,7 +58,8 @@ pub struct QuorumNetwork {
     /// How this node connects to each of `controller.listener.names`, in their order. Without any it uses plain TCP.
     #[doc(hidden)]
     pub credentials: Vec<(String, Security)>,
-    /// The guard of [`QuorumOptions::listener`], then those of the further listeners. Without any, all are open.
+    /// Each listener's authentication and authorization: first for [`QuorumOptions::listener`], then for
+    /// `more_listeners`. If empty, all listeners admit any caller.
     #[doc(hidden)]
     pub guards: Vec<Arc<dyn Guard>>,
 }
@@ -67,7 +69,8 @@ impl QuorumOptions {
         if !self.may_begin || self.listener.is_none() {
             FirstVoters::None
         } else if self.voters.len() <= 1 && !self.bootstrap.is_empty() {
-            // A node that began as a single-node cluster may still list itself as the only voter.
+            // Prefer the bootstrap servers to a list of one voter, which may be left over from when this node was a
+            // single-node cluster.
             FirstVoters::At(self.bootstrap.clone())
         } else {
             FirstVoters::Nodes(self.voters.keys().copied().collect())
@@ -269,7 +272,8 @@ impl Member {
     }
 }
 
-/// Whether `host:port` resolves to interfaces of this machine only. A socket can be bound to no other address.
+/// Whether `host:port` resolves only to this machine's own interfaces. The test binds a socket, which works only for a
+/// local address.
 fn is_local(address: &str) -> bool {
     address.to_socket_addrs().is_ok_and(|mut all| {
         all.all(|one| one.ip().is_loopback() || UdpSocket::bind((one.ip(), 0)).is_ok())

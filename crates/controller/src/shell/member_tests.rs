@@ -93,7 +93,7 @@ impl Quorum {
                 ..Profile::default()
             },
             listener: Some(listener.try_clone().unwrap()),
-            // These brokers send no heartbeats.
+            // Use a long session timeout, because the test's brokers send no heartbeats.
             session_timeout: Duration::from_secs(3_600),
             timeouts: Default::default(),
         };
@@ -115,7 +115,7 @@ impl Quorum {
                     Err(error) => assert!(RETRIED.contains(&error.code), "{error}"),
                 }
             }
-            // A new leader begins by committing an entry.
+            // Wait for the next commit before retrying. A newly elected leader always commits an entry.
             self.committed.recv_timeout(WAIT_MAX).unwrap();
         }
     }
@@ -242,7 +242,7 @@ fn a_node_with_a_new_disk_votes_again() {
     let (leader, _) = quorum.decide(&create("before"));
     let mut others = (0..3).map(BrokerId).filter(|node| *node != leader);
     let (lost, other) = (others.next().unwrap(), others.next().unwrap());
-    // Once the leader knows the node's address, it quickly detects that the old process is gone.
+    // Wait until the leader has the node's address, so that it will quickly detect that the old process is gone.
     while quorum.nodes[&leader].handle.image().member(lost).is_none() {
         quorum.committed.recv_timeout(WAIT_MAX).unwrap();
     }
@@ -267,7 +267,8 @@ fn a_node_with_a_new_disk_votes_again() {
 
 #[test]
 fn heartbeats_go_on_while_the_controllers_threads_are_busy() {
-    // Longer than an election timeout, and than a ping may take.
+    // How long the test blocks a controller thread: longer than both the election timeout and the keep-alive ping
+    // timeout.
     const BUSY: Duration = Duration::from_secs(5);
     let mut quorum = Quorum::start();
     let (_, registered) = quorum.decide(&register());

@@ -1,6 +1,6 @@
 //! Calls to the controllers of a cluster on behalf of a node that does not run yet.
 //!
-//! The request carries a record that names no quorum and does not ask to join one, so it changes nothing on a
+//! The `Report` sent with these calls names no quorum and does not ask to join one, so sending it changes nothing on a
 //! controller.
 
 use super::links::no_leader;
@@ -53,8 +53,8 @@ impl OtherControllers {
         Some(Self { own, recorded, credentials: Arc::default(), addresses, active: None })
     }
 
-    /// Connects with the TLS and the login that the controller listener demands. If the metadata knows only PLAINTEXT
-    /// listeners, it changes nothing, because a tool's settings may be meant for the brokers.
+    /// Sets the TLS and SASL settings for connecting to the controllers. They are ignored if the metadata lists only
+    /// PLAINTEXT controller listeners, because a tool's settings may be meant for the brokers.
     #[must_use]
     pub fn with_security(self, security: Security) -> Self {
         let is_closed =
@@ -132,7 +132,7 @@ impl OtherControllers {
             if report.is_leader() {
                 (self.active, active) = (Some(address.clone()), Some((address, peer)));
             }
-            // A controller that has joined since the node stopped may lead.
+            // Add the controllers that this report names, because the leader may have joined after this node stopped.
             let room = MEMBERS_MAX.saturating_sub(self.addresses.len());
             self.addresses.extend(report.view.controllers.into_values().take(room));
         }
@@ -140,9 +140,9 @@ impl OtherControllers {
     }
 }
 
-/// Returns the reason, if any, why a recovered node must not start its quorum. The node checks before it leads
-/// anything, because clients would cache its epochs, and because members on release 0.1.0 stop when they see its
-/// record.
+/// Returns the reason, if any, why a recovered node must not start, such as a former quorum that still works. The check
+/// runs before the node becomes leader, because clients would cache its new epochs, and members on release 0.1.0 would
+/// stop on seeing its voter set.
 pub(super) async fn check_survivor(
     own: &Report,
     credentials: &Arc<Credentials>,

@@ -85,7 +85,8 @@ struct Peers {
     reads: Arc<Semaphore>,
     /// Ticks without a leader.
     leaderless_ticks: u32,
-    /// Whether this node polls the others at the next tick. It polls at every second tick.
+    /// Whether the next tick sends this node's introduction and updates the broker probes. That happens at every second
+    /// tick.
     polls_next_tick: bool,
 }
 
@@ -228,7 +229,7 @@ impl DriverEnvironment for ThreadEnvironment {
         let Some(peers) = &self.peers else { return Some(job.run()) };
         let inputs = peers.keep_alive.links().inputs().clone();
         tokio::task::spawn_blocking(move || {
-            // The receiver is gone if the controller has failed.
+            // Ignore a send error. It means that the controller has failed and dropped the receiver.
             let _ = inputs.blocking_send(Input::JobEnded(job.run()));
         });
         None
@@ -283,8 +284,8 @@ impl Runner {
         }
     }
 
-    /// Like `run`, for a quorum member. Another thread runs the tasks of `network`, so that pings and heartbeats never
-    /// wait for a decision.
+    /// Like `run`, for a quorum member. A separate thread runs the tasks of `network`, so that slow commands never
+    /// delay pings and heartbeats.
     pub(super) fn run_in(
         mut self,
         network: &tokio::runtime::Runtime,
@@ -331,7 +332,8 @@ impl Runner {
     ) -> Result<(), DriveError> {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        // Declared outside the loop, or every peer message and tick would reset the deadline.
+        // When to retry a write that failed on a full disk. It is declared outside the loop, or every peer message and
+        // tick would reset it.
         let mut retry_at = Instant::now();
         loop {
             let (peers, is_connected) = (self.driver.has_peers(), self.env.peers.is_some());
@@ -365,7 +367,8 @@ impl Runner {
                     self.work()?;
                     continue;
                 }
-                // Without a listener no other node can join, so an idle process needs no ticks.
+                // Tick only in a networked quorum. No other node can join a standalone controller, so it need not wake
+                // up when idle.
                 _ = ticks.tick(), if is_connected => {
                     self.driver.set_disk_health(*lock(&shared.disk));
                     self.driver.tick();
@@ -454,7 +457,7 @@ impl Runner {
                 refuse(reply, not_controller());
             }
             Input::Follow(request, stream) => {
-                // A voter gets its messages at its own address only.
+                // Ignore a `Follow` request that names a voter. A voter's Raft messages go only to its own address.
                 let votes =
                     driver.quorum().voters.iter().any(|voter| voter.raft_id == request.from);
                 if let Some(peers) = env.peers.as_mut().filter(|_| !votes) {
@@ -541,7 +544,8 @@ impl Runner {
             Some(leader) if leader != self.driver.raft_id() => {
                 keep_alive.links().forward(leader, request, self.env.shared.applied.subscribe());
             }
-            // An elected node becomes active once it has applied everything that earlier leaders committed.
+            // Queue the command until there is an active controller. Even if this node was just elected, it must first
+            // apply all entries that earlier leaders committed.
             _ if self.leaderless.len() < LEADERLESS_MAX => self.leaderless.push(request),
             _ => request.caller.respond(Err(overloaded())),
         }
@@ -562,7 +566,8 @@ impl Runner {
         if let Some(peers) = &self.env.peers {
             peers.keep_alive.renew_after_election(&self.driver);
         }
-        // Measure first, because a single voter commits within `work`.
+        // Start timing new entries before `work`. A single voter commits them inside that call, so their commit latency
+        // would be missed.
         self.update_metrics();
         self.driver.work(&mut self.env)?;
         self.publish_status();
@@ -577,7 +582,7 @@ impl Runner {
 
     fn publish_status(&mut self) {
         let shared = &self.env.shared;
-        // The driver publishes each image before this call.
+        // It is safe to set `caught_up` here, because the driver has already published its latest image to `shared`.
         if self.driver.has_caught_up() {
             shared.caught_up.get_or_init(|| ());
         }

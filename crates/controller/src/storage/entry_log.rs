@@ -133,8 +133,8 @@ impl EntryLog {
     /// Rolls a new segment, so that the earlier segments can be deleted whole.
     pub(super) fn roll(&mut self, now_ms: i64) -> Result<(), StorageError> {
         self.log.roll(now_ms)?;
-        // Another thread syncs the directory for the snapshot. The segment's name must already be durable in case that
-        // sync fails.
+        // Sync now to make the new segment's directory entry durable. The snapshot thread syncs the same directory
+        // next, and a failure there could drop unsynced entries.
         self.sync()
     }
 

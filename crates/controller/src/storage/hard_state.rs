@@ -58,7 +58,7 @@ impl HardStateFile {
         let slots = content.as_deref().into_iter().flat_map(slots);
         opened.copies = slots.filter(|(_, other)| is_same_term_and_vote(*other, state)).count();
         if opened.copies > 0 {
-            // The last process may have been killed before it synced its newest slot.
+            // Sync the file, because the last process may have been killed before it synced its newest slot.
             opened.file.sync()?;
             opened.write(state)?;
         }
@@ -139,8 +139,8 @@ fn newest(content: &[u8]) -> Option<(u64, HardState)> {
     slots(content).max_by_key(|(number, _)| *number)
 }
 
-/// Whether the slot for the file's second write is still empty. If so, the first write was never synced, or the second
-/// would have followed.
+/// Whether the file's first slot is all zeros. The first write goes to the second slot, and the first slot is filled
+/// right after that is synced. So zeros mean that the first write never completed.
 fn first_write_torn(content: &[u8]) -> bool {
     content.iter().take(SLOT_DISTANCE as usize).all(|&byte| byte == 0)
 }

@@ -37,7 +37,7 @@ pub fn find_lost_entries(
     if committed == 0 {
         return Ok(None);
     }
-    // The stored commit index may lag behind a snapshot.
+    // Count the snapshots' entries as committed too, because the stored commit index may lag behind them.
     let snapshots = snapshot::list(disk, &dir)?;
     let committed = snapshots.iter().map(|file| file.index).fold(committed, u64::max);
     // Entry n has the offset n - 1.
@@ -46,8 +46,8 @@ pub fn find_lost_entries(
     let report = check_partition(disk, &dir, &around, CheckOptions::default(), &mut |_| {})?;
     let damage = report.findings.iter().filter(|finding| finding.severity() == Severity::Damage);
     let is_damaged = damage.filter_map(|finding| finding.offsets).any(|lost| lost.first.0 < end.0);
-    // A power cut may leave a gap after the committed entries, because the sectors of one write reach the disk in any
-    // order.
+    // Only a gap within the committed entries counts. A power cut may leave a harmless gap after them, because the
+    // sectors of one write reach the disk in any order.
     let has_gap =
         report.gaps > 0 && find_first_gap(disk, &dir)?.is_some_and(|first| end.covers(first));
     if !is_damaged && !has_gap {
@@ -78,7 +78,8 @@ pub fn salvage(disk: &dyn Disk, log_dir: &Path) -> Result<Option<LostEntries>, S
     names.sort();
     // Keep the last segment, because it holds the first entry after the snapshot.
     names.pop();
-    // After a kill, the snapshot's name may not be durable yet.
+    // Sync the directory before deleting segments. If the last process was killed, the snapshot's directory entry may
+    // not be durable yet.
     disk.run(&DiskTask::SyncFolder(lost.folder.clone()))?;
     for name in names {
         tracing::warn!(

@@ -1,7 +1,7 @@
 //! The controller's durable state: one directory with the log, Raft's hard state, and snapshots.
 //!
-//! Two snapshots are kept, and the log from the older one on: should the newer one prove
-//! unreadable, the older one and a longer log give the same image.
+//! The controller keeps two snapshots, and all log entries after the older one. If the newer snapshot is unreadable,
+//! replaying the log on the older one gives the same image.
 
 mod batch;
 mod entry_log;
@@ -271,7 +271,8 @@ impl Storage {
         }
         let (mark, image) = newest;
         if log_next <= mark.index {
-            // The log is gone, or was being replaced by a peer's snapshot.
+            // The log ends before the snapshot: it was lost, or a crash interrupted the install of a peer's snapshot.
+            // Restart it after the snapshot.
             log.restart_after(mark.index, now_ms)?;
         } else if log_start > mark.index.saturating_add(1) {
             return Err(StorageError::Gap { log_start, snapshot: mark.index, damaged });
@@ -316,15 +317,16 @@ impl Storage {
         }
         if let Some(mut state) = write.hard_state {
             if let Some(first) = write.entries.first() {
-                // The log is truncated later. If power fails before that, the replaced entries are still there, and
-                // must not count as committed. It is safe for the commit index to lag.
+                // Keep the stored commit index below the new entries, because the old entries that they replace are
+                // truncated only after this write. After a power failure in between, the old ones must not count as
+                // committed. A lagging commit index is safe.
                 state.commit = state.commit.min(first.index.saturating_sub(1));
             }
             self.hard_state.write(state)?;
         }
         if std::mem::take(&mut self.fresh) {
-            // Directory entries may reach the disk in any order, so sync the hard state file's entry before the log's.
-            // The parent directory is synced with the first Raft entries, if there are any.
+            // Sync the directory now, so that the new hard state file exists on disk before any log file does. Also
+            // sync the parent directory, unless the append below will do that.
             let levels = if write.entries.is_empty() { 2 } else { 1 };
             let folders = self.metadata_dir.ancestors().take(levels).map(Path::to_owned).collect();
             self.disk.run(&DiskTask::Sync { files: Vec::new(), folders })?;

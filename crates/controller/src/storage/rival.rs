@@ -1,5 +1,6 @@
-//! The file in which a former member records the term of a recovered quorum that it has seen. If this node is recovered
-//! later, its counters must exceed that quorum's, because logs and clients may hold those values.
+//! The file `rival-term`. A node writes it on learning that a recovery has replaced its quorum, and stores the new
+//! quorum's first term there. If this node is itself recovered later, its epochs and ids must exceed that quorum's,
+//! because logs and clients may hold those values.
 
 use headwater_log::{Disk, DiskError, read_whole, write_whole_durably};
 use std::io::ErrorKind;

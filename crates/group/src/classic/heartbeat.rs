@@ -92,7 +92,8 @@ impl ClassicGroup {
         if now_ms < member.deadline_ms {
             return step.schedule_session_timer(id, member.deadline_ms);
         }
-        // The member is waiting for the coordinator's response, which will restart its session.
+        // Do not expire a member that waits for a JoinGroup or SyncGroup response. That response will restart its
+        // session.
         if member.is_exempt_from_heartbeats() {
             return;
         }

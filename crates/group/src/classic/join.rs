@@ -183,7 +183,8 @@ impl ClassicGroup {
             Phase::Empty => return Err(ErrorCode::UnknownMemberId),
             Phase::PreparingRebalance { .. } => true,
             Phase::CompletingRebalance { .. } => !says_the_same,
-            // The leader asks for a rebalance by joining: topics may have changed.
+            // A JoinGroup from the group leader always triggers a rebalance, because the leader rejoins when topic
+            // metadata has changed.
             Phase::Stable { .. } => !says_the_same || self.is_leader(member_id),
         };
         if rejoins {
@@ -264,8 +265,8 @@ impl ClassicGroup {
         member.session_timeout_ms = request.session_timeout_ms;
         match member.awaiting_join.replace(ticket) {
             None => self.awaiting_join_count += 1,
-            // This is a retry, perhaps on the same connection. Respond to the earlier request, or it would block the
-            // new response.
+            // The member has retried its JoinGroup, perhaps on the same connection. Fail the earlier request, because
+            // responses are sent in order and it would block the new one.
             Some(earlier) => {
                 step.reply_join(
                     earlier,
@@ -289,7 +290,8 @@ impl ClassicGroup {
         let leader_before = self.leader.clone();
         let Some(mut member) = self.take_member(known_id) else { return };
         step.cancel_session_timer(known_id);
-        // A request that still waits under the old id comes from a second process with the same instance id.
+        // Fence any request that still waits under the old member id. It comes from another process with the same
+        // instance id.
         for (waiting, response) in
             member.fail_waiting(known_id.clone(), ErrorCode::FencedInstanceId)
         {
@@ -312,8 +314,8 @@ impl ClassicGroup {
                 if skips {
                     response.skip_assignment = self.is_leader(&member_id);
                 } else {
-                    // The member must not think that it is the leader, or it would compute an assignment that no member
-                    // fetches.
+                    // This version has no `skip_assignment`, so report the leader's old id. If the member saw itself as
+                    // leader, it would compute an assignment that no member fetches.
                     response.leader = leader_before.unwrap_or_default();
                     response.members.clear();
                 }

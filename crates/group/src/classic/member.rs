@@ -22,11 +22,11 @@ pub(crate) struct ClassicMember {
     pub protocols: Vec<(Str, Bytes)>,
     /// The opaque assignment from the leader.
     pub assignment: Bytes,
-    /// Its JoinGroup, while that waits for the other members to join.
+    /// The member's pending JoinGroup request, which waits for the other members to join.
     pub awaiting_join: Option<Ticket>,
-    /// Its SyncGroup, while that waits for the leader's assignment.
+    /// The member's pending SyncGroup request, which waits for the leader's assignment.
     pub awaiting_sync: Option<Ticket>,
-    /// Whether it has asked for the assignment of this generation.
+    /// Whether the member has sent SyncGroup in this generation.
     pub synced: bool,
     /// Whether the member has not been in a generation yet, and so cannot send heartbeats.
     pub is_new: bool,

@@ -52,7 +52,8 @@ pub(crate) struct ClassicGroup {
     members: BTreeMap<Str, ClassicMember>,
     /// Member ids by `group.instance.id`.
     static_members: BTreeMap<Str, Str>,
-    /// The newer ids of static members that a failed write has rolled back. Their clients may still use them.
+    /// By instance id, the member id that a static member was given before a failed write rolled it back. The client
+    /// may still use that id.
     rolled_back_ids: BTreeMap<Str, Str>,
     /// Member ids that were issued but not yet used to join, each with its expiry time.
     pending_members: BTreeMap<Str, u64>,
@@ -73,7 +74,8 @@ enum Phase {
     /// The group waits for members to join, until `deadline_ms` at the latest.
     PreparingRebalance {
         deadline_ms: u64,
-        /// Set if the group was empty before. It then waits for more members even after all known ones have joined.
+        /// The initial rebalance delay, set if the group was empty before this rebalance. The group then waits for more
+        /// members even after all known ones have joined.
         initial: Option<InitialDelay>,
     },
     /// The group waits for the leader's assignment. Members that have not synced by `sync_deadline_ms` are removed.
@@ -91,7 +93,7 @@ struct InitialDelay {
     new_member_added: bool,
 }
 
-/// The context of one step of a classic group.
+/// The context in which a classic group handles one request or timer.
 struct Step<'a, 't> {
     id: &'a Str,
     now: Now,
@@ -272,7 +274,8 @@ impl ClassicGroup {
         if let Some(instance) = instance {
             match self.static_members.get(instance) {
                 None => return Err(ErrorCode::UnknownMemberId),
-                // Do not fence the member: no other process has replaced it, and clients treat fencing as fatal.
+                // A failed write rolled this member id back. Do not fence the member, because no other process has
+                // replaced it, and clients treat fencing as fatal.
                 Some(_) if self.rolled_back_ids.get(instance).is_some_and(|id| id == member_id) => {
                     return Err(ErrorCode::UnknownMemberId);
                 }

@@ -9,8 +9,8 @@ use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, Now};
 use std::collections::BTreeMap;
 
-/// If the write at the end of a resumed rebalance fails, the rebalance resumes again. This minimum duration prevents a
-/// busy loop.
+/// The minimum join timeout of a rebalance that starts when a group is restored from its record. It prevents a busy
+/// loop, because each failed write restores the group and starts that rebalance again.
 const RESUMED_REBALANCE_MIN_MS: i64 = 100;
 
 impl ClassicGroup {

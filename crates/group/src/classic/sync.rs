@@ -144,7 +144,8 @@ impl ClassicGroup {
     }
 }
 
-/// Old request versions omit the field, and an absent value never counts as a mismatch.
+/// Whether a protocol type or name in a SyncGroup differs from the group's. An absent value never differs, because old
+/// request versions omit these fields.
 fn differs(received: Option<&Str>, known: Option<&Str>) -> bool {
     matches!((received, known), (Some(received), Some(known)) if received != known)
 }

@@ -1,4 +1,4 @@
-//! The released requests and responses.
+//! The request and response types of earlier releases, kept for API compatibility.
 
 use crate::api::{Api as AnyApi, Response as AnyResponse};
 use crate::{Caller, StreamsHeartbeatAnswer};
@@ -104,7 +104,7 @@ impl Response {
         Self::from_internal(self.into_internal().failed(error))
     }
 
-    /// Converts the machine's response to a released request.
+    /// Converts the coordinator's response to this type. It must be the response to a request of this module's `Api`.
     pub(super) fn from_internal(response: AnyResponse) -> Self {
         Self::try_from_internal(response)
             .unwrap_or_else(|_| unreachable!("a response has the variant of its request"))
@@ -123,7 +123,7 @@ macro_rules! conversions {
         }
 
         impl Response {
-            /// The same response in the machine's type.
+            /// Converts this to the response type of `GroupCoordinator`.
             #[doc(hidden)]
             pub fn into_internal(self) -> AnyResponse {
                 match self {

@@ -1,5 +1,5 @@
-//! The released group state machine. It accepts no share group requests or records, so its inner coordinator never has
-//! a share group.
+//! The group state machine of earlier releases, kept for API compatibility. It accepts no share group requests or
+//! records, so its inner coordinator never has a share group.
 
 use super::{Record, Request, Response};
 use crate::api::{Request as AnyRequest, Response as AnyResponse};

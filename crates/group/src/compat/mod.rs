@@ -1,6 +1,8 @@
-//! The released [`Groups`] and its closed enums, as adapters for `GroupCoordinator`. The broker does not use them.
+//! [`Groups`] and its exhaustive enums from earlier releases, kept for API compatibility as wrappers around
+//! `GroupCoordinator`. The broker does not use them.
 //!
-//! Here the machine's own types have the prefix `Any`, as in the released `From` implementations.
+//! This module imports the types of `GroupCoordinator` with the prefix `Any`, which is how the released `From`
+//! implementations name them.
 
 mod api;
 mod groups;

@@ -1,4 +1,4 @@
-//! The released records, which do not include those of share groups.
+//! The record type of earlier releases, kept for API compatibility. It has no share group records.
 
 use crate::record::Record as AnyRecord;
 use bytes::Bytes;
@@ -135,7 +135,8 @@ impl Record {
         self.clone().into()
     }
 
-    /// Converts a record that the machine has made from released requests and records.
+    /// Converts a record of the inner coordinator. It is never a share group record, because `Groups` accepts no share
+    /// group input.
     pub(super) fn from_internal(record: AnyRecord) -> Self {
         Self::try_from_internal(record)
             .unwrap_or_else(|| unreachable!("released requests write only released records"))

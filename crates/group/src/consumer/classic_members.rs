@@ -52,7 +52,8 @@ impl GroupCoordinator {
             return turn.reply(ticket, Response::JoinGroup(refused_join(told, error)));
         }
         let group_id = request.group_id.clone();
-        // The member may have replaced a static member that was the last one using the consumer protocol.
+        // Check for a downgrade, because this member may have replaced the last static member that used the consumer
+        // protocol.
         if self.should_downgrade(turn, &group_id, &BTreeSet::new()) {
             self.downgrade(turn, &group_id, &BTreeSet::new());
             request.member_id = member_id;
@@ -136,9 +137,9 @@ impl GroupCoordinator {
 
     /// Checks the id of a new member without a `group.instance.id`.
     ///
-    /// A removed member must learn that it has lost its partitions. Otherwise it would revoke them gracefully, and
-    /// commit old offsets over those of their new owners. Some clients still report owned partitions when they rejoin
-    /// with a newly issued member id, so such an id is accepted.
+    /// An unknown member that reports owned partitions was removed earlier, and is rejected so that it learns that it
+    /// has lost them. Otherwise it would revoke them gracefully, and overwrite the new owners' offsets. A newly issued
+    /// member id is accepted, because some clients still report their old partitions with it.
     fn admit_dynamic(
         &mut self,
         caller: &Caller,

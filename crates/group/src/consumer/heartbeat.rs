@@ -30,8 +30,8 @@ const LEAVE_EPOCH: i32 = -1;
 /// `MemberEpoch` of a static member that leaves temporarily. The member keeps this epoch while it is away.
 pub(super) const STATIC_LEAVE_EPOCH: i32 = -2;
 
-/// The maximum number of distinct regular expressions per group. Each is matched against all topics while the
-/// partition's other groups wait.
+/// The maximum number of distinct regular expressions per group. Matching each against all topics blocks the other
+/// groups of the same `__consumer_offsets` partition.
 const EXPRESSIONS_MAX: usize = 100;
 
 /// Why a heartbeat is rejected.
@@ -155,7 +155,8 @@ impl GroupCoordinator {
         let heard_until_ms = turn.now.deadline_after(session_ms.into());
         self.set_deadlines(&group_id, &member_id, |it| it.session_ms = Some(heard_until_ms));
 
-        // A member that sends a full request may have missed the last response.
+        // Resend the assignment if the request sets all its fields. A member does that when it may have missed the last
+        // response.
         let tells_all = request.rebalance_timeout_ms != -1
             && (request.subscribed_topic_names.is_some()
                 || request.subscribed_topic_regex.is_some())
@@ -252,7 +253,8 @@ impl GroupCoordinator {
             return Ok(());
         }
         if former_id == member_id {
-            // This also covers a repeated join, because the member may have missed the first response.
+            // The instance id belongs to this member, so only its epoch needs checking. A repeated join passes too,
+            // because the member may have missed the first response.
             return check_epoch(former, request.member_epoch, owned);
         }
         let (member, instance) = (member_id.clone(), instance_id.clone());

@@ -93,8 +93,9 @@ impl GroupCoordinator {
         }
     }
 
-    /// Changes a consumer group, which exists while it has at least one record. Only a record with a value replaces a
-    /// classic group, whose own record has been deleted by then.
+    /// Applies `change` to a consumer group. The group is created by its first record, and removed with its last. A
+    /// tombstone never replaces a classic group of the same id. A record with a value does, and the classic group's own
+    /// record is already deleted by then.
     fn update_consumer_group<T>(
         &mut self,
         group_id: &Str,

@@ -29,7 +29,8 @@ pub(crate) struct ConsumerGroup {
     metadata: Option<ConsumerGroupMetadataValue>,
     /// The epoch of the latest target assignment, and when it was computed.
     target: Option<ConsumerGroupTargetAssignmentMetadataValue>,
-    /// The record that Kafka before 4.1 wrote instead of the hash. It is removed when the group next changes.
+    /// The subscribed topics' metadata, which Kafka before 4.1 stored instead of a metadata hash. The record is deleted
+    /// at the next epoch bump.
     partition_metadata: Option<ConsumerGroupPartitionMetadataValue>,
     members: BTreeMap<Str, Member>,
     /// The topics that match each regular expression that members subscribe by.
@@ -53,7 +54,8 @@ pub(crate) struct TransientState {
     pub(crate) expressions_stale: bool,
     /// When the regular expressions were last matched against all topics, on the monotonic clock.
     pub(crate) resolved_ms: Option<u64>,
-    /// The latest member ids issued to classic members that report owned partitions and have not joined yet.
+    /// Recently issued member ids that classic members have not used to join yet. Only ids of members that reported
+    /// owned partitions are kept, so that their join is not mistaken for that of a removed member.
     pending_ids: VecDeque<Str>,
 }
 
@@ -88,7 +90,7 @@ impl TransientState {
     }
 }
 
-/// One member's state, from its three records.
+/// One member's state, from its metadata, target assignment and current assignment records.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Member {
     /// Its identity and subscription. An entry without this record is not a member.
@@ -216,7 +218,7 @@ impl ConsumerGroup {
         self.metadata.as_ref().map_or(0, |metadata| metadata.epoch)
     }
 
-    /// The hash of the topics as they were in this epoch.
+    /// The hash of the subscribed topics' metadata, as stored at the last epoch bump.
     pub(crate) fn metadata_hash(&self) -> i64 {
         self.metadata.as_ref().map_or(0, |metadata| metadata.metadata_hash)
     }

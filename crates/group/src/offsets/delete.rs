@@ -21,7 +21,8 @@ impl GroupCoordinator {
     ) {
         let refusal = match self.find(&request.group_id) {
             Some(GroupRef::Share(_)) | None => Some(ErrorCode::GroupIdNotFound),
-            // The subscriptions of members that are not consumers are unknown.
+            // Reject the request if the members are not consumers, because the coordinator cannot read their
+            // subscriptions.
             Some(GroupRef::Classic(group))
                 if !group.is_empty() && !group.uses_consumer_protocol() =>
             {

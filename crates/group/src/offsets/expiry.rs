@@ -13,7 +13,7 @@ use std::ops::Bound;
 /// The pause before a scan resumes after a full [`TombstoneBatch`], in ms.
 const PAUSE_MS: i64 = 10;
 
-/// The pause between two scans for offsets of deleted topics, in ms. The scans are wasted while the log rejects
+/// The pause between two scans for offsets of deleted topics, in ms. It limits wasted scans while the log rejects
 /// appends.
 const DELETED_TOPICS_PAUSE_MS: i64 = 100;
 
@@ -51,8 +51,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// Handles a rejected append. An expiry scan in progress resumes after the group where it stopped, because that
-    /// write would be rejected again. The next scan finds the rest.
+    /// After a failed append, makes a running offset expiry scan skip the group at which it stopped, because the same
+    /// write would fail again. The next periodic scan revisits that group.
     pub(crate) fn skip_failed_expiry(&mut self) {
         if let Some(Bound::Included(group_id)) = self.expiry_cursor.take() {
             self.expiry_cursor = Some(Bound::Excluded(group_id));

@@ -61,7 +61,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// Lists each group's partitions, including those being initialised, because they keep their state if a reset fails.
+    /// Lists the partitions in which each share group may have a start offset. That includes partitions marked as
+    /// initialising, because a failed offset reset leaves their state in place.
     pub(crate) fn share_group_partitions(
         &self,
         turn: &mut Turn<'_>,
@@ -180,8 +181,8 @@ impl GroupCoordinator {
         Ok(())
     }
 
-    /// Marks all topics of an empty share group as deleting, and returns the steps that delete their state. The group is
-    /// removed after these steps.
+    /// Marks all topics of an empty share group as deleting, and returns the share coordinator operations that delete
+    /// their state. The group is removed once those succeed.
     pub(crate) fn begin_share_group_deletion(
         &mut self,
         turn: &mut Turn<'_>,
@@ -205,8 +206,8 @@ impl GroupCoordinator {
         deletions(turn.world, topics.iter())
     }
 
-    /// Completes a request after its steps for `groups` have ended: adds their errors to the response, and removes
-    /// deleted groups.
+    /// Completes an admin request after its share coordinator operations for `groups` have ended: adds their errors to
+    /// the response, and removes deleted groups.
     pub(super) fn complete_share_request(
         &mut self,
         turn: &mut Turn<'_>,

@@ -19,7 +19,7 @@ pub(super) struct MemberSpec {
 /// One member's partitions within a pool: a set of topics with the same subscribers.
 struct MemberAssignment {
     member: usize,
-    /// Its earlier partitions that were not considered yet.
+    /// The member's previous partitions that the assignor has not yet tried to keep.
     previous: std::vec::IntoIter<TopicPartition>,
     assigned: Vec<TopicPartition>,
 }
@@ -41,7 +41,8 @@ pub(super) fn assign(members: &[MemberSpec], partitions: &Partitions) -> Vec<Par
     }
     let mut targets = vec![Partitions::new(); members.len()];
     for (mut indexes, topics) in pools {
-        // The members with the fewest partitions from other pools get the extra partitions first.
+        // Sort by the number of partitions already assigned for other topics, so that the least loaded members get any
+        // remainder.
         indexes.sort_by_key(|index| targets.get(*index).map(Partitions::len));
         let share = |member: usize| {
             let previous = of_topics(&members.get(member)?.previous, &topics).into_iter();
@@ -74,14 +75,16 @@ fn divide(shares: &mut [MemberAssignment], pool: &[TopicPartition]) {
             additional -= 1;
         }
     }
-    // If partitions are shared, `least` is 1. So no member gets a partition twice here.
+    // Fill each member up to `least` partitions. No member gets a partition twice: `open` repeats one only if members
+    // outnumber partitions, and `least` is then 1.
     let mut open =
         needs.into_iter().flat_map(|(partition, need)| std::iter::repeat_n(partition, need));
     for share in shares.iter_mut() {
         let missing = least.saturating_sub(share.assigned.len());
         share.assigned.extend(open.by_ref().take(missing));
     }
-    // Each search succeeds, because the members with room outnumber those that share any one partition.
+    // Give each remaining partition to a member that has only `least` partitions and lacks this one. There always is
+    // one, because the members with room outnumber those that share any one partition.
     let mut with_room: VecDeque<&mut MemberAssignment> =
         shares.iter_mut().filter(|it| it.assigned.len() == least).collect();
     for partition in open {
@@ -93,7 +96,8 @@ fn divide(shares: &mut [MemberAssignment], pool: &[TopicPartition]) {
 }
 
 impl MemberAssignment {
-    /// Keeps the next earlier partition that needs a member. False if there is none.
+    /// Reassigns to this member the next of its previous partitions that still needs a member. Returns `false` if there
+    /// is none.
     fn keep_one(&mut self, needs: &mut MembersNeeded) -> bool {
         for partition in self.previous.by_ref() {
             if let Some(need) = needs.get_mut(&partition)

@@ -20,16 +20,16 @@ use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, Now, Ticket, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The pause after a failure.
+/// The backoff before a heartbeat retries a failed share coordinator request.
 const RETRY_MS: u64 = 1_000;
 
-/// The minimum timeout of a change.
+/// The minimum time that a group waits for the share coordinator to complete a `StateChange`.
 const TIMEOUT_MIN_MS: u64 = 5_000;
 
 /// How often a group with members verifies that its partitions have share state. A group adopted from Kafka has none.
 const VERIFY_INTERVAL_MS: u64 = 300_000;
 
-/// The work on the state of one partition.
+/// A share coordinator operation on the state of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
     /// InitializeShareGroupState for a partition that is new to the group. It replaces any state left by an offset
@@ -38,7 +38,7 @@ pub enum Step {
         /// The group's epoch.
         state_epoch: i32,
     },
-    /// InitializeShareGroupState for any other partition.
+    /// InitializeShareGroupState for an offset reset, or for a partition that may already have valid state.
     Initialize {
         /// The group's epoch.
         state_epoch: i32,
@@ -49,7 +49,7 @@ pub enum Step {
     Delete,
 }
 
-/// The steps of one group.
+/// One group's share coordinator operations, by partition.
 pub(super) type Steps = BTreeMap<TopicPartition, Step>;
 
 /// Work for the share coordinator. Its steps may run in any order.
@@ -61,13 +61,14 @@ pub struct StateChange {
     pub steps: BTreeMap<Str, BTreeMap<TopicPartition, Step>>,
 }
 
-/// The topics in which a step has failed, by group.
+/// The error of each topic for which a share coordinator operation failed, by group.
 pub type Failures = BTreeMap<Str, BTreeMap<TopicId, ErrorCode>>;
 
 #[derive(Debug)]
 pub(super) struct Change {
     steps: BTreeMap<Str, Steps>,
-    /// The waiting request, with its response if all steps succeed. `None` if a heartbeat began the change.
+    /// The admin request that waits for this change, and the response to send if all steps succeed. `None` if a
+    /// heartbeat began the change.
     request: Option<(Ticket, Response)>,
 }
 
@@ -136,8 +137,9 @@ impl GroupCoordinator {
         }
     }
 
-    /// Starts a change. The groups must have no other change in flight, and the steps must cover all partitions of a
-    /// topic that is marked as deleting. A change without steps finishes at once.
+    /// Asks the broker to carry out `steps` at the share coordinator. The groups must have no other change in flight,
+    /// and the steps must cover all partitions of a topic that is marked as deleting. Without any steps, the change
+    /// finishes at once.
     pub(crate) fn begin_change(
         &mut self,
         turn: &mut Turn<'_>,
@@ -164,7 +166,8 @@ impl GroupCoordinator {
         shares.changes.insert(number, Change { steps, request });
     }
 
-    /// Completes a change. The notification is ignored if the change has timed out.
+    /// Handles the broker's notification that the `StateChange` with this number has ended. Does nothing if it has
+    /// already timed out.
     pub(crate) fn end_change(&mut self, turn: &mut Turn<'_>, number: u64, failures: &Failures) {
         if let Some(change) = self.shares.take_change(number) {
             self.finish_change(turn, change, failures);
@@ -193,7 +196,8 @@ impl GroupCoordinator {
                     }
                 }
             });
-            // An admin request needs no epoch bump: the group is empty, and its next member bumps the epoch.
+            // Bump the epoch so that the newly initialised partitions get assigned. An admin request needs no bump,
+            // because the group is empty and its next member bumps the epoch.
             if has_more && change.request.is_none() {
                 self.bump_share_epoch(turn, &group_id);
             }
@@ -213,8 +217,8 @@ impl ShareGroups {
         change.is_some_and(|change| change.request.is_some())
     }
 
-    /// Cancels the changes begun while handling the last input. Its records were rolled back, so the broker never
-    /// carries them out.
+    /// Cancels the share state changes that the last input began. That input's records were rolled back, so the broker
+    /// never carries them out.
     pub(super) fn cancel_changes_of_turn(&mut self, now: Now) -> Replies<Response> {
         let numbers = self.first_change_of_turn..self.next_change;
         numbers.filter_map(|number| self.cancel_change(now, number)).collect()

@@ -41,7 +41,7 @@ const SUBSCRIPTION_BYTES_MAX: usize = 512 << 10;
 /// The heartbeat interval while members wait for partitions.
 const WAITING_INTERVAL_MS: i32 = 250;
 
-/// The approximate size limit of the tombstones that one step writes for expired members.
+/// The approximate size limit of one batch of tombstones for expired members.
 const REMOVED_BYTES_MAX: usize = 256 << 10;
 
 impl GroupCoordinator {
@@ -204,7 +204,8 @@ impl GroupCoordinator {
         let interval_ms = i64::from(cluster.share_settings(group_id).assignment_interval_ms);
         let is_young = (0..interval_ms).contains(&turn.now.wall_ms.saturating_sub(assigned_ms));
         let mut targets = group.members.values().filter_map(|it| it.target.as_ref());
-        // The delay only avoids partition moves, so a group without assigned partitions skips it.
+        // Delay the assignment if the last one is recent. A group without assigned partitions need not wait, because
+        // the delay only serves to avoid partition moves.
         if is_young && targets.any(|it| !it.topic_partitions.is_empty()) {
             return;
         }

@@ -30,10 +30,11 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) struct ShareGroups {
     groups: BTreeMap<Str, ShareGroup>,
     timers: Timers<Timer>,
-    /// The changes that wait for the share coordinator, by number.
+    /// The share state changes in flight at the share coordinator, by `StateChange::number`.
     changes: BTreeMap<u64, Change>,
     next_change: u64,
-    /// The changes from this number on were begun while handling the last input. A rollback cancels them.
+    /// The value of `next_change` before the last input was handled. If that input's records are rolled back, all
+    /// changes from this number on are cancelled.
     first_change_of_turn: u64,
 }
 
@@ -43,7 +44,7 @@ enum Timer {
     Sessions(Str),
     /// This group's record names a deleted topic.
     DeletedTopics(Str),
-    /// The change with this number has taken too long.
+    /// The share coordinator has not completed the `StateChange` with this number in time.
     Change(u64),
 }
 

@@ -27,11 +27,12 @@ pub(crate) struct ShareGroup {
     pub target: Option<ConsumerGroupTargetAssignmentMetadataValue>,
     pub partitions: Option<ShareGroupStatePartitionMetadataValue>,
     pub members: BTreeMap<Str, Member>,
-    /// Whether the hash of the topics was compared since they last changed.
+    /// Whether the subscribed topics' metadata hash has been compared with the group's stored hash since the cluster's
+    /// topics last changed.
     pub has_checked_topics: bool,
     /// Whether all subscribed partitions are known to be initialised.
     pub is_initialized: bool,
-    /// The number of the change that waits for the share coordinator.
+    /// The number of this group's `StateChange` that is in flight at the share coordinator, if any.
     pub change: Option<u64>,
     /// After a failed share coordinator request, heartbeats do not retry before this time.
     pub retry_ms: u64,

@@ -91,7 +91,7 @@ impl Plan {
         tasks.sort_by_key(|task| task.partition);
         for previous_role in [Some(Role::Active), Some(Role::Standby), None] {
             if previous_role.is_none() {
-                // In this order each subtopology is spread over all processes.
+                // Sort the remaining tasks by subtopology, so that each subtopology is spread over all processes.
                 tasks.sort();
             }
             tasks.retain(|task| {

@@ -11,7 +11,8 @@ use headwater_protocol::wire::Str;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl StreamsGroup {
-    /// One entry for each endpoint, because the threads of an instance share it and Java's client keeps only the last entry.
+    /// The partitions served at each endpoint. Members with the same endpoint (the threads of one instance) are merged
+    /// into one entry, because the Java client keeps only the last entry per endpoint.
     pub(super) fn endpoints(&self, cluster: &dyn ClusterView) -> Vec<EndpointToPartitions> {
         let mut all: BTreeMap<_, BTreeSet<&Task>> = BTreeMap::new();
         for (_, member, metadata) in self.members() {

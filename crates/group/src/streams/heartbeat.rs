@@ -127,7 +127,8 @@ impl GroupCoordinator {
         };
         if configured.problem.is_none() {
             let member = group.and_then(|group| group.member(&request.member_id));
-            // A task that the member was given stays valid until it is revoked, also if its topic has been replaced.
+            // Check only the reported tasks that were not assigned to this member. An assigned task stays valid until
+            // it is revoked, even if its topic was recreated.
             let mut strange = owned.iter().flatten().filter(|task| {
                 member.is_none_or(|(member, _)| member.current().assignment_epoch(task).is_none())
             });
@@ -204,8 +205,8 @@ impl GroupCoordinator {
                 status::ASSIGNMENT_DELAYED,
                 "The assignment waits for more members, or for its interval.",
             ));
-            // Shorten the interval only if the topology is ready, because a client waits just a few intervals for
-            // missing source topics.
+            // Shorten the heartbeat interval to the remaining delay, but only if the topology is ready. A client gives
+            // up on missing source topics after just a few intervals.
             if configured.problem.is_none() {
                 response.heartbeat_interval_ms =
                     i32::try_from(delay_ms).unwrap_or(i32::MAX).min(settings.heartbeat_interval_ms);
@@ -252,7 +253,8 @@ impl StreamsGroup {
     ) -> Option<StreamsGroupHeartbeatResponse> {
         let (member, metadata) = self.member(&request.member_id)?;
         let current = member.current();
-        // The member may have missed the last response.
+        // Resend the assignment if the member's epoch or tasks differ from it, because the member may have missed the
+        // last response.
         let is_behind = request.member_epoch != current.epoch
             || owned.is_some_and(|owned| !owned.iter().eq(current.assigned.keys()));
         let tasks = |role: Option<Role>| {

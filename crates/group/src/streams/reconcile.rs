@@ -34,7 +34,7 @@ impl CurrentAssignment {
         self.state == STABLE && self.epoch == epoch
     }
 
-    /// The epoch since which the member has or may still have a task.
+    /// The epoch in which the member got a task, if the task is still assigned to it or pending revocation.
     pub fn assignment_epoch(&self, task: &Task) -> Option<i32> {
         self.assigned.get(task).or_else(|| self.revoking.get(task)).copied()
     }

@@ -35,7 +35,7 @@ pub(crate) struct StreamsGroup {
 pub(super) struct TransientState {
     /// The topology resolved against the current topics. `None` if the topics may have changed.
     pub configured: Option<Arc<ConfiguredTopology>>,
-    /// Before this time of the monotonic clock the group waits for more members.
+    /// The end of the initial rebalance delay, on the monotonic clock. Until then the group waits for more members.
     pub delayed_until_ms: u64,
     /// The member that has asked the whole application to shut down. The request stands until the group is empty.
     pub shutdown_by: Option<Str>,
@@ -44,7 +44,7 @@ pub(super) struct TransientState {
     pub endpoints_epoch: Option<i32>,
 }
 
-/// The three records of one member.
+/// One member's state, from its metadata, target assignment and current assignment records.
 #[derive(Debug, Default)]
 pub(crate) struct Member {
     /// An entry without this record is not a member.

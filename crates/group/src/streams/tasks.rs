@@ -33,7 +33,8 @@ pub(super) type Tasks = BTreeSet<Task>;
 /// Tasks, each with the epoch in which the member got it.
 pub(super) type TaskEpochs = BTreeMap<Task, i32>;
 
-/// The tasks of one subtopology in a message. They share no memory with it.
+/// Builds a task for each of a subtopology's partitions. The subtopology id is copied, so the tasks do not keep the
+/// message's buffer alive.
 pub(super) fn tasks_of<'a>(
     role: Role,
     subtopology: &str,

@@ -12,8 +12,8 @@ use headwater_protocol::messages::streams_group_records::{
 use headwater_protocol::wire::Str;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The maximum number of subtopologies per group. The partition's other groups wait while the partition counts are
-/// computed.
+/// The maximum number of subtopologies per group. Computing their partition counts blocks the other groups of the same
+/// `__consumer_offsets` partition.
 const SUBTOPOLOGIES_MAX: usize = 1_000;
 
 /// The maximum number of topic references in a topology, including repeats and those in copartition groups.
@@ -332,7 +332,7 @@ impl<'a> PartitionCounts<'a> {
         let fixed: BTreeMap<_, _> = fixed.filter_map(with_count).collect();
         let external: BTreeMap<_, _> = external.into_iter().filter_map(with_count).collect();
         let given = if external.is_empty() { &fixed } else { &external };
-        // Applications show these texts as their errors, and Kafka's tests compare them.
+        // Keep Kafka's exact wording in the errors below, because applications show it and Kafka's tests compare it.
         if given.values().min() != given.values().max() {
             let each: Vec<_> =
                 given.iter().map(|(name, count)| format!("{name}={count}")).collect();

@@ -1,4 +1,4 @@
-//! The released `Groups` and its closed enums.
+//! Tests of `Groups` and its enums, which are kept for API compatibility with earlier releases.
 
 use super::offsets::{committing, fetching};
 use super::records::{EVERY_RECORD, bytes, records};

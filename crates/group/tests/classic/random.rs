@@ -45,7 +45,7 @@ struct History {
     coordinator: Coordinator,
     random: Random,
     clients: Vec<Client>,
-    /// Requests that may arrive a second time while this coordinator lives.
+    /// Requests sent to the current coordinator, kept so that a fault can deliver one again.
     sent: Vec<Api>,
     /// The owner of each partition in each generation.
     owners: BTreeMap<(i32, u8), usize>,

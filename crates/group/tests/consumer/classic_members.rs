@@ -215,7 +215,7 @@ fn a_removed_member_learns_that_it_has_lost_its_partitions() {
     let mut coordinator = mixed();
     let has = coordinator.sync(sync("old", 2)).unwrap();
     let mut id = "old".to_owned();
-    // The second round shows that a new id is accepted only once.
+    // Run twice. The second round shows that a newly issued member id may join with owned partitions only once.
     for _ in 0..2 {
         let members = vec![MemberIdentity { member_id: id.as_str().into(), ..Default::default() }];
         let removal = LeaveGroupRequest { group_id: "group".into(), members, ..Default::default() };

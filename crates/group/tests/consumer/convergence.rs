@@ -415,7 +415,7 @@ fn flat(partitions: &Partitions) -> OwnedPartitions {
     topics.flat_map(|(topic, all)| all.iter().map(|&it| (topic.clone(), it))).collect()
 }
 
-/// How many seeds a run of the tests tries; `GROUP_SEEDS` asks for more.
+/// The number of seeds that the test tries, unless the environment variable `GROUP_SEEDS` sets another.
 const SEEDS: u64 = 4;
 
 #[test]

@@ -74,7 +74,8 @@ fn a_member_recovers_from_a_lost_response() {
     let all = partitions(&[("a", &[0, 1]), ("b", &[0])]);
     assert_eq!((epoch, told), (2, Some(all)), "who tells everything is told everything");
 
-    // The previous epoch is fenced if the member owns an unassigned partition, or does not report its partitions.
+    // A heartbeat with the previous epoch is fenced if it lists a partition that is not assigned to the member, or
+    // omits the owned partitions.
     again.topic_partitions = Some(vec![TopicPartitions {
         topic_id: coordinator.cluster.id_of("a"),
         partitions: vec![7],

@@ -22,7 +22,7 @@ const BEGIN_WALL_MS: i64 = 1_700_000_000_000;
 /// The batch size limit, by Kafka's default (`max.message.bytes`).
 const BATCH_BYTES_MAX: usize = 1_048_588;
 
-/// The topics and settings that a coordinator finds.
+/// The topics and settings of the simulated cluster, which the coordinator reads.
 #[derive(Clone, Debug, Default)]
 pub struct Cluster {
     pub settings: Settings,
@@ -35,7 +35,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// A cluster with topics of that many partitions.
+    /// Creates a cluster with these topics, each given as its name and partition count.
     pub fn with(topics: &[(&str, i32)]) -> Self {
         let mut cluster = Self::default();
         for (name, partitions) in topics {
@@ -105,7 +105,7 @@ pub struct Coordinator {
     pub cluster: Cluster,
     shard: Shard<GroupCoordinator>,
     now_ms: u64,
-    /// The appended records, one batch per step.
+    /// The appended records. The records of one coordinator step (a request, notification or timer) form one batch.
     log: Vec<Vec<LogRecord>>,
     /// How many batches are committed.
     committed: usize,
@@ -173,7 +173,7 @@ impl Coordinator {
         let api_version = match &api {
             Api::JoinGroup(_) | Api::OffsetCommit(_) => 9,
             Api::ConsumerGroupHeartbeat(_) => 1,
-            // The last version in which the protocol is optional.
+            // Version 4 is the last SyncGroup version that does not require the protocol type and name.
             Api::SyncGroup(_) => 4,
             _ => 5,
         };
@@ -335,19 +335,19 @@ impl Coordinator {
         self.log.iter().map(batch).collect()
     }
 
-    /// The records of the last step.
+    /// The decoded records of the last batch in the log.
     pub fn last_records(&self) -> Vec<Record> {
         let records = self.log.last().into_iter().flatten();
         let decode = |it: &LogRecord| Record::decode(it.key.clone(), it.value.clone());
         records.map(|it| decode(it).unwrap().unwrap()).collect()
     }
 
-    /// How many records each step has written, since the first `after` ones.
+    /// The number of records in each batch of the log, skipping the first `after` batches.
     pub fn written_after(&self, after: usize) -> Vec<usize> {
         self.log.iter().skip(after).map(Vec::len).collect()
     }
 
-    /// How many steps have written something.
+    /// The number of batches in the log.
     pub fn writes(&self) -> usize {
         self.log.len()
     }

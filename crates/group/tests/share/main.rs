@@ -153,8 +153,8 @@ impl Coordinator {
         self.notify(Notification::TopicsChanged);
     }
 
-    /// Completes the only share state change in flight, with failures for the `failing` topics. Returns its steps, each
-    /// with the number of its topic.
+    /// Completes the only share state change in flight, with failures for the `failing` topics. Returns the change's
+    /// steps as (topic number, partition, step).
     fn end_change(&mut self, failing: &[&str]) -> Vec<(u8, i32, Step)> {
         assert_eq!(self.changes.len(), 1);
         let change = self.changes.remove(0);
@@ -185,7 +185,7 @@ impl Coordinator {
         self.changes.clear();
     }
 
-    /// The kinds of the records from a position on. A tombstone is negative.
+    /// The record type ids in the log from index `position` on. The id is negated for a tombstone.
     fn kinds_from(&self, position: usize) -> Vec<i16> {
         let kind = |it: &LogRecord| i16::from(it.key[1]) * if it.value.is_some() { 1 } else { -1 };
         self.log[position..].iter().map(kind).collect()
@@ -211,7 +211,7 @@ fn deleted(response: Response) -> Vec<ErrorCode> {
     answer.results.iter().map(|it| code(it.error_code)).collect()
 }
 
-/// The assignment in a response, each partition with the number of its topic.
+/// The assignment in a response, as (topic number, partition) pairs. The topic number is the last byte of the topic id.
 fn assigned(answer: &ShareGroupHeartbeatResponse) -> Option<Vec<(u8, i32)>> {
     let topics = answer.assignment.as_ref()?.topic_partitions.iter();
     Some(

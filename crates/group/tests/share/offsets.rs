@@ -1,4 +1,4 @@
-//! Resets and deletions.
+//! Tests of resetting and deleting a share group's offsets, and of deleting the group.
 
 use super::{Coordinator, alive, assigned, code, create, deleted, deleting, initialize, joining};
 use headwater_group::internal::{Api, Response, Step};
@@ -48,7 +48,7 @@ fn deleting_offsets(names: &[&str]) -> Api {
     })
 }
 
-/// The codes of the items, or the error of the whole request.
+/// The error code of each partition or topic in the response, or the error of the whole request.
 fn outcome(it: &Coordinator, ticket: Ticket) -> Result<Vec<ErrorCode>, ErrorCode> {
     let (error, items): (i16, Vec<ErrorCode>) = match it.response(ticket) {
         Response::AlterShareGroupOffsets(answer) => {

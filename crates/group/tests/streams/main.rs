@@ -34,7 +34,7 @@ fn topology(subtopologies: Vec<Subtopology>) -> Option<Topology> {
     Some(Topology { subtopologies, ..Default::default() })
 }
 
-/// Reads `in`, and keeps its state in `store`.
+/// A subtopology with the source topic `in` and the changelog topic `store`.
 fn counting() -> Subtopology {
     Subtopology {
         subtopology_id: "0".into(),
@@ -81,7 +81,7 @@ fn numbers(tasks: Option<Vec<TaskIds>>) -> Option<Vec<i32>> {
     Some(tasks?.into_iter().flat_map(|ids| ids.partitions).collect())
 }
 
-/// A group whose assignments never wait.
+/// A coordinator with no assignment interval and no initial rebalance delay.
 fn coordinator(topics: &[(&str, i32)]) -> Coordinator {
     let mut cluster = Cluster::with(topics);
     cluster.streams.assignment_interval_ms = 0;

@@ -10,7 +10,7 @@ use headwater_protocol::messages::offset_commit::{
 use headwater_protocol::messages::streams_group_heartbeat::Endpoint;
 use headwater_types::ErrorCode;
 
-/// `a` has both tasks, in the epoch that is returned.
+/// Creates a group whose only member, `a`, has both tasks. Returns the coordinator and the member's epoch.
 fn group_of_one() -> (Coordinator, i32) {
     let mut group = coordinator(&[("in", 2), ("store", 2)]);
     let (epoch, tasks) = group.beat(joining("a"));

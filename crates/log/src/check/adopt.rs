@@ -10,7 +10,7 @@ use crate::log_dir::parts::METADATA_TOPIC;
 use headwater_types::{PartitionIndex, TopicId};
 use std::path::{Path, PathBuf};
 
-/// A partition that may be adopted.
+/// A partition directory that may be adopted, that is, imported into a broker's log directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SourcePartition {
     /// Its directory.
@@ -61,7 +61,8 @@ pub fn find_sources(disk: &dyn Disk, path: &Path) -> Result<Source, DiskError> {
     }
     let dir = check_log_dir(disk, path)?;
     for entry in entries.into_iter().filter(|entry| entry.is_folder) {
-        // Skip stray directories. They are adopted one by one, because several may belong to the same partition.
+        // Skip directories that were moved aside, such as `-stray` ones. Several may belong to the same partition, so
+        // the caller must pass such a directory's own path.
         let Some((topic, partition)) = parse_dir_name(&entry.name) else { continue };
         if topic == METADATA_TOPIC {
             continue;

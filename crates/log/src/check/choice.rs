@@ -193,7 +193,7 @@ mod tests {
     #[test]
     fn of_two_runs_the_one_with_more_offsets_is_chosen() {
         let three = BatchLocation { last: 20, ..location_at(100, 18) };
-        // The first batch's real offset is 16.
+        // The first batch claims offset 20, but its real offset is 16.
         let chosen = ChosenBatches::of(vec![location_at(0, 20), three, location_at(200, 21)]);
         assert_eq!(chosen.locations, [three, location_at(200, 21)]);
     }

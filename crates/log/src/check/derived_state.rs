@@ -14,7 +14,8 @@ pub(super) struct DerivedState {
     pub epochs: EpochCache,
     /// The transactions whose abort markers are in the segment.
     pub aborted: Vec<AbortedTransaction>,
-    /// The end of the last batch that a compaction has changed, or 0. Snapshots and indexes may name removed records.
+    /// The end offset of the last batch that compaction has changed, or 0. Snapshots and indexes may still refer to
+    /// records before this offset that compaction removed.
     pub compacted_to: i64,
 }
 
@@ -57,8 +58,8 @@ impl DerivedState {
         self.active.index_batch(head, &self.config);
     }
 
-    /// Whether a snapshot entry matches the batches between `from` and `at`. The batches before `from` are unknown. A
-    /// producer without an entry has expired.
+    /// Whether a producer snapshot entry matches the state derived from the batches between `from` and `at`. The
+    /// batches before `from` are unknown. A producer that is absent from the snapshot counts as expired.
     pub fn agrees_with(&self, line: &SnapshotLine, from: i64, at: i64) -> bool {
         let was_compacted = self.compacted_to > 0;
         let entry = self.producers.get(line.producer);

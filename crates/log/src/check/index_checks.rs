@@ -21,7 +21,8 @@ pub(super) enum Completeness {
 /// Checks an `.index` and a `.timeindex` while their segment is scanned.
 pub(super) struct IndexChecks {
     base: i64,
-    /// The offset of an entry whose position matched a batch. The offset itself is not verified yet.
+    /// The offset of an `.index` entry whose byte position matched a batch. The scan has yet to verify that a batch
+    /// ends at this offset.
     pending: Option<i64>,
     offsets: IndexCheck<OffsetEntry>,
     times: IndexCheck<TimeEntry>,
@@ -33,7 +34,7 @@ struct IndexCheck<E> {
     exists: bool,
     entries: std::iter::Peekable<std::vec::IntoIter<E>>,
     last: Option<E>,
-    /// The problem, with the byte position of the entry.
+    /// The first problem found in the index, with the byte position of the faulty entry if there is one.
     problem: Option<(Option<u64>, String)>,
     seen: u64,
     entry_bytes: u64,
@@ -144,10 +145,12 @@ impl IndexChecks {
                 self.offsets.fail(format!("it says offset {before}, which ends no batch"));
             }
         }
-        // An entry holds the last offset of an append, which may have several batches.
+        // An offset index entry holds the last offset of a whole append, which may have several batches. So check the
+        // entry only when the scan reaches that offset.
         if let Some(offset) = self.pending.take_if(|offset| *offset <= head.last) {
             let records = head.last.saturating_sub(head.base).saturating_add(1);
-            // In a compacted batch, the entry may point to the last remaining record instead.
+            // Accept a mismatch if the batch was compacted, because the index entry may then point to its last
+            // remaining record.
             if offset != head.last && i64::from(head.count) == records {
                 self.offsets.fail(format!("it says offset {offset}, which ends no batch"));
             }
@@ -174,7 +177,8 @@ impl IndexChecks {
         }
         if completeness == Completeness::Complete {
             let last = self.times.last.map_or(-1, |entry| entry.timestamp);
-            // An entry with timestamp 0 looks like an unused one.
+            // The time index must end with the segment's largest timestamp. Skip the check if that is 0, because such
+            // an entry looks like unused space.
             if self.times.exists && last < largest && largest > 0 {
                 let problem = format!("it ends with {last}, the segment's largest is {largest}");
                 self.times.problem.get_or_insert((None, problem));

@@ -60,7 +60,7 @@ impl JournalReport {
             return checkpointed_state;
         };
         let end = if *has_records { known.recovery_point } else { known.end };
-        // A checkpoint from before a truncation may be too high.
+        // Ignore the checkpointed recovery point if the journal shows a truncation, because it may then be too high.
         let checkpointed = checkpointed_state.recovery_point.filter(|_| !known.truncated);
         CheckpointedState { recovery_point: checkpointed.max(Some(end)), ..checkpointed_state }
     }

@@ -168,7 +168,8 @@ pub fn check_log_dir(disk: &dyn Disk, log_dir: &Path) -> Result<LogDirReport, Di
         }
         match (parse_dir_name(&entry.name), DirName::parse(&entry.name)) {
             (Some((topic, partition)), _) => report.partitions.push((topic, partition, path)),
-            // A broker keeps a deleted partition for `file.delete.delay.ms`, even across a clean shutdown.
+            // A deleted partition's directory is not a finding, because a broker keeps it for `file.delete.delay.ms`,
+            // even across a clean shutdown.
             (None, DirName::Deleted) => {}
             (None, _)
                 if ["-stray", "-future", "-damaged"]
@@ -196,10 +197,10 @@ pub fn check_log_dir(disk: &dyn Disk, log_dir: &Path) -> Result<LogDirReport, Di
     Ok(report)
 }
 
-/// Checks the checkpoint entries of partitions that have no directory. A partition that was never written has none, and
-/// its recovery point equals its start offset. If an entry shows durable records of a known topic, they are missing,
-/// unless one of `names` shows that the partition was deleted or moved aside: the broker may have crashed before it
-/// rewrote the checkpoints. The next startup drops all other entries.
+/// Checks the checkpoint entries of partitions that have no directory. That is normal for a partition that was never
+/// written, whose recovery point equals its start offset. If an entry shows durable records of a known topic, they are
+/// reported as missing. The exception is a partition that `names` shows as deleted or moved aside, because the broker
+/// may have crashed before it rewrote the checkpoints. The next startup drops the entries that indicate no loss.
 fn check_entries(log_dir: &Path, names: &BTreeSet<String>, report: &mut LogDirReport) {
     for (name, offsets) in
         [(RECOVERY_POINTS, &report.recovery_points), (LOG_STARTS, &report.log_starts)]
@@ -253,7 +254,8 @@ fn read_offsets(
     match parse_offsets(&String::from_utf8_lossy(&bytes)) {
         Ok(offsets) => Ok(Some(offsets)),
         Err(problem) => {
-            // Without this checkpoint, the next startup checks every log from its beginning.
+            // An unparsable checkpoint counts as rebuildable, because the next startup then checks every log from its
+            // beginning.
             findings.push(Finding::of(path, Meaning::Rebuildable, problem));
             Ok(None)
         }

@@ -72,7 +72,8 @@ pub(super) fn rebuild(
             true => Vec::new(),
             false => crate::log::aborted_checksum(&indexes.aborted),
         };
-        // Write the offset index last, because its absence is always noticed.
+        // Write the offset index last. A missing offset index is always detected, so an interrupted rebuild is detected
+        // too.
         for (kind, bytes) in [
             (FileKind::TxnIndex, indexes.aborted),
             (FileKind::TxnChecksum, checksum),
@@ -98,7 +99,8 @@ pub(super) fn rebuild(
     Ok(())
 }
 
-/// Writes the snapshots that are due before an offset.
+/// Writes a producer snapshot for each offset in `due` up to and including `up_to`, and removes those offsets from
+/// `due`.
 fn write_snapshots(
     disk: &dyn Disk,
     dir: &Path,

@@ -233,7 +233,7 @@ impl RepairPlan {
                     offsets: finding.offsets,
                     is_torn_tail: finding.meaning == Meaning::TornTail,
                 },
-                // An overlap needs no step, because its batches have their own findings.
+                // Overlapping segments need no repair step here, because each affected batch has its own finding.
                 (Meaning::Damaged, Some(FileName::Live { kind: FileKind::Log, .. })) => continue,
                 (Meaning::WrongHeader, _) => RepairStep::MendHeader {
                     file,
@@ -350,8 +350,8 @@ impl RepairPlan {
                         }
                         Some(FileName::Live { base, kind }) => {
                             wanted.indexes.insert((base, kind));
-                            // A repair that was interrupted after the swap leaves no indexes, so rebuild them all if
-                            // one is missing.
+                            // If one index of a segment is missing, rebuild all its indexes. An earlier repair may have
+                            // been interrupted after it removed them and replaced the segment.
                             let missing = disk.open(file, OpenMode::Read);
                             if missing.is_err_and(|error| error.is_not_found()) {
                                 wanted.indexes.extend(INDEXES.map(|kind| (base, kind)));
@@ -393,8 +393,8 @@ impl RepairPlan {
     }
 }
 
-/// Durably records the offset gaps from lost segments and from the repair as expected. Returns the report without their
-/// findings.
+/// Durably records the offset gaps that lost segments and this repair left, so that they no longer count as data loss.
+/// Returns the report without the findings for those gaps.
 fn accept_gaps(
     disk: &dyn Disk,
     outcome: CheckOutcome,

@@ -63,7 +63,8 @@ pub(super) struct Walker<'a> {
     expected: i64,
     /// The leader epoch of the previous batch.
     epoch: i32,
-    /// The batches that belong to the log. Computed at the first anomaly.
+    /// The intact batches that belong to the log, as opposed to misplaced copies. Computed when the scan finds its
+    /// first anomaly.
     chosen: Option<ChosenBatches>,
 }
 
@@ -292,8 +293,8 @@ impl<'a> Walker<'a> {
         })
     }
 
-    /// The correct epoch for a batch whose epoch is higher than all earlier ones, if that epoch is wrong. Trusting a
-    /// wrong epoch would make those of all following batches look wrong.
+    /// Checks a batch whose leader epoch is higher than all earlier ones, and returns the correct epoch if it is wrong.
+    /// Trusting a wrong epoch would make the epochs of all following batches look wrong.
     fn corrected_epoch(&mut self, found: &ScannedBatch) -> Result<Option<i32>, DiskError> {
         let (before, epoch) = (self.epoch, found.head.epoch);
         let epochs = self.bounds.epochs.as_ref();
@@ -354,7 +355,8 @@ impl<'a> Walker<'a> {
         }
     }
 
-    /// The position of the next chosen batch after damage, or the end of the segment.
+    /// The position of the next intact batch that belongs to the log, at or after `from`. Returns the segment's length
+    /// if there is none.
     fn resync(&mut self, from: u64) -> Result<u64, DiskError> {
         let length = self.length;
         Ok(self.chosen(from)?.first_from(from).map_or(length, |location| location.position))
@@ -364,7 +366,7 @@ impl<'a> Walker<'a> {
     fn resume_offset(&mut self, end: u64) -> Result<Option<i64>, DiskError> {
         Ok(match self.chosen(end)?.first_from(end).map(|location| location.base) {
             Some(next) => self.offset_after(end, Some(next)),
-            // No chosen batch follows, so the rest of the segment will be removed.
+            // No later batch belongs to the log, so a repair will remove the rest of the segment.
             None => self.offset_after(self.length, None),
         })
     }

@@ -6,7 +6,8 @@ use super::bulk::{BLOCK_BYTES, PIECE_BYTES};
 /// Holds at most [`PIECE_BYTES`]. It has no memory until the first [`reset`](Self::reset).
 #[derive(Debug, Default)]
 pub(super) struct AlignedBuffer {
-    /// Holds the bytes from `start` on. It never grows beyond its first capacity, so it stays aligned.
+    /// The content begins at index `start`, which is block-aligned. The vector never reallocates, so that address stays
+    /// aligned.
     memory: Vec<u8>,
     start: usize,
 }

@@ -15,7 +15,8 @@ pub(super) const BLOCK_BYTES: usize = 4096;
 /// The size of one write. Doubling it would save little, and would block other I/O for longer.
 pub(super) const PIECE_BYTES: usize = 1 << 20;
 
-/// Reads a file in pieces. The unconsumed bytes of one piece are kept in front of the next.
+/// Reads a file sequentially in large chunks. Each read returns the unconsumed rest of the previous chunk, followed by
+/// the new bytes.
 #[derive(Debug)]
 pub(crate) struct BulkReader {
     file: Arc<dyn DiskFile>,
@@ -91,7 +92,8 @@ impl BulkReader {
         self.position += bytes as u64;
     }
 
-    /// Reads another piece, or more if needed to hold `wanted` bytes. Returns all unconsumed bytes.
+    /// Reads about `piece_bytes` more bytes, or as many as needed to buffer `wanted` bytes. Returns all unconsumed
+    /// bytes.
     pub fn read(&mut self, wanted: usize) -> Result<Bytes, DiskError> {
         let before = self.buffered.len();
         let from = self.position + before as u64;

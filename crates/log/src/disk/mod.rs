@@ -260,7 +260,7 @@ pub enum DiskTask {
     /// Makes the appends of several logs in a log directory durable, see
     /// [`LogDir::commit_task`](crate::LogDir::commit_task).
     Commit(Commit),
-    /// Syncs the files that a journal file covers, so that the journal file can be reused.
+    /// Syncs the segments whose records a journal file holds, so that the journal file can be reused.
     Reclaim(Reclaim),
 }
 
@@ -360,7 +360,8 @@ impl DiskError {
         self.operation == "sync" && !self.is_not_found() && !self.lacks_handles()
     }
 
-    /// Whether it is EIO. A disk in memory reports that as `Other`, which the system never uses.
+    /// Whether the error is EIO. The in-memory disk reports EIO as `Other`, a kind that operating system errors never
+    /// have.
     fn is_device_error(&self) -> bool {
         self.kind == io::ErrorKind::Other
             || self.cause.raw_os_error() == Some(Errno::IO.raw_os_error())

@@ -25,8 +25,8 @@ use std::time::UNIX_EPOCH;
 /// The most buffers in one vectored write (`IOV_MAX` is 1024 on Linux).
 const WRITE_PIECES_MAX: usize = 512;
 
-/// The number of zeros per write call. The page cache holds them in units of that size, and a small write into a large
-/// unit is slow.
+/// The size of each write when a file is zero-filled. It is kept small, because the page cache then holds the zeros in
+/// units of this size, and a later small write into a large unit is slow.
 const ZEROS_BYTES: usize = 64 * 1024;
 
 /// A limit on open files that is high enough for any broker.
@@ -77,7 +77,8 @@ pub struct RealDisk {
     threads: Vec<JoinHandle<()>>,
     shared: Arc<Mutex<SharedHandles>>,
     handles_max: usize,
-    /// From this number of open files on, none is spare. The rest of the process's limit is for connections and directory syncs.
+    /// The number of open files at which `spare_handles` returns 0. The rest of the process's file limit is reserved
+    /// for connections and directory syncs.
     handles_hard_max: usize,
     common: Arc<SharedFileState>,
 }

@@ -13,7 +13,8 @@ use std::time::Duration;
 const PART_BYTES: usize = 64 * 1024;
 /// The pause after each part.
 const PAUSE: Duration = Duration::from_micros(600);
-/// This many parts stay throttled after the last sync, because another sync is likely.
+/// The number of reads or writes that stay throttled after the last sync on the disk, because another sync is likely to
+/// follow.
 const PARTS_AFTER_SYNC: u32 = 20;
 
 /// Tracks the syncs on a disk.
@@ -40,7 +41,8 @@ impl SyncTracker {
     }
 }
 
-/// The throttle of one bulk I/O job. The job's own syncs count too, so it slows down briefly after them.
+/// Slows down one bulk I/O job, such as a compaction, while files on the same disk are being synced. The job's own
+/// syncs also slow it down briefly.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct IoThrottle(Arc<State>);
 
@@ -49,7 +51,7 @@ struct State {
     is_disabled: AtomicBool,
     /// The last observed value of [`DiskFile::syncs_count`].
     seen: AtomicU64,
-    /// The number of parts until throttling ends.
+    /// The number of reads or writes that are still throttled, unless another sync happens.
     parts_left: AtomicU32,
 }
 

@@ -158,7 +158,7 @@ pub struct ProducerRow {
     pub first_sequence: i32,
     /// Sequence of the last record of its last batch, or -1.
     pub last_sequence: i32,
-    /// Offset of that record, or -1.
+    /// The offset of the last record in the producer's last batch, or -1.
     pub last_offset: i64,
     /// Offsets from the batch's first record to its last.
     pub offset_delta: i32,

@@ -38,7 +38,8 @@ pub struct Commit {
     strategy: SyncStrategy,
 }
 
-/// A background sync of the files that the inactive journal file covers, or of one busy log's files.
+/// A background sync task. It either syncs the log files whose writes the inactive journal file holds, so that the
+/// journal file can be reused, or it syncs one busy log's files.
 #[derive(Clone, Debug)]
 pub struct Reclaim {
     journal: Arc<Journal>,
@@ -49,7 +50,7 @@ pub struct Reclaim {
 #[derive(Clone, Debug)]
 enum ReclaimScope {
     All,
-    /// The files that are due, see [`pacing`](super::pacing).
+    /// Only the next few files, when the syncs are spread over time. See [`pacing`](super::pacing).
     Step,
     BusyLog(Vec<Arc<dyn DiskFile>>),
 }
@@ -106,7 +107,8 @@ impl Commit {
 
     fn run_once(&self) -> Result<(), DiskError> {
         let (journaled, own) = self.split_plans();
-        // If journaled frames follow, their sync also covers the `Durable` frames written here.
+        // `sync_own_files` also records each log's durable end in the journal. It need not sync the journal if
+        // `write_journal` is about to do so.
         let is_last = journaled.is_empty();
         self.sync_own_files(&own, if is_last { sync_mode_for(&own) } else { SyncMode::Later })?;
         match self.write_journal(&journaled) {
@@ -136,7 +138,7 @@ impl Commit {
         })
     }
 
-    /// Syncs the logs' own files, including those that only the journal has covered so far.
+    /// Syncs the logs' own files, including files whose earlier writes are durable only in the journal.
     fn sync_own_files(&self, plans: &[&SyncPlan], note: SyncMode) -> Result<(), DiskError> {
         if plans.is_empty() {
             return Ok(());
@@ -216,7 +218,8 @@ impl Commit {
         for plan in plans {
             let of = plan.journal_plan.as_deref();
             let Some((of, extents)) = of.and_then(|of| Some((of, of.extents.as_ref()?))) else {
-                // Fail rather than skip the plan, because it would then count as durable.
+                // This log kept no data to write to the journal. Fail the commit, because skipping the log would report
+                // its appends as durable.
                 let cause = io::Error::other("a log has kept nothing for the journal");
                 return Err(DiskError::new("commit", &self.journal.log_dir, cause));
             };
@@ -230,8 +233,8 @@ impl Commit {
                 deferred = DeferredSyncs::default();
             }
             if extents.is_empty() {
-                // Only directory entries and small files have changed, so just record the durable end and let the
-                // journal cover them.
+                // No records were appended; only directory entries and small files changed. Record just the durable
+                // end, and defer their syncs until this journal file is reused.
                 let event = LogEvent::Durable { end: plan.end, recovery_point: EndOffset(0) };
                 entries.push((
                     Entry { identity: &of.identity, event, data: &[] as &[Bytes] },
@@ -276,7 +279,8 @@ impl Commit {
     }
 }
 
-/// Decides when the journal syncs the `Durable` frames of logs that were synced in their own files.
+/// After logs are synced in their own files, a `Durable` frame records each new durable end in the journal. Returns
+/// `Now` if any log needs that frame synced before the commit completes, and `Later` otherwise.
 fn sync_mode_for(plans: &[impl Borrow<SyncPlan>]) -> SyncMode {
     let mut logs = plans.iter().filter_map(|plan| plan.borrow().journal_plan.as_deref());
     if logs.any(|log| log.must_journal_end) { SyncMode::Now } else { SyncMode::Later }

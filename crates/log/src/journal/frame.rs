@@ -10,10 +10,10 @@
 //! Numbers are big-endian. A frame's checksum starts from its file's seed, which changes at every reuse, so that stale
 //! frames from an earlier use are never valid.
 //!
-//! The first write after a sync begins with a *mark*, a frame which proves that all earlier bytes were synced. So
-//! invalid bytes are damage if a mark follows them, and a torn write otherwise. A mark has kind 2 and no topic, and its
-//! third number is its own position. It has no kind of its own, because an earlier release would stop reading at an
-//! unknown kind.
+//! The first write after a sync begins with a *sync mark*, a frame which proves that all earlier bytes were synced. So
+//! invalid bytes are damage if a sync mark follows them, and a torn write otherwise. A sync mark is encoded as a
+//! `Durable` frame (kind 2) with no topic, whose third number is the frame's own position. It reuses that kind because
+//! an earlier release would stop reading at an unknown kind.
 
 use crate::disk::{DiskError, DiskFile};
 use crate::log::LogIdentity;
@@ -216,8 +216,8 @@ impl<'a> FrameReader<'a> {
                 Some(frame) => return Ok(Some(frame)),
                 None => {
                     let Some(mark) = self.find_mark()? else { return Ok(None) };
-                    // Read again before reporting damage, because a running broker may have written both the frame and
-                    // the mark while a tool was reading.
+                    // Invalid bytes before a later sync mark suggest damage. Read them once more first, because a
+                    // running broker may have written both the frame and the sync mark since the first read.
                     self.window.clear();
                     if retried.replace(self.position) == Some(self.position) {
                         (self.position, self.is_damaged) = (mark + MARK_BYTES as u64, true);
@@ -273,7 +273,8 @@ impl<'a> FrameReader<'a> {
         let skip = |window_at| usize::try_from(at - window_at).unwrap_or(usize::MAX);
         let end = self.window_at.saturating_add(self.window.len() as u64);
         if at < self.window_at || at.saturating_add(wanted as u64) > end {
-            // Allocate a fresh zeroed buffer, which writes no memory. The file is usually shorter than the window.
+            // Allocate a new buffer instead of clearing the old one. A zeroed allocation touches no memory, and the
+            // file is usually too short to fill it.
             self.window = vec![0; WINDOW_BYTES.max(wanted)];
             let read = self.file.read_at(&mut self.window, at)?;
             self.window.truncate(read);

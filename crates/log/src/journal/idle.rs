@@ -7,7 +7,8 @@ use super::{COVERED_FILES_SOFT_MAX, Half, Journal, sync_file_system};
 use crate::disk::DiskError;
 
 impl Journal {
-    /// If many covered files were not written since the last call, syncs and closes all covered files.
+    /// Syncs and closes all log files that the journal keeps open, if many of them were not written since the last
+    /// call.
     ///
     /// # Errors
     /// A sync failed, which takes the log directory offline.

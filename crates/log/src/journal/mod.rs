@@ -49,18 +49,18 @@ use std::sync::{Arc, OnceLock};
 /// The most unsynced bytes of one log that are journaled. Beyond this, writing twice costs more than syncing the log's
 /// own file.
 pub(crate) const JOURNALED_BYTES_MAX: usize = 256 * 1024;
-/// The smaller size limit for journaling an append when a single sync of its segment would also do. The journal is
-/// still cheaper, because syncing a growing segment also writes metadata.
+/// The largest append that is journaled when the alternative is just one sync of its segment. Up to this size the
+/// journal is still cheaper, because syncing a growing segment also writes file system metadata.
 const JOURNALED_ALONE_BYTES_MAX: usize = 128 * 1024;
-/// At least this many appends under the smaller size limit must fit into a journal file, because each switch between
-/// the files costs syncs.
+/// Lowers `JOURNALED_ALONE_BYTES_MAX` for small journal files: at least this many appends must fit into one file,
+/// because each switch between the two files costs syncs.
 const JOURNALED_ALONE_SETS_MIN: usize = 128;
 /// The default size of a journal file, see [`LogDirOptions`](crate::LogDirOptions).
 pub(crate) const FILE_BYTES_DEFAULT: u64 = 32 << 20;
 /// The minimum file size, so that a file holds at least one journaled append.
 const FILE_BYTES_MIN: u64 = 16 * 1024;
-/// If file handles are scarce, the journal switches files once the current one covers more files than this, because
-/// each keeps a handle open.
+/// The journal keeps each log file open until that file is synced. If file handles are scarce, it switches to its other
+/// file once the current one holds writes of more log files than this.
 const COVERED_FILES_SOFT_MAX: usize = 256;
 /// The memory limit for appends that await their sync, across all logs of a log directory.
 pub(super) const RETAINED_BYTES_MAX: usize = 64 << 20;
@@ -85,7 +85,7 @@ pub(crate) struct DurableOffsets {
     pub recovery_point: EndOffset,
     /// The log was truncated, so its checkpointed recovery point may be too high.
     pub truncated: bool,
-    /// Segments before it were removed, although a crash may bring their files back.
+    /// Segments with a base offset below this were removed, although a crash may bring their files back.
     pub start: i64,
 }
 
@@ -95,13 +95,14 @@ pub(crate) struct Journal {
     disk: Arc<dyn Disk>,
     log_dir: PathBuf,
     file_bytes: u64,
-    /// Differs at every startup, so that no two uses of a file share a seed.
+    /// Added to a journal file's generation to form its checksum seed. It differs at every startup, so that no two uses
+    /// of a file share a seed.
     salt: u64,
     /// Held while frames are written and synced.
     writer: Mutex<Writer>,
-    /// Never held over I/O.
+    /// The journal's in-memory bookkeeping. This lock is never held during I/O.
     state: Mutex<JournalState>,
-    /// Lets only one thread at a time sync the files that a journal file covers.
+    /// Lets only one thread at a time sync log files to free a journal file for reuse.
     reclaiming: Mutex<()>,
     /// Whether a task syncs the files of a busy log.
     is_writing_back: AtomicBool,
@@ -134,14 +135,15 @@ struct Writer {
     blocks: BlockAppender,
 }
 
-/// Tracks which logs and files each journal file covers.
+/// Tracks which logs and log files have writes in each of the two journal files.
 #[derive(Debug, Default)]
 struct JournalState {
     covered: Halves<CoveredFiles>,
     durable_offsets: BTreeMap<Key, DurableOffsets>,
     /// Logs that were truncated since the last checkpoint began.
     truncated: BTreeSet<Key>,
-    /// Counts additions to `covered`.
+    /// A sequence number that increases whenever files are added to `covered`. It shows whether a file was written
+    /// again after its sync began.
     additions: u64,
     /// The value of `additions` at the last check for idle files.
     additions_at_idle_check: u64,
@@ -177,7 +179,7 @@ pub(crate) struct Entry<'a> {
     pub data: &'a [Bytes],
 }
 
-/// Files and directories that the journal covers and that still need their own sync.
+/// Log files and directories whose changes are durable only in the journal, and that still need their own sync.
 #[derive(Debug, Default)]
 struct PendingSyncs {
     files: Vec<Arc<dyn DiskFile>>,
@@ -249,8 +251,8 @@ impl Journal {
         cuts: &[(&Arc<LogIdentity>, LogEvent)],
     ) -> Result<(), DiskError> {
         self.state.lock().truncated.extend(cuts.iter().map(|(identity, _)| key_of(identity)));
-        // Record it even for a log without other frames, because a log that ends before its checkpointed recovery point
-        // would count as damaged.
+        // Journal the truncation even if the log has no other frames. Otherwise recovery would find that the log ends
+        // before its checkpointed recovery point, and treat it as damaged.
         self.record_all(cuts)
     }
 
@@ -317,7 +319,8 @@ impl Journal {
         let key = key_of(identity);
         {
             let mut state = self.state.lock();
-            // An entry matters only while a commit is in flight, and no commit lasts for this many deletions.
+            // Bound the set of removed partitions. An entry matters only to commits that were in flight during the
+            // removal, and no commit lasts for `REMOVED_MAX` deletions.
             while state.removed.len() >= REMOVED_MAX {
                 state.removed.pop_first();
             }
@@ -358,7 +361,7 @@ impl Journal {
         self.state.lock().removed.remove(&key_of(identity));
     }
 
-    /// Syncs the files in a partition directory that so far only the journal covers.
+    /// Syncs the files in a partition directory whose writes are durable only in the journal.
     ///
     /// # Errors
     /// A sync failed, which takes the log directory offline.
@@ -394,7 +397,8 @@ impl Journal {
         let mut state = self.state.lock();
         for covered in state.covered.iter_mut() {
             for file in &pending.files {
-                // The other journal file may cover a newer file with the same name.
+                // Compare the handle as well as the path, because a newer file with the same name may still need its
+                // sync.
                 let known = covered.files.get(file.path());
                 if known.is_some_and(|(at, one)| *at <= pending.latest && Arc::ptr_eq(one, file)) {
                     covered.files.remove(file.path());
@@ -448,7 +452,8 @@ impl Journal {
         synced.inspect_err(|error| self.fail(error))
     }
 
-    /// Records a sync of the whole file system, which covered all additions up to `latest`.
+    /// Records a sync of the whole file system. `latest` is the value of `additions` before that sync; files registered
+    /// later still need their own sync.
     fn mark_all_synced(&self, latest: u64) {
         for covered in self.state.lock().covered.iter_mut() {
             covered.files.retain(|_, (asked, _)| *asked > latest);
@@ -473,8 +478,8 @@ impl Journal {
             })
             .sum();
         let result = self.ensure_capacity(writer, (MARK_BYTES + bytes) as u64).and_then(|began| {
-            // Build the preamble from the durable offsets before these frames are applied. Otherwise a torn write could
-            // persist the new offsets without the frames that hold their data.
+            // A new journal file begins with the durable offsets of all logs. Encode them before these frames advance
+            // them. Otherwise a torn write could persist the new offsets without the frames that hold their data.
             let opening = if began { self.preamble(writer) } else { Vec::new() };
             self.register_covered(entries);
             self.write_frames(writer, opening, entries, sync)?;
@@ -482,13 +487,14 @@ impl Journal {
             Ok(began)
         });
         if let Err(error) = &result {
-            // A lack of space loses nothing, because the next write overwrites the partial one.
+            // Any error except a full disk fails the journal permanently. A full disk loses nothing, because the next
+            // write overwrites the partial one.
             if !error.is_retriable_full() {
                 self.failure.get_or_init(|| error.clone());
             } else if entries.len() == 1 {
-                // Stop growing this file, so that a deletion can be journaled in the other file's space. Do so only
-                // after a single frame: a failed write of several may have left complete frames, which the next write
-                // must overwrite.
+                // The disk is full. Stop growing this journal file, so that the journal can switch to the other,
+                // already allocated file and still record a deletion. Do so only if the failed write had one frame: a
+                // write of several may have left complete frames here, which the next write must overwrite.
                 writer.bytes_max = self.file_bytes;
             }
         }
@@ -577,7 +583,8 @@ impl Journal {
         })
     }
 
-    /// Registers the files that the frames will cover, before the frames are written.
+    /// Registers the log files and directories that must be synced before the current journal file is reused. Call it
+    /// before writing the frames of `entries`.
     fn register_covered(&self, entries: &[(Entry<'_>, DeferredSyncs<'_>)]) {
         let mut state = self.state.lock();
         state.additions += 1;

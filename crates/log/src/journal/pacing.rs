@@ -1,12 +1,14 @@
 //! Paces the segment syncs that must finish before the inactive journal file can be reused.
 //!
-//! A journal file may cover thousands of segments. If they are all synced at once, commits wait behind them, and under
-//! a high load the next file is full before they finish. So they are synced one by one between commits, and the current
-//! file grows meanwhile. A longer file also lets each sync of a segment cover more records.
+//! A journal file may hold writes of thousands of segments. If they were all synced at once, commits would wait behind
+//! them, and under high load the current journal file would fill up before they finished. So they are synced one by one
+//! between commits, and the current journal file may grow meanwhile. A longer journal file also means that each segment
+//! sync makes more records durable.
 
-/// A file may grow to this multiple of its usual size.
+/// The current journal file may grow to this multiple of its usual size while the other file cannot be reused yet.
 const GROWTH_MAX: u64 = 8;
-/// A file's size limit grows by its usual size for each group of this many pending syncs. Fewer syncs are not spread.
+/// The current journal file's size limit is its usual size times the number of pending syncs divided by this constant.
+/// Up to this many syncs run at once instead of being spread over time.
 const SYNCS_PER_GROWTH: u64 = 128;
 /// Unless syncs are overdue, one sync runs per this many journal writes.
 const WRITES_PER_SYNC: u32 = 4;
@@ -14,12 +16,13 @@ const WRITES_PER_SYNC: u32 = 4;
 /// Tracks the write position in the current journal file, and the syncs that the inactive file needs before reuse.
 #[derive(Debug, Default)]
 pub(super) struct Pacing {
-    /// The syncs that were needed when the current file was begun. 0 if they are not spread.
+    /// The number of syncs that the inactive journal file needed when the current file was started. 0 if they all run
+    /// at once instead of being spread over time.
     syncs: u64,
     /// The size limit of the current journal file while syncs remain.
     bytes_max: u64,
     position: u64,
-    /// The number of writes since the last task began.
+    /// The number of journal writes since the last background sync task began.
     writes: u32,
     has_task: bool,
 }

@@ -1,4 +1,4 @@
-//! Frees the inactive journal file by syncing the files and directories that it covers.
+//! Frees the inactive journal file for reuse, by syncing the log files and directories whose changes it holds.
 
 use super::{CoveredFiles, Half, Journal, JournalState, PendingSyncs, Reclaim};
 use crate::disk::{DiskError, DiskTask, NO_TOKEN};
@@ -16,7 +16,8 @@ impl Journal {
         drop(state);
         if is_due {
             let task = if is_spread { Reclaim::step(self) } else { Reclaim::all(self) };
-            // If the queue is full, a later write tries again, or the commit that needs the file syncs it.
+            // A full disk queue is harmless: a later write submits the task again, or the commit that needs to reuse
+            // the journal file runs the syncs itself.
             if self.disk.submit(NO_TOKEN, DiskTask::Reclaim(task)).is_err() && is_spread {
                 self.state.lock().pacing.end_task();
             }
@@ -74,8 +75,8 @@ impl JournalState {
         files.len() + dirs.len()
     }
 
-    /// Up to `count` of the files and directories that a journal file covers, added no later than the addition
-    /// `latest`.
+    /// Up to `count` of the files and directories that must be synced before the journal file `half` is reused. Skips
+    /// those registered after the `additions` counter passed `latest`.
     fn pending_syncs(&self, half: Half, latest: u64, count: usize) -> PendingSyncs {
         let (covered, count) = (self.covered.get(half), count.min(SYNC_BATCH_MAX));
         let files = covered.files.values().filter(|(asked, _)| *asked <= latest);

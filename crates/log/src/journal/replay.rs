@@ -101,11 +101,13 @@ impl ReplayState {
             }
             LogEvent::Truncated { base, position, .. } => {
                 segments.truncate(base, position);
-                // A file's preamble repeats earlier truncations with the base `i64::MAX`, which names no segment.
+                // Ignore the base `i64::MAX`, which names no segment. A new journal file uses it only to carry over the
+                // fact that the log was truncated earlier.
                 if base != i64::MAX {
                     segments.last_truncated = Some(base);
                 }
-                // A negative base removes the whole log, which may then restart at any offset.
+                // A truncation with a negative base removed the whole log. Forget its first segment, because the log
+                // may restart at any offset.
                 segments.first_base = segments.first_base.filter(|_| base >= 0);
             }
             LogEvent::StartMoved { base } => {
@@ -204,7 +206,8 @@ impl Replay {
         }
         journal.state = Mutex::new(state);
         journal.writer = Mutex::new(writer);
-        // Reset the journal even if nothing was restored, because valid frames may follow a torn one.
+        // Reset the journal even if nothing was restored. Stale frames with valid checksums may lie beyond a torn
+        // frame, and must not be replayed later.
         if journal.writer.get_mut().generation > 0 || !story.damaged.is_empty() {
             journal.reset_files()?;
         }
@@ -225,7 +228,8 @@ impl Journal {
             return Ok(());
         }
         self.reset_files()?;
-        // Truncate the file, so that the next startup need not search its stale bytes for sync marks.
+        // Truncate the journal file after its last frame, so that the next startup need not scan the stale bytes there
+        // to check for damage.
         let writer = self.writer.lock();
         self.opened_file(&writer, writer.current)?.set_length(writer.position)
     }
@@ -331,7 +335,8 @@ fn restore(
     if let Some(starts) = segments.first_base {
         finish_removal(disk, &dir, identity, starts, touched)?;
     }
-    // A killed process may have truncated the log without syncing it. The old tail would overlap the next segment.
+    // Sync the last truncated segment, because a killed process may not have done so. Otherwise a power loss could
+    // bring back its old tail, which would overlap the next segment.
     let is_restored =
         |base: &i64| segments.by_base.get(base).is_some_and(|extents| !extents.is_empty());
     if let Some(base) = segments.last_truncated.filter(|base| !is_restored(base)) {
@@ -343,7 +348,8 @@ fn restore(
             Err(error) => return Err(error),
         }
     }
-    // A damaged journal may have lost all its records of this log.
+    // Stop if there is nothing to restore, unless the journal is damaged: it may then have lost all its frames for this
+    // log, which must be recorded below.
     if segments.by_base.values().all(Vec::is_empty) && !journal.is_damaged {
         return Ok(());
     }
@@ -367,13 +373,15 @@ fn restore(
         let mode = if starts { OpenMode::Create } else { OpenMode::ReadWrite };
         let file = match disk.open(&path, mode) {
             Ok(file) => file,
-            // The start of this segment was synced, so if it is missing it was removed later.
+            // Skip a missing segment. Its first bytes are not in the journal, so the file was once synced and must have
+            // been removed since.
             Err(error) if error.is_not_found() => continue,
             Err(error) => return Err(error),
         };
         let mut length = file.length()?;
         for extent in extents {
-            // The bytes before this extent were synced, so they exist unless the segment was removed.
+            // Stop rather than leave a hole in the segment. The bytes before this extent were synced, so they are
+            // missing only if the segment was removed.
             if extent.position > length {
                 break;
             }
@@ -382,7 +390,8 @@ fn restore(
                 let path = root.join(extent.file.file_name());
                 return Err(DiskError::new("read", &path, io::Error::other("it was not opened")));
             };
-            // A lost frame may have recorded that the segment was truncated or compacted.
+            // If the journal is damaged, do not overwrite different data in the segment. A lost frame may have recorded
+            // that the segment was truncated or compacted.
             if journal.is_damaged && contradicts(&**source, extent, &*file)? {
                 continue;
             }
@@ -443,7 +452,8 @@ fn claim_dir(
         return Ok(topic == identity.topic_id);
     }
     if !is_young && found.is_none() {
-        // Its directory entries were durable, so the log must have been removed.
+        // Do not recreate the log. Its `partition.metadata` was already durable, so the file is missing only if the log
+        // was removed.
         return Ok(false);
     }
     disk.create_folder(dir)?;

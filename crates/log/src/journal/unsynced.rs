@@ -85,7 +85,7 @@ pub(crate) struct JournalPlan {
     pub truncations: Arc<AtomicU64>,
     /// The appended data; `None` if the log's own files must be synced.
     pub extents: Option<Vec<Extent>>,
-    /// Whether the journal must hold the new durable end before the sync counts.
+    /// Whether the sync is complete only once the journal has also durably recorded the log's new durable end.
     pub must_journal_end: bool,
     /// The memory reservations for `extents`.
     pub _reservations: Vec<MemoryReservation>,

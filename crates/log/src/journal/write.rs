@@ -51,7 +51,8 @@ impl Journal {
         }
         let written = if file.fd().is_some() || buggify::fires("journal: whole blocks are written")
         {
-            // A direct write would first have to wait until the unsynced bytes in the page cache are written.
+            // Bypass the page cache only if this write is synced at once and the previous one was synced. After an
+            // unsynced write, a direct write would first wait for its write-back.
             let is_direct = sync == SyncMode::Now && writer.is_synced;
             match writer.blocks.append(&*file, &pieces, writer.position, is_direct) {
                 // The frames may have fitted, and only their zero padding failed. Retry without padding, because

@@ -98,7 +98,8 @@ impl Log {
         }
         let (summary, entries) = match known.in_memory.get() {
             Some(in_memory) => in_memory,
-            // The index has changed since it was checked.
+            // The index file no longer matches its cached checksums, so rebuild the aborted transactions from the
+            // batches.
             None => known.cache(self.replay_aborted(base)?),
         };
         summary.blocks_for(range).for_each(|number| take(block(entries, number)));
@@ -168,7 +169,8 @@ impl Log {
                 Ok(Walk::Continue)
             })?;
         }
-        // The scan skips damaged data, which may have held a marker.
+        // Fail if there is damage in or before this segment. The scan skips damaged data, so it may have missed a
+        // transaction marker.
         match self.damage().filter(|damage| damage.offset.0 < self.segment_end(base).0) {
             Some(damage) => Err(ReadError::Damaged(damage)),
             None => Ok(aborted),

@@ -142,7 +142,8 @@ impl Log {
             }
             let mut verdict = self.producers.stage(&mut staged, head, marker.as_ref(), origin);
             if let Err(AppendError::OutOfOrderSequence { .. }) = verdict {
-                // It may be a retry of an older batch, which the snapshot loaded at startup did not include.
+                // The batch may be a retry of an older batch, which the producer snapshot did not include. Load the
+                // producer's recent batches from the log, and check again.
                 if self.load_producer_history(head.producer) {
                     verdict = self.producers.stage(&mut staged, head, marker.as_ref(), origin);
                 }
@@ -173,7 +174,7 @@ impl Log {
         Appended {
             first: known.first,
             last: known.last,
-            // Retention may have removed the records since.
+            // The leader epoch is unknown if retention has already removed the original batch.
             epoch: self.epoch_of(known.last).unwrap_or(LeaderEpoch::NONE),
             log_append_time: log_append_time.map(|_| known.timestamp),
             duplicate: true,
@@ -281,7 +282,8 @@ impl Log {
         let (Some(active), Some(last), true) =
             (&self.active, batches.last(), self.config.journaled)
         else {
-            // Journaling may be enabled later, so record that this data was not kept.
+            // Record that this append was not kept for the journal, so that the next sync uses the log's own files even
+            // if journaling is enabled by then.
             return self.sync.unsynced.discard();
         };
         let end = EndOffset::after(Offset(last.head.last));

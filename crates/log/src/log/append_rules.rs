@@ -121,7 +121,8 @@ impl LogValidator<'_> {
         }
         let timestamp_type = self.config.timestamp_type;
         if head.has_log_append_time() {
-            // As in Kafka, accept a batch that has its own timestamps, and correct its timestamp type.
+            // The producer flagged the batch as LogAppendTime. As in Kafka, change that to CreateTime if the topic uses
+            // CreateTime and the batch has timestamps, and reject it otherwise.
             if timestamp_type == TimestampType::LogAppendTime || head.max_timestamp == NO_TIMESTAMP
             {
                 return Err(append_time_set_by_producer());

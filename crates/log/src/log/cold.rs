@@ -1,9 +1,10 @@
 //! Verifies the checksums of cold data without the log's lock. Data is cold if it was not verified since the log was
 //! opened.
 //!
-//! A read checks each chunk that was not checked since the log was opened (see [`verified`](super::verified)), and
-//! producers would wait for the disk meanwhile. So a broker first asks for the cold chunks of a read, checks them on
-//! another thread, and hands them back. The log then only compares headers, which are in the page cache.
+//! A read verifies each chunk of a segment on its first access (see [`verified`](super::verified)). It does so under
+//! the log's lock, so producers would wait for the disk. To avoid that, the broker first gets the read's unverified
+//! chunks from the log, checksums them on another thread, and returns them. The log then only compares batch headers,
+//! which are in the page cache.
 
 use super::Log;
 use super::scan::{Scanner, Step, WINDOW_WHOLE};
@@ -27,7 +28,7 @@ pub struct ColdChunk {
     segment: i64,
     /// The segment's size in bytes.
     size: u64,
-    /// The positions at which the chunk's batches start.
+    /// The chunk's byte range in the segment. A batch belongs to the chunk if it starts in this range.
     part: Range<u64>,
     /// The byte range whose batches have valid checksums. It begins at a batch before the chunk.
     checksummed: Range<u64>,
@@ -63,7 +64,8 @@ impl Log {
         }
         let start = self.position_near(segment, from)?;
         let size = self.segment_size(segment);
-        // A read also checks the batch after its last one, and may check the last index entry.
+        // Include one more chunk and the segment's last chunk, because a read also verifies the batch after the
+        // requested range, and may verify the last index entry.
         let end = start.saturating_add(bytes as u64).saturating_add(CHUNK_BYTES).min(size);
         let chunks = (start / CHUNK_BYTES..end.div_ceil(CHUNK_BYTES)).chain([size / CHUNK_BYTES]);
         let mut parts =

@@ -83,8 +83,8 @@ impl Coverage {
         Ok(())
     }
 
-    /// Whether this gap is allowed after a segment. The log itself leaves a gap if relative offsets would overflow,
-    /// either across the gap or within that segment.
+    /// Whether the offsets in `gap` may be missing after `segment`. They may if the gap is listed in `gaps`, or if a
+    /// relative offset would overflow across the gap or within that segment, because the log then skips offsets itself.
     pub fn allows(&self, segment: i64, gap: &Range<i64>) -> bool {
         relative(gap.start, gap.end).is_none()
             || relative(segment, gap.start).is_none()
@@ -141,7 +141,8 @@ impl Log {
         Ok(Some(EndOffset(found)))
     }
 
-    /// Whether the coverage file allows a gap after a segment. `None` if the log has no such file.
+    /// Whether an offset gap after a segment is expected rather than data loss. `None` if the log has no coverage file,
+    /// which lists the expected gaps.
     pub(super) fn allows_gap(&self, segment: i64, gap: Range<i64>) -> Option<bool> {
         self.coverage.as_ref().map(|coverage| coverage.allows(segment, &gap))
     }

@@ -77,7 +77,8 @@ impl fmt::Display for Damage {
 
 impl std::error::Error for Damage {}
 
-/// The most damaged parts that are tracked separately. Each further part extends to the end of its segment.
+/// The most damaged byte ranges that are tracked exactly. Beyond this, new damage takes the whole rest of its segment
+/// out of service.
 const PARTS_MAX: usize = 1000;
 
 /// The known damage of a log.
@@ -307,8 +308,8 @@ impl Log {
         self.write_damage_file(&left, &removed)
     }
 
-    /// Forgets the damage of a removed or replaced segment. It must be remembered while the segment exists, because
-    /// nothing checks it again.
+    /// Forgets the damage of a removed or replaced segment. Do not call it while the segment still exists, because the
+    /// damage would not be detected again.
     pub(super) fn forget_damage(&self, segment: i64) {
         if !self.quarantine.is_empty() {
             let mut parts = self.quarantine.parts.lock();

@@ -17,7 +17,7 @@ pub(crate) struct EpochCache {
 }
 
 impl EpochCache {
-    /// Whether the first epoch begins at an offset. It moves along with the log's start.
+    /// Whether the earliest leader epoch starts at `offset`. That epoch's start advances with the log start offset.
     pub fn begins_at(&self, offset: i64) -> bool {
         self.entries().first().is_some_and(|first| first.start == offset)
     }

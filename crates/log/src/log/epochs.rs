@@ -1,8 +1,8 @@
 //! Loads the leader epochs when a log is opened: from the checkpoint file, unless the batches contradict it.
 //!
 //! Neither `leader-epoch-checkpoint` nor the epoch in a batch header has a checksum. If they disagree about an epoch's
-//! start, the batches win, because a wrong file would make intact batches look damaged. An epoch that appears only in
-//! the log's last batch is left to [`verified`](super::verified).
+//! start, the batches win, because a wrong file would make intact batches look damaged. If only the log's last batch
+//! has an unexpected epoch, [`verified`](super::verified) checks that batch instead.
 
 use super::damage::ResyncPoint;
 use super::epoch_cache::EpochCache;
@@ -94,8 +94,8 @@ impl Log {
 
     /// Corrects the leader epoch cache to match the log's batches. `stored` holds the entries of the checkpoint file.
     pub(super) fn reconcile_epochs(&mut self, stored: Option<EpochCache>) -> Result<(), OpenError> {
-        // The file may start after the log start, if it was written after a deletion of records that a crash then
-        // undid.
+        // Rebuild the earliest epochs if the checkpoint begins after the log start offset. That happens when it was
+        // written after a deletion of records that a crash then undid.
         let first = self.epochs.entries().first().map(|first| first.start);
         let front_missing = first.is_some_and(|first| first > self.log_start.0);
         let mut is_anew = stored.is_none() || front_missing;
@@ -150,7 +150,7 @@ impl Log {
             if first.base >= end {
                 continue;
             }
-            // The log may begin within a batch.
+            // An epoch must start at a batch boundary, except at the log start offset, which may lie inside a batch.
             let begins_there = first.base >= entry.start || entry.start <= self.log_start.0;
             let before = self.head_before(entry.start)?;
             let is_first = before.is_none_or(|before| before.epoch < entry.epoch);

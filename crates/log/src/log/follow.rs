@@ -33,7 +33,8 @@ impl Log {
         let placed = self.validate_fetched(batches, epoch)?;
         let start = self.log_start;
         if let Some(first) = placed.first().filter(|first| first.head.base < self.log_end.0) {
-            // Validation accepts a batch that starts before the log end only if the log is empty.
+            // The first batch starts before the log end, which `validate_fetched` allows only for an empty log. Restart
+            // the log at that batch's base offset.
             let restarted = self.restart_at(Offset(first.head.base), now_ms);
             restarted.map_err(|error| match error {
                 OpenError::Disk(error) if self.stays_online_after(&error) => {
@@ -43,7 +44,8 @@ impl Log {
             })?;
         }
         let appended = self.append_set(&placed, now_ms);
-        // Restore the log start even after an error, because the records before it are deleted.
+        // `restart_at` may have lowered the log start offset. Restore it even if the append failed, so that deleted
+        // records do not become readable.
         if self.log_start < start {
             self.move_start(start);
         }

@@ -6,7 +6,8 @@ use crc_fast::{CrcAlgorithm, Digest};
 pub(crate) const HEAD_BYTES: usize = 61;
 /// The bytes that the length field does not count: the base offset and the length itself.
 pub(crate) const PREFIX_BYTES: usize = 12;
-/// The position of the magic byte, where the bytes that the leader leaves unchanged begin.
+/// The position of the magic byte in a batch. The base offset and leader epoch, which the leader assigns, come before
+/// it.
 pub(crate) const MAGIC_POSITION: usize = 16;
 /// The number of leading bytes that a v2 batch's CRC does not cover.
 const UNCHECKED_BYTES: usize = 21;

@@ -22,7 +22,7 @@ impl Log {
         let (epoch, Some(oldest)) = (entry.epoch, entry.batches.oldest().copied()) else {
             return false;
         };
-        // If the log cannot be read, the batch is refused.
+        // Treat a read error as finding nothing. The incoming batch is then rejected as out of order.
         let older = self.find_batches(producer, epoch, &oldest).unwrap_or_default();
         let found = !older.is_empty();
         self.producers.set_history(producer, older.into());

@@ -31,9 +31,9 @@ impl Log {
         self.fail_if_unsynced(synced)
     }
 
-    /// Whether the indexes must be synced before a snapshot is written at the log end. Not if the recovery point is
-    /// before the end, because the sync that advances it includes them. Nor if that snapshot already exists, because
-    /// they were synced before it.
+    /// Whether the indexes must be synced before a producer snapshot is written at the log end. This is unnecessary if
+    /// the recovery point is below the log end, because the sync that advances it includes the indexes. It is also
+    /// unnecessary if that snapshot already exists, because the indexes were synced before it.
     pub(super) fn needs_indexes_first(&self) -> Result<bool, DiskError> {
         Ok(self.active.as_ref().is_some_and(|active| active.size > 0)
             && self.recovery_point_reaches_end()
@@ -41,7 +41,8 @@ impl Log {
             && !self.has_file(self.log_end.0, FileKind::Snapshot)?)
     }
 
-    /// Writes the entries that the files lack, and returns the files.
+    /// Writes the active segment's in-memory index entries that are not in its index files yet, and returns those
+    /// files.
     pub(super) fn write_index_files(
         &mut self,
         end: IndexEnd,
@@ -110,7 +111,8 @@ impl Log {
         let path = self.path(base, kind);
         self.disk.forget_shared(&path);
         let file = self.disk.open(&path, OpenMode::Create)?;
-        // An index that was rebuilt from the batches may differ from its file anywhere.
+        // An index that was rebuilt from the batches may differ from the existing file. Replace the file atomically
+        // then, instead of changing its entries in place.
         if at == 0 && has_other_entries(&*file, bytes)? {
             let replaced = write_whole_durably(&*self.disk, &path, bytes);
             self.fail_if_unsynced(replaced)?;

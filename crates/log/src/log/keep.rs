@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 /// The maximum size of one copy. The partition is blocked while it is written.
 const KEPT_BYTES_MAX: u64 = 256 << 20;
-/// A copy leaves 1/`FREE_SPACE_DIVISOR` of the disk free.
+/// A copy of records that are about to be truncated must leave 1/`FREE_SPACE_DIVISOR` of the disk free.
 const FREE_SPACE_DIVISOR: u64 = 50;
 /// Bytes that are copied at once.
 const PIECE_BYTES: u64 = 1 << 20;
@@ -49,7 +49,7 @@ impl Log {
             if let ReadError::Disk(error) = error {
                 self.report_failed_sync(error);
             }
-            // If this fails too, the directory expires like any other copy.
+            // Remove the incomplete copy. If that fails too, it is deleted after seven days like a complete copy.
             let _ = self.disk.run(&DiskTask::RemoveFolder(dir.clone()));
         })
     }

@@ -38,7 +38,7 @@ impl Log {
                 return Ok(Some(found).filter(|found| upper.covers(found.offset)));
             }
         }
-        // The record may be in the damaged tail.
+        // Report a damaged log tail instead of "not found", because the matching record may be in it.
         match self.check_tail() {
             Err(damage) if upper.covers(damage.offset) => Err(ReadError::Damaged(damage)),
             _ => Ok(None),
@@ -119,8 +119,8 @@ impl Log {
         Ok(largest)
     }
 
-    /// The timestamp of a segment's last batch if the time index skipped that batch, or -1. Earlier skipped batches are
-    /// not read, because they are not much newer.
+    /// The timestamp of a segment's last batch if its header has no max timestamp, so that the time index skipped it.
+    /// Otherwise -1. Earlier batches of that kind are not read, because they are not much newer.
     fn unindexed_timestamp(&self, base: i64) -> Result<i64, ReadError> {
         let last = Offset(self.segment_end(base).0.saturating_sub(1));
         let unindexed =
@@ -167,7 +167,7 @@ impl Log {
         Ok(found)
     }
 
-    /// The last entry of a segment's time index whose timestamp is not wanted.
+    /// The last entry of a segment's time index whose timestamp is too early to satisfy `wanted`.
     fn time_entry_before(&self, base: i64, wanted: impl Fn(i64) -> bool) -> Option<Entry> {
         match &self.active {
             Some(active) if active.base == base => active.times.last_before(&wanted),

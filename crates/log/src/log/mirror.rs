@@ -1,6 +1,7 @@
 //! Support for a log that its leader mirrors from another cluster, and for stopping the mirror.
 //!
-//! Such a log has only the source's epochs. The first epoch of its own begins at the *stop offset*.
+//! A mirrored log has only the source cluster's leader epochs. The first epoch of this cluster begins at the *stop
+//! offset*, where mirroring stopped.
 
 use super::Log;
 use super::read::Walk;
@@ -34,7 +35,8 @@ impl Log {
         self.active.as_ref().map(|active| active.modified_ms)
     }
 
-    /// Whether all batches from an offset on are placeholders. Deleted records do not count as placeholders.
+    /// Whether all batches from `from` on are empty placeholders, which only fill offset gaps. `false` if `from` is
+    /// before the log start offset.
     ///
     /// # Errors
     /// The files cannot be read.

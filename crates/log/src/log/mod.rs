@@ -138,10 +138,10 @@ pub struct Log {
     removal_unsynced: bool,
     /// Counts segment removals, so that a running compaction can detect that it is outdated.
     removals: Arc<AtomicU64>,
-    /// The running compaction.
+    /// Has a strong reference while a compaction of this log is running.
     cleaning: Weak<()>,
-    /// The segment removal in progress. The journal may already record that the log starts after that segment, so its
-    /// name must not be reused for other records.
+    /// Has a strong reference while the first segment is being removed. The journal may already record that segment as
+    /// gone, so its file name must not be reused for other records meanwhile.
     removing: Weak<()>,
     /// A compacted segment that is being swapped in.
     swap: Option<Arc<clean::Swap>>,
@@ -154,7 +154,7 @@ pub struct Log {
     coverage: Option<Coverage>,
     quarantine: Quarantine,
     cursors: Cursors,
-    /// Shared by all logs of a log directory.
+    /// The memory budget for caching the newest batches, shared by all logs of a log directory.
     tail_budget: Arc<TailBudget>,
     /// The log directory's journal, if the log belongs to a `LogDir`.
     journal: Option<Arc<Journal>>,
@@ -238,7 +238,7 @@ impl Log {
     /// The last stable offset: the high watermark, or the start of the earliest transaction before it that is still
     /// open or whose marker is not below the high watermark yet.
     pub fn last_stable(&self, high_watermark: EndOffset) -> EndOffset {
-        // A transaction may begin before the log start offset.
+        // Clamp to the log start offset, because an open transaction may have begun before it.
         self.producers.last_stable(high_watermark).max(self.log_start.as_end()).min(high_watermark)
     }
 

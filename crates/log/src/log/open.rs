@@ -134,8 +134,8 @@ impl Log {
         checkpointed.known_end = checkpointed.known_end.max(lost_end.unwrap_or_default());
         if self.quarantine.has_lost_frames {
             self.replace_first_lost_in_journal(&mut inventory, checkpointed, now_ms)?;
-            // Compaction does not sync a segment that it leaves unchanged, so a gap after the recovery point may be
-            // data loss even in the compacted range.
+            // Lower `cleaned_to`, below which offset gaps are accepted, to the recovery point. Compaction does not sync
+            // a segment that it leaves unchanged, so a later gap may come from the lost journal frames.
             self.cleaned_to = self.cleaned_to.min(checkpointed.recovery_point.next());
         }
         match kind {
@@ -168,7 +168,8 @@ impl Log {
         self.sync.follows_recovery = self.recovered.is_some();
         self.sync_now()?;
         if matches!(kind, OpenKind::AfterCrash(_)) || self.recovered.is_some() {
-            // The killed process may have truncated a file without syncing it.
+            // Make the next sync use the log's own files instead of the journal, because the killed process may have
+            // truncated a file without syncing it.
             self.sync.unsynced.discard();
         }
         // Until it is appended to, the log needs no file handle of its own.
@@ -209,9 +210,9 @@ impl Log {
             {
                 Err(OpenError::Damaged { file: path, problem })
             }
-            // A crash interrupted the directory's creation, possibly before an earlier broker run that never opened
-            // this log. Write the topic id durably, because a directory with a torn id is assumed to belong to the
-            // checkpointed topic.
+            // `partition.metadata` is missing or torn, because a crash interrupted the directory's creation. That crash
+            // may predate a clean run that never opened this log. Rewrite the file durably, because a directory with a
+            // torn topic id is assumed to belong to the topic in the checkpoints.
             (Some(Err(_)) | None, _) => {
                 let text = metadata_text(self.identity.topic_id);
                 Ok(write_whole_durably(&*self.disk, &path, text.as_bytes())?)
@@ -329,8 +330,8 @@ impl Log {
         active.largest = times
             .last()
             .map(|entry| (entry.timestamp, base.saturating_add(i64::from(entry.relative))));
-        // If the log was not opened between a crash and the shutdown, the time index lacks the batches after its last
-        // entry.
+        // Also collect the timestamps of the last batches. The time index lacks them if the log was never opened
+        // between an earlier crash and the clean shutdown.
         let end = self.find_clean_end(base, from, size, |head| active.update_timestamps(head))?;
         let Some(end) = end else { return Ok(None) };
         // If the log was never recovered after an earlier crash, an index may also be torn, or have entries from before
@@ -403,8 +404,8 @@ impl Log {
         Ok(())
     }
 
-    /// Durably removes the checkpoint snapshots after the recovery point. A power cut may have torn their indexes, and
-    /// the next recovery would trust those up to the snapshot.
+    /// Durably removes the producer snapshots beyond the recovery point, except those at a segment's base offset.
+    /// Recovery trusts the indexes up to a snapshot, but a power cut may have torn the indexes written with these.
     fn remove_late_snapshots(
         &self,
         inventory: &mut Inventory,

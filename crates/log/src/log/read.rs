@@ -25,7 +25,7 @@ use std::sync::Arc;
 /// The most in-memory slices in one read. A read with more returns a file range instead.
 const MEMORY_SLICES_MAX: usize = 64;
 
-/// A larger batch is not a transaction marker.
+/// The largest possible size of a transaction marker's batch. Any larger batch must hold data records.
 const MARKER_BYTES_MAX: usize = 128;
 
 /// The number of cached read positions.
@@ -309,7 +309,8 @@ impl Log {
         };
         let is_reached = |head: &ParsedHeader| head.last >= offset.0;
         match self.first_where(segment, from, window, is_reached) {
-            // The start position was wrong, and the index has been rebuilt, so retry.
+            // Retry once. If the scan did not start at a batch boundary, the failed attempt has rebuilt the offset
+            // index.
             Err(ReadError::Disk(_)) if from > 0 => {
                 let from = self.position_before(segment, offset)?;
                 self.first_where(segment, from, WINDOW_LOOKUP, is_reached)
@@ -398,7 +399,7 @@ impl Log {
         // Use the index only for long reads. Searching a closed segment's index takes many file reads, so scanning a
         // few headers is cheaper.
         if end_max - from > WINDOW_LOOKUP as u64 {
-            // The last indexed position within both limits.
+            // Skip ahead to the last indexed batch position that is within both `bytes_max` and `upper`.
             let mut known = self.boundary_before(segment, end_max)?;
             if upper < segment_end {
                 known =

@@ -47,7 +47,8 @@ struct Limits {
     known_end: EndOffset,
     /// The producer state is loaded up to this offset. Later batches must be replayed.
     replay_from: i64,
-    /// The leader epoch before the scan's start comes from the epoch checkpoint, which has no checksum.
+    /// Whether the leader epoch at the start of the scan comes from the epoch checkpoint, which has no checksum and may
+    /// be wrong.
     epoch_by_file: bool,
     /// The base offset of the next segment.
     next_segment: Option<i64>,
@@ -81,13 +82,15 @@ impl Log {
         let mut replay_from = None;
         let mut cut = false;
         while let Some(base) = bases.next() {
-            // Indexes are synced with the first record of the next segment.
+            // Trust a segment only if the recovery point is beyond the next segment's base offset, because its indexes
+            // are synced together with that segment's first record.
             let synced = bases.peek().is_some_and(|next| *next < recovery_point.0);
             if synced {
                 self.load_sealed(base, inventory)?;
                 continue;
             }
-            // A deleted segment that is not gone yet may hold anything, so it is not read.
+            // Remove a segment that lies entirely before the log start offset without reading it, because a partly
+            // deleted segment may hold anything.
             if bases.peek().is_some_and(|next| *next <= log_start.0) {
                 for before in self.sealed.keys().copied().collect::<Vec<_>>() {
                     self.drop_segment(before);
@@ -133,8 +136,9 @@ impl Log {
                     self.stop_at_damage(inventory, rest, &epochs, known_end, None);
                     return Ok(());
                 }
-                // Kafka's compaction leaves gaps. After any other gap beyond the durable end, no record was
-                // acknowledged as durable.
+                // Drop this segment if it overlaps the previous one, or follows a gap beyond the durable end, because
+                // none of its records was acknowledged as durable. Gaps in the compacted range are accepted, because
+                // Kafka's compaction leaves them.
                 let compacted = self.log_end.0 < self.cleaned_to.0;
                 let lost = gap && known_end <= self.log_end && !compacted;
                 if overlap || lost {
@@ -180,8 +184,9 @@ impl Log {
         if let Some(empty) = empty.filter(|empty| empty.epoch > latest) {
             self.epochs_dirty |= self.epochs.assign(empty.epoch, empty.start);
         }
-        // Everything up to the recovery point was synced, including directory entries and epochs. But an empty
-        // segment's directory entry may be newer, and a truncation must be made durable.
+        // Sync again if recovery truncated the log, if the log does not end at its known durable end, or if the active
+        // segment is empty, because its directory entry may be unsynced. Everything up to the recovery point, including
+        // directory entries and epochs, is already synced.
         let behind = |active: &ActiveSegment| self.log_end != known_end || active.size == 0;
         if cut || self.active.as_ref().is_some_and(behind) {
             self.sync_recovered()?;
@@ -218,8 +223,8 @@ impl Log {
         self.log_end = self.log_end.max(known_end);
     }
 
-    /// Checks from their last few headers that closed segments end where the next ones begin. After a clean shutdown, a
-    /// log without a coverage file checks only empty segments.
+    /// Checks from their last few batch headers that closed segments end where the next ones begin. After a clean
+    /// shutdown, only empty segments are checked if the log has no coverage file, which lists the expected offset gaps.
     pub(super) fn check_ends(&mut self, kind: OpenKind) -> Result<(), OpenError> {
         let closed: Vec<(i64, u64)> =
             self.sealed.iter().map(|(base, segment)| (*base, segment.size)).collect();
@@ -228,8 +233,9 @@ impl Log {
             let end = self.segment_end(base);
             let is_needed = self.log_start < end.next();
             if is_needed && (all || size == 0) && !self.ends_at(base, size, end)? {
-                // The cause is damage, a wrong index, or a gap from compaction. Scan the batches to find out. Also
-                // rebuild the index, because it is trusted once the segment is verified.
+                // The segment does not end where the next begins, because of damage, a wrong index or a gap from
+                // compaction. Scan its batches to find out. Also rebuild the index, because it is trusted once the
+                // segment is verified.
                 self.verify_segment(base)?;
                 self.rebuild_offset_index(base)?;
             }
@@ -307,7 +313,8 @@ impl Log {
         let mut scanner = Scanner::new(&*file, active.size, size, WINDOW_WHOLE);
         let mut epoch = self.epochs.latest().unwrap_or(LeaderEpoch::NONE).0;
         if limits.epoch_by_file {
-            // Prefer the previous batch's epoch to the file's. That batch is available at the start of a segment.
+            // Take the starting leader epoch from the previous batch rather than from the epoch checkpoint. That batch
+            // is available when the scan starts at a segment boundary.
             let before = self.head_before(self.log_end.0)?.filter(|head| head.magic == 2);
             epoch = before.map_or(epoch, |head| head.epoch);
         }
@@ -376,7 +383,8 @@ impl Log {
         if batch.head.base < self.log_end.0 || is_too_far {
             return Ok(Some("its offsets do not continue the log"));
         }
-        // After the durable end, the next segment may be torn or stale.
+        // Compare this batch with the next segment only if that segment begins before the known durable end. A later
+        // one may be torn or stale.
         let next_segment = limits.next_segment.filter(|next| *next < limits.known_end.0);
         let is_first = batch.position == scan_state.from && limits.epoch_by_file;
         if batch.head.magic == 2 && batch.head.epoch < scan_state.epoch && is_first {
@@ -401,8 +409,8 @@ impl Log {
         if gap && next_base.is_some_and(|next| next <= batch.head.last) {
             return Ok(Some("its offsets are those of the batch behind it"));
         }
-        // No checksum covers the base offset. The durable end is a batch boundary, so a batch whose base offset was
-        // wrongly raised extends past it.
+        // Reject a batch that follows a gap and extends past the known durable end. That end is a batch boundary, so
+        // the batch's base offset, which no checksum covers, must be too high.
         if gap && self.log_end < limits.known_end && limits.known_end.0 <= batch.head.last {
             return Ok(Some("records are missing before it"));
         }
@@ -585,7 +593,8 @@ enum SegmentOutcome {
     Damaged(&'static str),
 }
 
-/// The most bytes to rewrite. This exceeds the amount that is ever in flight to the disk.
+/// `rewrite_range` rewrites at most this many bytes at the end of its range. That is more than is ever in flight to the
+/// disk.
 const REWRITTEN_BYTES_MAX: u64 = 64 << 20;
 
 /// Rewrites a range with its own content. After a failed sync, the page cache may mark pages clean that never reached

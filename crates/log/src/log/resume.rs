@@ -54,9 +54,11 @@ impl Log {
         let mut scanner = Scanner::new(&*file, position, size, WINDOW_LOOKUP);
         let Step::Batch(batch) = scanner.step()? else { return Ok(None) };
         let before = offsets.before_last().map_or(base - 1, |entry| offset_of(entry.relative));
-        // Only the index entry can confirm this batch's offsets, because the scan does not see the previous batch.
+        // Check the batch's offsets against the offset index, because recovery starts here and has no previous batch to
+        // compare them with.
         let fits = before < batch.head.base && batch.head.last == offset_of(last.relative);
-        // Both indexes get their entries together, so a time index that ends earlier is torn. It omits emptied batches.
+        // The time index must cover this batch, because it gets its entries together with the offset index. Otherwise
+        // it is torn. Batches that compaction has emptied are exempt, because the time index omits them.
         let has_times = batch.head.count == 0
             || times.last().map_or(-1, |entry| entry.timestamp) >= batch.head.max_timestamp;
         if !fits || !has_times || !scanner.has_valid_checksum(&batch)? {
@@ -76,7 +78,7 @@ impl Log {
         Ok(Some(RecoveryStart { active, start: batch.head.base }))
     }
 
-    /// The last usable checkpoint after a segment's base offset.
+    /// The offset of the newest intact producer snapshot after `base` and not beyond the recovery point.
     fn checkpoint_within(
         &self,
         base: i64,

@@ -13,8 +13,8 @@ use super::scan::{Scanner, Step, WINDOW_LOOKUP};
 use crate::disk::{DiskError, DiskFile};
 use std::ops::Range;
 
-/// A chain of this many valid headers is accepted even if it reaches no indexed position, because the index may be
-/// lost.
+/// After damage, this many consecutive valid batch headers prove a batch boundary even if they reach no position in the
+/// offset index, because the index may be lost.
 const CHAIN_MAX: usize = 1000;
 /// The number of bytes searched at a time.
 const SEARCH_BYTES: usize = 256 * 1024;

@@ -165,7 +165,7 @@ impl Log {
             // Roll first, so that a new segment preserves the log end offset, even across a crash.
             self.roll(now_ms)?;
         }
-        // Only a damaged segment costs a sync here.
+        // If the segment is damaged, durably record that before removing it. An intact segment needs no sync here.
         self.record_removed_damage(base).map_err(|error| self.handle_removal_error(error))?;
         self.cover_from(self.segment_end(base).0)
             .map_err(|error| self.handle_removal_error(error))?;
@@ -200,14 +200,15 @@ impl Log {
         now_ms: i64,
     ) -> Result<Option<u64>, ChangeError> {
         if removal.dir != self.dir {
-            // The old directory may be gone by now.
+            // The log has moved to another directory. Ignore "not found" from the sync, because the old directory may
+            // already be deleted.
             return match synced {
                 Err(error) if !error.is_not_found() => Err(ChangeError::Offline(error)),
                 _ => Ok(None),
             };
         }
         synced.map_err(|error| self.handle_removal_error(error))?;
-        // A compaction may have begun during the sync.
+        // Complete or roll back any swap of a compacted segment before changing the segments.
         self.end_swap().map_err(ChangeError::Offline)?;
         let Removal { base, end, .. } = *removal;
         let is_first = self.sealed.first_key_value().is_some_and(|(first, _)| *first == base);
@@ -215,7 +216,8 @@ impl Log {
             return Ok(None);
         }
         if removal.removals == self.removals.load(Ordering::SeqCst) {
-            // The sync has covered all earlier removals.
+            // No other segment was removed meanwhile, so the directory sync in `Removal::sync` has made all earlier
+            // removals durable.
             self.removal_unsynced = false;
         }
         let bytes = self.segment_size(base);
@@ -257,8 +259,8 @@ impl Log {
         Ok(go.then_some(base))
     }
 
-    /// Whether lost records at the end of a segment may still be within the retention time. The log start would pass
-    /// them, and the other replicas would delete their copies.
+    /// Whether a segment ends in damaged or missing records that may still be within the retention time. Removing it
+    /// would move the log start offset past them, and the other replicas would delete their intact copies.
     fn may_have_lost_unexpired(&self, base: i64, now_ms: i64) -> Result<bool, ChangeError> {
         let Some(next) = self.next_segment(base) else { return Ok(false) };
         Ok(self.sync.has_other_replicas

@@ -58,8 +58,8 @@ impl Log {
         self.seal_active();
         self.active = Some(new);
         self.sync.dirs.insert(self.dir.clone());
-        // If this fails, the next roll tries again. Until then the log has no later segment that could be mistaken for
-        // its first.
+        // If this is the log's only segment, record it as the first one, so that its loss can be detected. On failure
+        // the next roll tries again; until then there is no later segment that could be mistaken for the first.
         let _ = self.cover_only_segment();
         Ok(())
     }
@@ -148,8 +148,8 @@ impl Log {
             return Ok(None);
         }
         self.write_index_files(IndexEnd::Closed)?;
-        // Ensure that there is a plan even if every index was replaced durably, because only its completion lets the
-        // next sync begin.
+        // Queue a directory sync, so that `begin_last_sync` returns a plan even if the indexes are already durable.
+        // `closing` blocks further syncs until the caller completes that plan.
         self.sync.dirs.insert(self.dir.clone());
         let plan = self.begin_last_sync();
         self.sync.indexed_end = Some(self.log_end);
@@ -173,7 +173,8 @@ impl Log {
         }
         self.write_indexes(IndexEnd::Closed)?;
         self.write_snapshot(self.log_end.0)?;
-        // A killed process may have written the epochs and not synced them.
+        // Rewrite the leader epoch checkpoint after a recovery, because the killed process may have written it without
+        // syncing it.
         self.epochs_dirty |= self.recovered.is_some();
         self.write_epochs()?;
         let plan = self.begin_last_sync();

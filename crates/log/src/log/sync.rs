@@ -27,9 +27,10 @@ type SyncTargets = (Vec<Arc<dyn DiskFile>>, Vec<PathBuf>);
 /// After this many appended bytes, the log's own files are synced and the recovery point advances. Recovery reads about
 /// this much.
 const CHECKPOINT_BYTES: u64 = 32 << 20;
-/// A checkpoint's producer snapshot is at most 1/`SNAPSHOT_SIZE_DIVISOR` of the bytes appended since the last checkpoint.
+/// Limits how often the indexes and a producer snapshot are written for recovery: the snapshot may be at most
+/// 1/`SNAPSHOT_SIZE_DIVISOR` of the bytes appended since the previous one.
 const SNAPSHOT_SIZE_DIVISOR: u64 = 16;
-/// The number of checkpoint snapshots to keep. Snapshots at segment base offsets are always kept.
+/// The number of periodic producer snapshots to keep. Snapshots at segment base offsets are always kept.
 const SNAPSHOTS_KEPT: usize = 2;
 
 /// Tracks which of a log's data is durable.
@@ -55,9 +56,9 @@ pub(crate) struct SyncState {
     pub unsynced: UnsyncedAppends,
     /// See [`Log::set_has_other_replicas`].
     pub has_other_replicas: bool,
-    /// Appended since the last checkpoint.
+    /// The bytes appended since `write_checkpoint` last wrote the indexes and a producer snapshot.
     bytes_since_checkpoint: u64,
-    /// The offsets of the snapshots that checkpoints have written.
+    /// The offsets of the producer snapshots that `write_checkpoint` has written, oldest first.
     snapshots: VecDeque<i64>,
     /// The end offset that the sync in flight covers.
     pub in_flight: Option<EndOffset>,
@@ -152,7 +153,8 @@ impl Log {
         // point.
         let epochs_written = self.write_epochs().is_ok();
         let is_adopted = self.adopt_unsynced_changes().is_ok();
-        // Bypass the journal after a segment removal, because an unsynced removal delays the next one.
+        // Sync the log's own files if journaling is off or a segment removal is not durable yet. The next removal would
+        // otherwise have to wait for a directory sync.
         if self.removal_unsynced || !self.config.journaled {
             self.sync.unsynced.discard();
         }
@@ -196,7 +198,8 @@ impl Log {
     /// might not see a failed write-back. The next sync still covers the directories and advances the durable end.
     #[cold]
     pub(super) fn sync_and_close_files(&mut self) -> Result<(), DiskError> {
-        // Otherwise the next sync would open this file. It tries again if this fails.
+        // Write the leader epoch checkpoint now, so that the next sync needs no file handle for it. If this fails, that
+        // sync tries again.
         let _ = self.write_epochs();
         self.sync.has_closed_files |= !self.sync.files.is_empty();
         let segment = self.active.as_mut().and_then(|active| active.file.take());
@@ -319,7 +322,7 @@ impl Log {
 
     /// Begins a sync of everything, in the log's own files.
     pub(super) fn begin_last_sync(&mut self) -> Option<SyncPlan> {
-        // Do not wait for a sync in flight. Sync its files here too.
+        // Do not wait for a sync that is already in flight. Include its files in this sync instead.
         self.sync.in_flight = None;
         self.sync.requeue_in_flight();
         if self.is_dirty() {

@@ -138,7 +138,8 @@ impl TailCache {
     /// the cache.
     pub fn batches_from(&self, offset: i64) -> Option<impl Iterator<Item = &TailBatch>> {
         self.batches.front().filter(|first| first.base <= offset)?;
-        // Most readers want the newest batch or the next one, and a search would touch cold memory.
+        // Check the newest batch first, because most readers want it or are at the log end. A binary search would cause
+        // CPU cache misses.
         let skip = match self.batches.back() {
             Some(newest) if newest.last < offset => self.batches.len(),
             Some(newest) if newest.base <= offset => self.batches.len() - 1,

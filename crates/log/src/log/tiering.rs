@@ -143,8 +143,8 @@ impl Log {
         })
     }
 
-    /// A snapshot of the idle producers, which a replica that copies from `start` on would not see. `None` if there are
-    /// none.
+    /// A snapshot of the producers that have no open transaction and no batch at or after `start`. A replica that
+    /// fetches from `start` would never see them. `None` if there are none.
     pub fn idle_producers(&self, start: Offset) -> Option<Bytes> {
         self.producers.snapshot_of_idle(start).map(Bytes::from)
     }

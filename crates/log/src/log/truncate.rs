@@ -83,8 +83,8 @@ impl Log {
         };
         self.end_swap().map_err(ChangeError::Offline)?;
         self.invalidate_positions();
-        // The log will end before the first removed batch or, if offsets are missing, somewhere in the segment. Use a
-        // lower bound, so that recovery does not expect more records after a crash.
+        // Compute a lower bound for the new log end, so that recovery after a crash does not expect more records than
+        // remain. If no batch lies at or after `end`, the exact end is unknown, so use the segment's base offset.
         let (size, end) = match self.find_batch(segment, end.next()) {
             Ok(Some(batch)) => (batch.position, end.min(EndOffset(batch.head.base))),
             Ok(None) => (self.segment_size(segment), EndOffset(segment)),
@@ -262,7 +262,8 @@ impl Log {
         self.log_end = EndOffset(point.segment);
         self.reactivate(point.segment, point.size, point.end, now_ms)?;
         if self.log_end.0 < self.log_start.0 {
-            // The batch at the truncation point also held the log's first record.
+            // Removing the whole batch at the truncation point left the log end below the log start offset, so restart
+            // the log empty at its start offset.
             return self.restart_at(self.log_start, now_ms);
         }
         let file = self.disk.open(&self.path(point.segment, FileKind::Log), OpenMode::ReadWrite)?;
@@ -291,8 +292,8 @@ impl Log {
             .collect())
     }
 
-    /// Removes all segments and starts an empty one. Two steps need disk space: the journal frame comes before any
-    /// change, and the new segment after all of them.
+    /// Removes all segments and starts an empty one at `start`. Only the first step (journaling the truncation) and the
+    /// last (creating the new segment) need free disk space.
     pub(super) fn restart_at(&mut self, start: Offset, now_ms: i64) -> Result<(), OpenError> {
         self.restart_with(start, None, now_ms)
     }
@@ -307,7 +308,8 @@ impl Log {
         let bases: Vec<i64> = self.segments().map(|(base, _)| base).collect();
         let had_files = !bases.is_empty();
         if let Some(journal) = &self.journal {
-            // Record a durable end of 0, because nothing is known to exist until the new segment does.
+            // Journal the removal of all segments (base -1). Record a durable end of 0 rather than `start`, because the
+            // new segment does not exist yet.
             let all = LogEvent::Truncated { base: -1, position: 0, end: EndOffset(0) };
             journal.truncate(&[(&self.identity, all)])?;
         }
@@ -404,11 +406,11 @@ impl Log {
     fn invalidate_positions(&mut self) {
         self.cursors.clear();
         self.sync.indexed_end = None;
-        // Increment before the truncation is journaled, because a commit in flight checks the count once it holds the
-        // journal's writer.
+        // Count the truncation before journaling it. A group commit in flight checks this count under the journal's
+        // writer lock, and then skips this log's stale data.
         self.sync.truncations.fetch_add(1, Ordering::SeqCst);
-        // Requeue that commit's files, because it may now skip this log, and a full disk may still make the truncation
-        // fail.
+        // Requeue the files of the sync in flight, because that sync may now skip this log. They still need syncing if
+        // a full disk makes the truncation fail.
         self.sync.requeue_in_flight();
         self.sync.unsynced.discard();
         if let Some(active) = &mut self.active {

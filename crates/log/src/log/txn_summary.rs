@@ -1,17 +1,18 @@
 //! A summary of a segment's aborted transactions, so that a fetch looks at a few blocks of them.
 //!
-//! The entries are in marker order, and a fetch also needs those that begin in its range and end much later. Their last
-//! stable offsets cannot end that search early: one open transaction holds them all back, and followers of earlier
-//! releases wrote values that were too high. So each block records where its transactions begin.
+//! Index entries are sorted by abort marker, and a fetch also needs the transactions that begin in its range but abort
+//! much later. The entries' last stable offsets cannot end that search early: one open transaction keeps them all low,
+//! and followers of earlier releases wrote values that were too high. So the summary records the lowest first offset in
+//! each block of entries.
 
 use super::types::AbortedTransaction;
 use headwater_types::{EndOffset, Offset};
 use std::ops::Range;
 
-/// Entries of a block. They take about one page of the index.
+/// The number of transaction index entries that are summarised and read together, about one page of the file.
 pub(super) const BLOCK_ENTRIES: usize = 120;
 
-/// The blocks of one segment.
+/// The offset bounds of each block of entries in one segment's transaction index.
 #[derive(Debug, Default)]
 pub(crate) struct TxnSummary {
     blocks: Vec<Block>,

@@ -11,7 +11,8 @@ use crate::error::AppendError;
 use headwater_protocol::records::{BatchHeader, EndTransactionMarker};
 use headwater_types::{EndOffset, LeaderEpoch, ProducerEpoch, ProducerId};
 
-/// The log end just before the leader asked the coordinator. It is valid only within one leader epoch.
+/// The log end offset just before the leader asked the transaction coordinator whether this partition belongs to a
+/// transaction. It is valid only within one leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Verification {
     log_end: EndOffset,
@@ -56,9 +57,9 @@ impl Log {
     ) -> Result<(), AppendError> {
         let (producer, epoch) = (batch.producer_id, batch.producer_epoch);
         let ended_at = self.producers.get(producer.0).map_or(-1, |known| known.last_marker_offset);
-        // The verification is stale if a marker was appended after it began. A reopened log has lost its markers'
-        // offsets, so any append before the reopening counts too. Only a completed move between log directories reopens
-        // a log.
+        // The verification is stale if a transaction marker was appended after it began. A reopened log no longer knows
+        // its markers' offsets, so any append between the verification's start and the reopening also makes it stale. A
+        // log is reopened only after a move between log directories.
         let holds =
             |since: Verification| ended_at < since.log_end.0 && self.end_at_open <= since.log_end;
         if self.begin_verification(producer, epoch).is_none() || verified.is_some_and(holds) {

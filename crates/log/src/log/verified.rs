@@ -49,7 +49,7 @@ pub(crate) struct VerifiedRanges {
     appended_from: u64,
     /// All batches that start before this position are verified.
     prefix: AtomicU64,
-    /// A bit for each chunk before `appended_from`.
+    /// One bit for each 1 MiB chunk before `appended_from`, set once the chunk is verified.
     chunks: OnceLock<Box<[AtomicU64]>>,
     /// Set once the offset index was found to ascend.
     index_ascends: OnceLock<()>,
@@ -129,7 +129,7 @@ pub(crate) struct Corruption {
     /// The scan state just before the corruption. Its offset is the first that cannot be trusted.
     pub at: VerifyCursor,
     pub problem: String,
-    /// The only evidence is that the batch contradicts the epoch cache.
+    /// Whether the only sign of corruption is that the batch's leader epoch contradicts the epoch cache.
     is_epoch_cache_conflict: bool,
 }
 
@@ -185,7 +185,7 @@ enum VerifyScope {
     },
     /// A whole segment.
     Whole,
-    /// A whole segment. Conflicts with the epoch cache are only counted.
+    /// A whole segment. A batch that contradicts the leader epoch cache is counted, but not treated as corrupt.
     WholeWithoutCache,
 }
 
@@ -240,8 +240,7 @@ impl Log {
         Ok(self.rebuild_offset_index(segment)?)
     }
 
-    /// Checks a whole segment, and takes what is damaged out of service. Gives the first damage that was
-    /// not known before.
+    /// Verifies a whole segment and quarantines its damaged ranges. Returns the first damage that was not known before.
     pub(super) fn verify_segment(&self, segment: i64) -> Result<Option<Arc<Damage>>, DiskError> {
         let size = self.segment_size(segment);
         let (mut at, mut extent) = (VerifyCursor::start(segment), VerifyScope::Whole);
@@ -326,7 +325,8 @@ impl Log {
                 scanner = Scanner::new(&*file, position, size, WINDOW_WHOLE);
                 continue;
             }
-            // Blame the first batch after a forbidden gap, because the later ones may be consistent with it.
+            // If there was an offset gap where none is allowed, report the corruption at the first batch after that
+            // gap. The later batches may look valid only because they continue its offsets.
             let blamed = first_gap.unwrap_or(at).with_counts_of(&at);
             let flaw = |problem: &str| {
                 Ok(Err(Corruption {
@@ -362,7 +362,8 @@ impl Log {
             if !is_summed && !scanner.has_valid_checksum(&batch)? {
                 return flaw("its checksum is wrong");
             }
-            // A batch is also wrong if its offset or epoch jumps ahead and the next batch's does not.
+            // Compare the batch with the next one. If its offset or epoch jumps ahead and the next batch's does not,
+            // its header is corrupt.
             let gap = head.base > at.end;
             if gap && !self.may_have_gap_at(at.end) {
                 if matches!(extent, VerifyScope::Part { .. }) {
@@ -400,7 +401,8 @@ impl Log {
         });
         let is_known = || self.intact_until(Offset(at.end)).is_err();
         if at.position >= size && at.end < limit && !may_end_early && !is_known() {
-            // A gap between segments is allowed if it exceeds the range of relative offsets.
+            // Report the records missing before the next segment. The exception is a gap too large for a relative
+            // offset, which is allowed.
             if relative(at.end, limit).is_some() {
                 let problem = format!("records up to offset {limit} are missing");
                 let blamed = first_gap.unwrap_or(at).with_counts_of(&at);
@@ -439,7 +441,7 @@ impl Log {
     ) -> Result<Option<VerifyCursor>, ReadError> {
         let mut at = VerifyCursor::start(segment);
         let Some(before) = position.checked_sub(1) else { return Ok(Some(at)) };
-        // Start at least one batch earlier, to learn the expected offset.
+        // Start scanning at least one batch before `position`, because that batch shows which offset must come next.
         let entry = self.entry_by_position(segment, before)?;
         let from = entry.map_or(0, |entry| u64::from(entry.position));
         let file = self.log_file(segment)?;

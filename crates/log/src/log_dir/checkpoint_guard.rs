@@ -53,7 +53,8 @@ impl LogDir {
     #[doc(alias = "take_checkpoint_turn")]
     pub fn lock_checkpoints(&self) -> CheckpointGuard<'_> {
         let guard = CheckpointGuard { log_dir: self, _held: self.checkpoint_lock.lock() };
-        // The caller now collects offsets only from partitions that are still here.
+        // Forget earlier removals. The caller collects offsets after this point, so it sees only partitions that are
+        // still in this log directory.
         self.state.lock().removed.clear();
         self.journal.begin_checkpoint();
         guard
@@ -102,8 +103,8 @@ impl LogDir {
         Ok(())
     }
 
-    /// Durably resets the recovery point of a partition that is about to be removed, so that no records are expected.
-    /// Its log start offset stays, because a crash may leave the partition here.
+    /// Durably resets the recovery point of a partition that is about to be removed, so that startup does not report
+    /// its records as lost. Its log start offset stays, because a crash may interrupt the removal.
     pub(super) fn reset_recovery_point(&self, identity: &LogIdentity) -> Result<(), DiskError> {
         let mut state = self.state.lock();
         state.mark_removed(identity);
@@ -125,7 +126,8 @@ impl LogDir {
         write_whole_durably(&*self.disk, &self.path.join(TOPICS), text.as_bytes())
     }
 
-    /// Durably writes the current entries. A later writer always has newer entries.
+    /// Durably writes the in-memory entries to the checkpoint files. They are read under the file lock, so older
+    /// entries never overwrite newer ones.
     pub(super) fn write_checkpoint_files(&self) -> Result<(), DiskError> {
         let _one_at_a_time = self.checkpoint_files.lock();
         let files = self.state.lock().checkpoints.to_files();

@@ -46,7 +46,7 @@ impl Checkpoints {
         let mut read = |name| -> Result<Offsets, DiskError> {
             let text = text_of(name)?;
             let offsets = parse_offsets(&text);
-            // Apache Kafka creates checkpoint files empty, and fills them later.
+            // An empty file is not damaged: Apache Kafka creates checkpoint files empty, and fills them later.
             if offsets.is_err() && !text.is_empty() && [RECOVERY_POINTS, LOG_STARTS].contains(&name)
             {
                 damaged.push(name);
@@ -71,8 +71,9 @@ impl Checkpoints {
         Ok((loaded, damaged))
     }
 
-    /// Drops the entries of partitions without a directory, unless the partition was lost: it had durable records, and
-    /// none of `names` shows that it was deleted or moved aside. Returns whether any entry was dropped.
+    /// Drops the entries of partitions without a directory, and returns whether any was dropped. A lost partition keeps
+    /// its entry. It counts as lost if it had durable records, and no directory in `names` shows that it was deleted or
+    /// moved aside.
     pub fn retain(&mut self, found: &[FoundPartition], names: &BTreeSet<String>) -> bool {
         let mut there = BTreeSet::new();
         for found in found {
@@ -186,10 +187,10 @@ impl Checkpoints {
     }
 }
 
-/// The content of the files at one moment.
+/// A snapshot of the checkpoint entries, serialised and ready to write.
 #[derive(Debug)]
 pub(crate) struct CheckpointFiles {
-    /// By name, in the order in which they are written.
+    /// The name and content of each file, in the order in which they are written.
     texts: [(&'static str, String); 4],
     /// The new content of `.headwater-topics`, if it has changed.
     topics: Option<String>,

@@ -45,7 +45,8 @@ pub(super) fn claim(
     }
     let cluster_id = meta.cluster_id.clone().or(options.cluster_id);
     let directory_id = meta.directory_id.or(Some(options.new_directory_id));
-    // If no broker has used this directory, an operator may have copied `meta.properties` from a lost one.
+    // Treat a directory that no broker has used as a replacement, because an operator may have copied its
+    // `meta.properties` from a lost directory.
     let is_unused = |name: &str| name == META || may_be_in_new_log_dir(name);
     let is_replacement =
         meta.is_replacement || disk.list(path)?.iter().all(|entry| is_unused(&entry.name));

@@ -10,12 +10,12 @@ use crate::log::LogIdentity;
 use headwater_types::{PartitionIndex, TopicId, TopicPartition, Uuid};
 use std::path::Path;
 
-/// The amount added to the id in a stray's name when that name is taken: 2^128 divided by the golden ratio. No small
-/// multiple of it is near 0, so stepping from a slightly corrupted id never reaches the real topic id. A stray with the
-/// real id would mean that the log was set aside on purpose.
+/// The amount added to the id in a stray directory's name when that name is taken: 2^128 divided by the golden ratio.
+/// No small multiple of it is near 0, so stepping from a slightly corrupted id never reaches the real topic id. That
+/// matters because startup takes a stray with the real id as proof that the log was set aside on purpose, and not lost.
 const STRAY_ID_STEP: u128 = 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835;
 
-/// How long the copies of [`Log::keep_aside`](crate::Log::keep_aside) stay.
+/// How long to keep the copies of truncated records that [`Log::keep_aside`](crate::Log::keep_aside) makes.
 const TRUNCATED_RETENTION_MS: i64 = 7 * 24 * 60 * 60 * 1000;
 
 impl LogDir {
@@ -43,9 +43,11 @@ impl LogDir {
     #[doc(hidden)]
     pub fn keep_as_stray(&self, identity: &LogIdentity) -> Result<(), LogDirError> {
         let name = identity.dir_name();
-        // Lock the name, because a new topic that needs it would move the directory aside itself.
+        // Lock the directory name during the sync. Otherwise a new topic with the same name could move the directory
+        // aside at the same time.
         let held = self.name_locks.lock(&name);
-        // Sync the log's own files first, because the journal does not know the new name.
+        // Sync the log's own files before the rename, because a journal replay cannot restore data into a renamed
+        // directory.
         self.journal.sync_partition(&self.path.join(&name))?;
         drop(held);
         self.retire_as(identity, &self.free_stray_name(identity, identity.topic_id)?)
@@ -78,7 +80,7 @@ impl LogDir {
     /// Removes the damaged replicas that are not needed any more, and returns their partitions. May take long.
     ///
     /// # Errors
-    /// When one cannot be removed.
+    /// A damaged replica's directory cannot be removed.
     pub fn remove_damaged(
         &self,
         is_replaced: impl Fn(TopicPartition) -> bool,
@@ -96,7 +98,7 @@ impl LogDir {
     /// Removes the damaged replica of one partition, if there is one.
     ///
     /// # Errors
-    /// When it cannot be removed.
+    /// The damaged replica's directory cannot be removed.
     pub fn remove_damaged_log(&self, identity: &LogIdentity) -> Result<(), LogDirError> {
         Ok(self.remove_if_exists(&damaged_name(
             &identity.topic,
@@ -107,15 +109,15 @@ impl LogDir {
 
     fn remove_if_exists(&self, name: &str) -> Result<(), DiskError> {
         match self.has_dir(name)?.then(|| self.remove_dir(name)) {
-            // Housekeeping may be removing it too.
+            // Ignore "not found", because housekeeping may be removing the same directory concurrently.
             Some(Err(error)) if !error.is_not_found() => Err(error),
             _ => Ok(()),
         }
     }
 
     fn discard_as(&self, identity: &LogIdentity, name: &str) -> Result<(), LogDirError> {
-        // Sync the log's own files first, because the journal forgets the log before the rename, and a crash may come
-        // in between.
+        // Sync the log's own files first. `retire_as` drops the log from the journal and then renames it, and a crash
+        // between those steps must not lose records.
         self.journal.sync_partition(&self.path.join(identity.dir_name()))?;
         self.retire_as(identity, name)
     }
@@ -145,8 +147,8 @@ impl LogDir {
     /// Deletes a partition that has moved to another log directory, as [`delete_log`](Self::delete_log) does.
     ///
     /// # Errors
-    /// If the log still exists after an error ([`has_log`](Self::has_log)), it is intact. None of its data exists only
-    /// in the journal, which may have forgotten it.
+    /// If the log still exists after an error ([`has_log`](Self::has_log)), it is intact. Its files are synced first,
+    /// so it no longer depends on the journal.
     pub fn hand_over(&self, identity: &LogIdentity, unique: Uuid) -> Result<(), LogDirError> {
         self.journal.sync_partition(&self.path.join(identity.dir_name()))?;
         // Reset the recovery point first. The new name has no topic id, so after a crash the checkpointed records would
@@ -158,7 +160,7 @@ impl LogDir {
     /// Makes the journal forget a partition, and then durably renames its directory. The caller holds the lock on the
     /// name.
     fn detach_and_rename(&self, identity: &LogIdentity, to: &str) -> Result<(), DiskError> {
-        // A discarded log of the same partition may still have that name.
+        // Free the target name, which an earlier discarded log of the same partition may still have.
         if DirName::parse(to) == DirName::Deleted && self.has_dir(&identity.dir_name())? {
             self.remove_if_exists(to)?;
         }
@@ -178,7 +180,7 @@ impl LogDir {
     /// Removes the directories of deleted partitions, including those left by an earlier run. May be slow.
     ///
     /// # Errors
-    /// When one cannot be removed; the others are removed all the same.
+    /// A directory cannot be removed. The other directories are still removed.
     pub fn remove_deleted(&self) -> Result<(), LogDirError> {
         let mut outcome = Ok(());
         for name in self.deletable_dirs(i64::MIN)? {
@@ -187,8 +189,8 @@ impl LogDir {
         Ok(outcome?)
     }
 
-    /// Removes the directories of deleted partitions that a call first saw at least `delay_ms` ago, and expired copies
-    /// of truncated records. Returns the errors of failed removals. May be slow.
+    /// Removes each deleted partition's directory once `delay_ms` has passed since this method first saw it. Also
+    /// removes expired copies of truncated records. Returns the errors of failed removals. May be slow.
     pub fn remove_deleted_after(&self, now_ms: i64, delay_ms: i64) -> Vec<LogDirError> {
         let deleted = match self.deletable_dirs(now_ms.saturating_sub(TRUNCATED_RETENTION_MS)) {
             Ok(deleted) => deleted,
@@ -251,11 +253,12 @@ impl LogDir {
             return Ok(());
         }
         let LogIdentity { topic, partition, .. } = identity;
-        // The topic id makes the name unique, because it is random and never reused.
+        // Use the old topic's id as the unique part of the new name, because topic ids are random and never reused.
         let aside = if self.pending_deletes.lock().contains(&(found, *partition)) {
             deleted_name(topic, *partition, found)
         } else {
-            // Sync the log's own files, because it is kept under a name that the journal does not know.
+            // The directory is kept as a stray. Sync its files now, because a journal replay cannot restore data into a
+            // renamed directory.
             self.journal.sync_partition(dir)?;
             self.free_stray_name(identity, found)?
         };

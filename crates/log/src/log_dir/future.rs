@@ -30,8 +30,8 @@ impl FutureLog {
 }
 
 impl LogDir {
-    /// Begins a copy of a log whose first record will be at `start`. It has no files before its first
-    /// append. `unique` was never used before for this partition.
+    /// Creates a future replica whose first record will be at `start`. It has no files before its first append.
+    /// `unique` must not have been used before for this partition.
     ///
     /// # Errors
     /// A directory that already has the partition's name cannot be moved aside.
@@ -66,8 +66,8 @@ impl LogDir {
         Ok(FutureLog { log, unique })
     }
 
-    /// Makes a copy that holds all records of `from` the replica here, durably. Nothing may be
-    /// appended to `from` any more, unless this fails.
+    /// Durably promotes a future replica, which must hold all records of the original log `from`. Nothing may be
+    /// appended to `from` afterwards, unless this fails.
     ///
     /// # Errors
     /// On an error the copy is discarded, as far as the disk allows, and `from` is unchanged.

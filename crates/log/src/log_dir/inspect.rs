@@ -20,11 +20,11 @@ const CONTROLLER_INITIAL_FILES: [&str; 2] = ["voter-set", "raft-state"];
 /// Which implementation wrote a log directory's metadata log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MetadataLog {
-    /// There is none.
+    /// The directory has no metadata log.
     Missing,
-    /// Headwater's.
+    /// Headwater wrote the metadata log.
     Headwater,
-    /// Apache Kafka's.
+    /// Apache Kafka wrote the metadata log.
     Kafka,
 }
 

@@ -2,7 +2,8 @@
 //! is detected.
 //!
 //! The file holds the broker's incarnation id and the broker epoch of its previous registration. The broker writes it
-//! before registering, so the controller knows one of the two no matter when the broker crashes.
+//! before registering. So whenever the broker crashes, its latest registration at the controller matches either that id
+//! or that epoch.
 
 use super::{LogDir, LogDirError, SMALL_FILE_BYTES_MAX};
 use crate::disk::{DiskTask, read_whole, write_whole_durably};
@@ -41,8 +42,8 @@ impl LogDir {
         }
         let line = format!("{incarnation} {}\n", known.map_or(-1, |(_, epoch)| epoch));
         match write_whole_durably(&*self.disk, &path, line.as_bytes()) {
-            // A broker must be able to start on a full disk. Remove the old line, because it would make this directory
-            // look like a stale copy.
+            // A broker must be able to start on a full disk, so tolerate the failed write. Remove the outdated file,
+            // because it would make this directory look like a stale copy.
             Err(error) if error.is_retriable_full() => {
                 if recorded.is_some() {
                     self.disk.run(&DiskTask::Unlink(path))?;

@@ -93,7 +93,7 @@ impl From<LockError> for LogDirError {
 pub struct LogDirOptions {
     /// This node.
     pub node: BrokerId,
-    /// The cluster, where it is known already.
+    /// The cluster id, if it is already known.
     pub cluster_id: Option<String>,
     /// The id to assign if the directory has none yet.
     pub new_directory_id: DirectoryId,
@@ -166,11 +166,11 @@ pub struct LogDir {
     found: Vec<FoundPartition>,
     /// Locks the partition directories that are being opened, renamed or removed. Acquired before the locks below.
     name_locks: NameLocks,
-    /// Held from the collecting of checkpoints until they are written: see [`CheckpointGuard`].
+    /// Held while a thread collects the logs' offsets and writes them to the checkpoints: see [`CheckpointGuard`].
     checkpoint_lock: Mutex<()>,
     /// Held while the checkpoint files are written.
     checkpoint_files: Mutex<()>,
-    /// Never held across I/O, because opening any log needs it.
+    /// The mutable state. This lock is never held across I/O, because opening any log needs it.
     state: Mutex<State>,
     /// Partitions of deleted topics whose directories are not renamed yet.
     pending_deletes: Mutex<BTreeSet<(TopicId, PartitionIndex)>>,
@@ -212,7 +212,7 @@ impl LogDir {
         // lock.
         disk.run(&DiskTask::SyncFolder(path.to_owned()))?;
         let journal_bytes = options.journal_bytes;
-        // `new_directory_id` is random at every startup, so it can serve as the salt.
+        // Derive the journal's salt from `new_directory_id`, which is random at every startup.
         let (salt, _) = options.new_directory_id.0.split_first_chunk().unwrap_or((&[0; 8], &[]));
         let salt = u64::from_be_bytes(*salt);
         let meta = claim(&*disk, path, options)?;
@@ -220,7 +220,8 @@ impl LogDir {
         let (mut checkpoints, mut damaged_files) = Checkpoints::load(&*disk, path)?;
         damaged_files.extend(replay.damaged_files());
         if !damaged_files.is_empty() {
-            // Record the damage first, because the next steps rewrite those files.
+            // Durably record that any log may lack records. Do it now, because the next steps rewrite the damaged files
+            // and so erase the evidence.
             unsynced::mark_all_unsynced(&*disk, path)?;
         }
         let (journal, replayed) = replay.run(Arc::clone(&disk), path, journal_bytes, salt)?;
@@ -267,8 +268,8 @@ impl LogDir {
         })
     }
 
-    /// The names of the checkpoints and journal files that were damaged when it was opened. Its logs may then lack their
-    /// newest records, or serve deleted records again.
+    /// The names of the checkpoint and journal files that were found damaged when the log directory was opened. Its
+    /// logs may then lack their newest records, or serve deleted records again.
     pub fn damaged_files(&self) -> &[&'static str] {
         &self.damaged_files
     }
@@ -288,8 +289,8 @@ impl LogDir {
         self.state.lock().meta.directory_id.unwrap_or_default()
     }
 
-    /// Whether it is an empty directory or a stale copy that replaces a lost one. The cluster must then learn that its
-    /// replicas have lost their records, before one of them is elected.
+    /// Whether this log directory is an empty directory or a stale copy that replaces a lost one. The cluster must then
+    /// learn that the replicas here have lost records, before any of them is elected leader.
     #[doc(alias = "begins_anew")]
     pub fn is_replacement(&self) -> bool {
         self.state.lock().meta.is_replacement
@@ -327,8 +328,8 @@ impl LogDir {
     pub fn adopt_cluster(&self, cluster_id: &str) -> Result<(), LogDirError> {
         let meta = self.state.lock().meta.clone();
         check_cluster(&self.path, &meta, cluster_id)?;
-        // Create a file that only Headwater writes, because Apache Kafka's tools also put a cluster id into new
-        // directories.
+        // Mark the directory as ours with a file that only Headwater writes. A cluster id alone is not enough, because
+        // Apache Kafka's tools also put one into new directories.
         self.ensure_topics_file()?;
         if meta.cluster_id.is_none() {
             let meta = MetaProperties { cluster_id: Some(cluster_id.to_owned()), ..meta };
@@ -482,13 +483,14 @@ impl LogDir {
         DiskTask::Commit(Commit::cheapest(&self.journal, plans.into_iter().cloned().collect()))
     }
 
-    /// One task that makes durable what logs have written for a clean stop
-    /// ([`Log::begin_close`]). Many logs take one sync of the file system.
+    /// Builds one task that syncs everything the logs wrote for a clean shutdown ([`Log::begin_close`]). With many
+    /// logs, it syncs the whole file system once.
     pub fn closing_task<'a>(&self, plans: impl IntoIterator<Item = &'a SyncPlan>) -> DiskTask {
         DiskTask::Commit(Commit::closing(&self.journal, plans.into_iter().cloned().collect()))
     }
 
-    /// Lets the journal close the files that were not written since the last call, if they are many. May take long.
+    /// Lets the journal close the files that were not written since the last call, if there are many of them. May be
+    /// slow.
     ///
     /// # Errors
     /// A sync failed, which takes the log directory offline.
@@ -499,7 +501,7 @@ impl LogDir {
     /// The free and total space of its file system.
     ///
     /// # Errors
-    /// When the system cannot tell.
+    /// The operating system cannot report the space.
     pub fn space(&self) -> Result<Space, DiskError> {
         self.disk.space(&self.path)
     }
@@ -527,7 +529,8 @@ impl State {
             && !self.removed.contains(&(identity.topic_id, identity.partition))
     }
 
-    /// Marks a partition as about to be removed. If it stays after all, it misses only one checkpoint.
+    /// Marks a partition as about to be removed, so that a checkpoint in progress skips it. If the removal fails, the
+    /// next checkpoint includes it again.
     fn mark_removed(&mut self, identity: &LogIdentity) {
         self.removed.insert((identity.topic_id, identity.partition));
     }

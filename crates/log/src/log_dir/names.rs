@@ -80,7 +80,8 @@ pub(crate) fn parse_damaged_name(name: &str) -> Option<TopicPartition> {
     })
 }
 
-/// The name of the directory that keeps a replica's truncated records. The first half of its id is the time.
+/// The name of the directory that keeps a replica's truncated records. The upper 64 bits of the id in the name are
+/// `now_ms`.
 pub(crate) fn truncated_name(log: &LogIdentity, first: Offset, now_ms: i64) -> String {
     // Mix in the topic id, because long topic names are shortened and could collide.
     let rest = u128::from_be_bytes(log.topic_id.0) as u64 ^ first.0 as u64;
@@ -111,7 +112,7 @@ fn suffixed_name(topic: &str, partition: PartitionIndex, unique: Uuid, why: &str
     let unique = u128::from_be_bytes(unique.0);
     let suffix = format!("-{partition}.{unique:032x}{why}");
     let room = NAME_BYTES_MAX.saturating_sub(suffix.len());
-    // Topic names are ASCII.
+    // Topic names are ASCII, so limiting the characters also limits the bytes.
     let prefix: String = topic.chars().take(room).collect();
     prefix + &suffix
 }

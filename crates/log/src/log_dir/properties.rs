@@ -32,7 +32,7 @@ impl MetaProperties {
             Some(other) => return Err(format!("version {other} is newer than this program")),
             None => return Err(String::from("it has no version")),
         }
-        // Version 0 says `broker.id`.
+        // Version 0 of the file has `broker.id` instead of `node.id`.
         let node = number("node.id")?.or(number("broker.id")?);
         let directory_id = match properties.get("directory.id") {
             Some(text) => Some(text.parse().map_err(|error| format!("directory.id: {error}"))?),

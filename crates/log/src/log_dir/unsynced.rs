@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 const FILE: &str = ".headwater-unsynced";
-/// Room for a million topics.
+/// The size limit for reading the file, enough for a million topics.
 const FILE_BYTES_MAX: u64 = 32 << 20;
 
 pub(super) fn load(

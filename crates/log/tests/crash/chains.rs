@@ -1,7 +1,7 @@
 //! Many crashes in a row, so that each startup sees the leftovers of all earlier kills and power cuts.
 //!
-//! [`enumerate`](crate::enumerate) tries every single crash. Some files go wrong only if one recovery works around a torn
-//! file, and a later one trusts it.
+//! [`enumerate`](crate::enumerate) tries only one crash at a time. Some bugs need several: one recovery works around a
+//! torn file, and a later recovery trusts that file.
 
 use crate::enumerate::{describe, fates_of, panic_text};
 use crate::protocols::{CHAIN_STEPS, config, empty};
@@ -60,7 +60,7 @@ fn run_workload(mut random: Random, is_shown: bool) {
     stop_and_verify(&mut world);
 }
 
-/// A startup must find all acknowledged data, and no damage.
+/// Opens the log directory, and checks that it has all acknowledged data and no damage.
 fn start(world: &mut World) {
     world.start();
     if let Some(damage) = world.logs.values().find_map(Log::damage) {
@@ -78,7 +78,8 @@ fn stop_in_two_steps(world: &mut World) {
     world.stop();
 }
 
-/// A broker opens its logs only when the metadata names them.
+/// Opens and cleanly closes the log directory without opening any log. A broker can do this, because it opens a log
+/// only once the metadata lists it.
 fn start_and_stop_without_logs(world: &mut World) {
     world.allow_clean_stop();
     let opened = recover::open(&world.disk, &[], &world.config, 0xcc).unwrap();
@@ -145,7 +146,7 @@ fn stop_and_verify(world: &mut World) {
     }
 }
 
-/// Startup removes leftovers, and ignores a snapshot with a wrong checksum.
+/// Whether a finding is harmless at startup, which removes leftover files and ignores a snapshot with a wrong checksum.
 fn is_ignored_by_starts(finding: &Finding) -> bool {
     let is_snapshot = finding.file.extension().is_some_and(|is| is == "snapshot");
     finding.meaning == Meaning::Leftover || is_snapshot && !finding.problem.contains("offset")

@@ -1,8 +1,8 @@
 //! Enumerates a run's crash states: at each moment, every subset of the unsynced effects (up to a limit), including
 //! torn writes.
 //!
-//! To avoid duplicates, a new effect triggers only the states in which it is at least partly on disk. All states are
-//! checked again whenever more data has been acknowledged.
+//! To avoid duplicates, each new disk write or other effect adds only the crash states in which it is at least partly
+//! on disk. All states are checked again whenever more data has been acknowledged.
 
 use crate::model::{FoundLogDir, compare};
 use crate::random::Random;
@@ -22,9 +22,9 @@ use std::sync::Arc;
 pub struct SearchLimits {
     /// If a trace step has at most this many combinations of lost and kept effects, all are tried.
     pub whole_max: usize,
-    /// The number of random combinations if there are more.
+    /// The number of random combinations to try if a step has more than `whole_max`.
     pub sampled: usize,
-    /// Up to this many pending effects, every subset is tried.
+    /// If at most this many disk effects are unsynced, every subset of them is tried.
     pub in_flight_max: u32,
     /// One in this many new states gets the deep check, which also crashes during recovery and appends after it.
     pub deep_once_in: usize,
@@ -138,7 +138,7 @@ impl<'a> Enumeration<'a> {
                 .collect();
             self.every(moment, step, mark, &whole);
         } else {
-            // Try the extremes, which random sampling would rarely produce.
+            // Try the extreme cases, such as all effects kept or all lost, which random sampling would rarely produce.
             let kept: Vec<Fate> = choices.iter().map(|_| Fate::Kept).collect();
             self.state(moment, step, mark, &kept);
             let lost: Vec<Fate> = choices.iter().map(|fates| fates[0]).collect();
@@ -153,7 +153,7 @@ impl<'a> Enumeration<'a> {
             }
         }
         for _ in 0..self.effort.sampled {
-            // Mostly kept, mostly lost, or anything.
+            // Bias each sample: its effects are mostly kept, mostly lost, or uniformly random.
             let bias = self.random.below(3);
             let mut fates = Vec::with_capacity(choices.len());
             for of_one in &choices {
@@ -246,7 +246,7 @@ fn outcome_key(found: &FoundLogDir) -> u64 {
     recover::hash(text.as_bytes())
 }
 
-/// The possible outcomes of an effect. The first is always `Lost`.
+/// The possible outcomes of an unsynced disk effect in a crash. The first is always `Lost`.
 pub fn fates_of(effect: &PendingEffect) -> Vec<Fate> {
     let mut fates = vec![Fate::Lost, Fate::Kept];
     if let PendingEffect::Write { position, bytes, .. } = effect {
@@ -336,7 +336,7 @@ fn recover_unguarded(
     }
     let opened = recover::open(disk, live, config, 0xaa)?;
     let found = opened.found.clone();
-    // The recovered data must now be durable.
+    // Crash again and lose all unsynced writes, to check that recovery made its data durable.
     let after = disk.crash(|_| Fate::Lost);
     let again = |disk: &MemoryDisk, when: &str| -> Result<(), String> {
         let again = recover::open(disk, live, config, 0xbb)

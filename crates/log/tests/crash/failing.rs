@@ -13,17 +13,17 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 /// The size and the failures of a test run.
 #[derive(Debug, Default)]
 pub struct Outcome {
-    /// File operations of the run without a failure.
+    /// The number of file operations in the workload when no sync fails.
     pub operations: u64,
     pub syncs: u64,
     pub failures: Vec<String>,
 }
 
-/// Steps of the run after the failure.
+/// The number of workload steps to run after the failed sync.
 const STEPS_AFTER: usize = 12;
 
-/// Fails the syncs of a run with `operations` file operations, one per attempt. `every` is the step between them, so 1
-/// tests all.
+/// Runs a workload of `operations` file operations repeatedly, and fails a different sync each time. It tests one sync
+/// in `every`, so 1 tests all.
 pub fn every_sync(seed: u64, operations: u64, every: u64) -> Outcome {
     let mut whole = world(seed, None);
     protocols::long_workload(&mut whole, |world| world.disk.operations() < operations);
@@ -97,7 +97,8 @@ fn fail_one_sync(seed: u64, failing: u64, at_end: impl FnOnce(&World)) -> Result
         let disk = crash(&world.disk);
         let opened = match recover::open(&disk, &live, &world.config, 0xaa) {
             Ok(opened) => opened,
-            // Tolerated: an unsynced journal frame about unacknowledged data makes recovery report damage.
+            // Tolerate a failed open if all unsynced writes survived. An unsynced journal frame about unacknowledged
+            // data can then make recovery report damage.
             Err(_) if how == "all" => continue,
             Err(problem) => {
                 return Err(format!("{how} pending kept: {problem} {:?}", ends(&world)));

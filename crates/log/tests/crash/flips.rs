@@ -21,9 +21,9 @@ use std::sync::Arc;
 /// The effect of a bit flip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Effect {
-    /// All is as before.
+    /// The flip changes nothing that a reader can see.
     Harmless,
-    /// An error, at the start or when something is read.
+    /// The log reports an error at startup or on a read.
     Noticed,
     /// The corrupt batch is served, and the consumer's checksum check catches it.
     ReaderNotices,
@@ -35,7 +35,7 @@ pub enum Effect {
     OtherEpochs,
     /// The producer state has changed.
     OtherProducers,
-    /// A search for a time finds another record.
+    /// A lookup by timestamp finds a different record.
     OtherLookup,
     /// Records are served under another offset or epoch.
     ServedElsewhere,
@@ -81,7 +81,7 @@ struct View {
     end: i64,
     /// Base offset of the first batch.
     first: i64,
-    /// By base offset.
+    /// The hash of each batch, by base offset.
     batches: BTreeMap<i64, u64>,
     epochs: Vec<Option<i32>>,
     producers: Vec<String>,
@@ -165,7 +165,7 @@ fn list_files(disk: &MemoryDisk, dir: &Path, into: &mut Vec<(PathBuf, u64)>) {
 
 fn flip_one(fixture: &Fixture, random: &mut Random, seed: u64, clean: bool, into: &mut Outcome) {
     let (path, length) = &fixture.files[random.below(fixture.files.len())];
-    // A journal file is mostly zeros after its frames.
+    // Flip only within the first 8 KiB, because a journal file is mostly zeros after its frames.
     let length = (*length).min(8 << 10) as usize;
     let (position, bit) = (random.below(length), random.below(8));
     let disk = fixture.disk.crash(|_| Fate::Kept);
@@ -305,7 +305,7 @@ fn view(
         (identity.clone(), view)
     };
     let views = live.iter().map(open).collect();
-    // A partition directory that was set aside as a stray is reported and kept.
+    // Count a stray directory as a detected flip, because strays are reported and their data is kept.
     let stray = |entry: &headwater_log::DirEntry| entry.name.ends_with("-stray");
     let aside = disk.list(Path::new(LOG_DIR)).is_ok_and(|entries| entries.iter().any(stray));
     if aside { Err(()) } else { Ok(views) }

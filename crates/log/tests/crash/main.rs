@@ -52,11 +52,11 @@ struct Options {
     failing_sync: Option<u64>,
     flips: Option<u64>,
     chains: Option<u64>,
-    /// Stops at the first failure, and rotates through the protocols to find one quickly.
+    /// Stops at the first failure, and rotates through the workloads to find one quickly.
     hunt: bool,
 }
 
-/// The number of crash states per protocol in a default run.
+/// The number of crash states to try per workload by default.
 const STATES_ORDINARY: u64 = 50;
 
 fn main() -> ExitCode {
@@ -71,7 +71,7 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    // A panic during recovery is a finding, and is printed with the crash that caused it.
+    // Silence the default panic output. A panic during recovery is caught, and printed with the crash that caused it.
     std::panic::set_hook(Box::new(|_| {}));
     if let Some(replay) = &options.replay {
         return if show(replay) { ExitCode::SUCCESS } else { ExitCode::FAILURE };
@@ -105,7 +105,7 @@ fn code(passed: bool) -> ExitCode {
     if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Every sync of a run fails once.
+/// Fails the syncs of a workload one at a time, and prints any problems.
 fn failing_syncs(seed: u64, operations: u64, every: u64) -> bool {
     let began = Instant::now();
     let outcome = failing::every_sync(seed, operations, every);
@@ -159,8 +159,8 @@ fn flips(seed: u64, count: u64) -> bool {
 /// Samples all checks repeatedly until one fails. Returns true if none failed.
 fn run_until_failure(limit: Duration, only: Option<&str>) -> bool {
     let began = Instant::now();
-    // Only crash chains enable the fault injection that reaches rare branches, such as whole-block writes on an
-    // in-memory disk.
+    // Allow running only the chains of consecutive crashes. No other check enables the fault injection that reaches
+    // rare branches, such as whole-block writes on an in-memory disk.
     if only == Some("chains") {
         let mut firsts = (0..).step_by(100).take_while(|_| began.elapsed() < limit);
         return firsts.all(|first| chains(first, 100));
@@ -187,7 +187,7 @@ fn run_until_failure(limit: Duration, only: Option<&str>) -> bool {
     true
 }
 
-/// Runs the power loss tests. The protocols are divided among one thread per CPU core.
+/// Runs the power loss tests. The workloads are divided among one thread per CPU core.
 fn crashes(options: &Options) -> bool {
     let began = Instant::now();
     let chosen: Vec<&Protocol> = PROTOCOLS
@@ -235,7 +235,7 @@ enum Amount {
     States(u64),
 }
 
-/// Tests one protocol. If a seed is given, it does only that run.
+/// Tests one workload. If a seed is given, it runs only that seed.
 fn test_protocol(protocol: &Protocol, options: &Options, amount: Amount) -> EnumerationStats {
     let began = Instant::now();
     let is_late = || matches!(amount, Amount::Time(share) if began.elapsed() >= share);

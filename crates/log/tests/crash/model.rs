@@ -33,7 +33,7 @@ pub struct LogModel {
 }
 
 impl LogModel {
-    /// Narrows the model to the alternative that was found at startup.
+    /// Narrows the allowed contents to what startup actually found in the log.
     pub fn narrow_to(&mut self, found: &FoundLog) {
         if let Some(others) = self.or_batches.take()
             && compare_batches(self, &self.batches, found).is_err()
@@ -45,7 +45,8 @@ impl LogModel {
         if !std::mem::take(&mut self.or_empty_at).is_empty() && found.batches.is_empty() {
             (self.start_min, self.start_max) = (self.start_min.min(found.start), found.start);
         }
-        // The log start offset comes from a durable file name or from a checkpoint.
+        // A later startup cannot find a higher log start offset, because this one came from a durable file name or a
+        // checkpoint.
         self.start_max = self.start_max.min(found.start);
     }
 
@@ -61,7 +62,7 @@ pub struct Model {
     pub cluster_id: Option<String>,
     /// Startup has completed, and no clean shutdown has begun since.
     pub is_running: bool,
-    /// By partition, for topics that exist.
+    /// The allowed contents of each partition whose topic exists.
     pub logs: BTreeMap<LogIdentity, Rc<LogModel>>,
     /// Logs whose deletion was acknowledged.
     pub deleted: BTreeSet<LogIdentity>,
@@ -75,7 +76,7 @@ impl Model {
     }
 }
 
-/// A log as it was found.
+/// A log's content after recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundLog {
     pub start: i64,
@@ -84,7 +85,7 @@ pub struct FoundLog {
     pub batches: Vec<StoredBatch>,
 }
 
-/// A log directory as it was found.
+/// A log directory's content after recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundLogDir {
     pub directory_id: DirectoryId,

@@ -73,7 +73,8 @@ impl Producers {
         }
         producer.last_timestamp = i64::from_be_bytes(number(bytes, 35));
         if attributes & 0x20 == 0 {
-            // Compaction removes records, but preserves the batch's last sequence number.
+            // Use the last offset delta and not the record count, because compaction removes records but preserves the
+            // batch's last sequence number.
             let delta = i32::from_be_bytes(number(bytes, 23));
             producer.last_sequence = i32::from_be_bytes(number(bytes, 53)) + delta;
             if attributes & 0x10 != 0 {
@@ -81,7 +82,8 @@ impl Producers {
             }
             return;
         }
-        // After the header come the length, attributes, deltas and key length, one byte each.
+        // Read the marker type from the control record's key. The key follows the 61-byte batch header and five
+        // one-byte fields: length, attributes, two deltas and key length.
         let kind = i16::from_be_bytes(number(bytes, 61 + 5 + 2));
         producer.coordinator_epoch = i32::from_be_bytes(number(bytes, 61 + 5 + 4 + 1 + 2));
         if let Some(first) = producer.transaction_start.take().filter(|_| kind == 0) {

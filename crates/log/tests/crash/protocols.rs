@@ -69,7 +69,7 @@ fn ready(mut random: Random, logs: usize) -> World {
     if world.random.once_in(2) {
         world.sync_all();
     }
-    // The `format` protocol covers crashes up to this point.
+    // Exclude the setup from the recording, because the `format` workload already tests crashes during it.
     settle(world)
 }
 
@@ -127,7 +127,7 @@ fn some_truncation(world: &mut World) {
     let log = &world.logs[&name];
     let (start, end) = (log.log_start().0, log.log_end().0);
     if end > start {
-        // Mostly near the end.
+        // Usually truncate only the last few offsets.
         let span = (end - start) as usize;
         let back = if world.random.once_in(3) { span } else { span.min(4) };
         let to = end - 1 - world.random.below(back) as i64;
@@ -189,7 +189,7 @@ fn group_commit(random: Random) -> Run {
 
 fn reuse(random: Random) -> Run {
     let mut world = ready(random, 3);
-    // Two or three commits fill a file of the journal.
+    // Use appends so large that two or three commits fill a journal file.
     let large = 3500;
     world.use_segments_of(8192);
     let fill = |world: &mut World, names: &[LogIdentity]| {
@@ -205,7 +205,8 @@ fn reuse(random: Random) -> Run {
             fill(world, &names);
         }
         68..70 => {
-            // Write until the journal no longer holds the full truncation of this log.
+            // Fully truncate one log. Then write to the other logs until the journal has overwritten its record of that
+            // truncation.
             let emptied = some_full_truncation(world);
             let mut names = world.names();
             names.retain(|name| *name != emptied);
@@ -224,11 +225,13 @@ fn reuse(random: Random) -> Run {
     world.finish()
 }
 
-/// Reusing one journal file requires more than 128 syncs. Two busy logs then fill both files.
+/// A workload with so many logs that more than 128 syncs are needed before a journal file can be reused. Two busy logs
+/// then fill both journal files.
 fn many_logs(random: Random) -> Run {
     let mut world = ready(random, 0);
     world.use_segments_of(1 << 20);
-    // A new log needs at least three syncs: its segment, its topic id and its directory.
+    // 48 logs need more than 128 syncs, because each new log needs at least three: its segment, its topic id and its
+    // directory.
     let names: Vec<_> = (0..48).map(|partition| identity("t", 1, partition)).collect();
     for name in &names {
         world.create(name);
@@ -243,7 +246,8 @@ fn many_logs(random: Random) -> Run {
         world.sync_all();
         world.run_submitted(tasks);
     };
-    // Without background tasks, the commit that needs the file does all its syncs.
+    // In half of the runs, skip the background tasks. The commit that reuses a journal file must then do all the
+    // pending syncs itself.
     let tasks = if world.random.once_in(2) { 0 } else { usize::MAX };
     for _ in 0..world.random.below(10) {
         commit(&mut world, tasks);

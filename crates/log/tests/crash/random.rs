@@ -26,7 +26,7 @@ impl Random {
         least + self.below(most - least + 1)
     }
 
-    /// True once in `times`.
+    /// Returns `true` with a probability of 1 in `times`.
     pub fn once_in(&mut self, times: usize) -> bool {
         self.below(times) == 0
     }

@@ -169,7 +169,8 @@ fn check_producers(log: &Log, expected: &Producers) -> Result<(), String> {
         let start = found.transaction_start.map(|start| start.0);
         let same = found.epoch.0 == producer.epoch
             && found.last_sequence == producer.last_sequence
-            // Compaction may have removed the record with that timestamp.
+            // The log's timestamp may be later than any in the batches, because compaction may have removed that
+            // record.
             && found.last_timestamp >= producer.last_timestamp
             && (!whole || found.coordinator_epoch == producer.coordinator_epoch)
             && (!whole || start == producer.transaction_start);

@@ -105,7 +105,8 @@ impl World {
         let _ = self.disk.take_trace();
     }
 
-    /// Records a failure. It is fatal for the log directory, so the caller stops.
+    /// Returns whether `outcome` is a success, and records a failure. A failure is fatal for the log directory, so the
+    /// caller must stop.
     fn check<T, E: std::fmt::Debug>(&mut self, outcome: Result<T, E>) -> bool {
         match outcome {
             Ok(_) => true,
@@ -191,7 +192,8 @@ impl World {
             let model = self.model.log_mut(identity);
             model.narrow_to(found);
             if found.start > 0 && self.logs[identity].segments_count() == 0 {
-                // A full truncation was interrupted, so no file holds the log start offset yet.
+                // Allow the log to be empty at offset 0 after another crash. A full truncation was interrupted, so no
+                // file holds the log start offset yet.
                 model.or_empty_at.push((0, 0));
             }
         }
@@ -425,7 +427,7 @@ impl World {
         self.acknowledge();
     }
 
-    /// Retention by size, under a high watermark at the durable end.
+    /// Applies size-based retention, using the log's durable end as the high watermark.
     pub fn retain(&mut self, identity: &LogIdentity, bytes: u64) {
         let Some(log) = self.logs.get_mut(identity) else { return };
         let config = LogConfig { retention_bytes: Some(bytes), ..(*self.config).clone() };
@@ -448,7 +450,8 @@ impl World {
 
     /// Runs at most `steps` steps of a log's compaction.
     pub fn compact(&mut self, identity: &LogIdentity, steps: usize) {
-        // Checkpoint first, because deleted records that reappear after a crash could not be checked.
+        // Checkpoint the log start offsets first. Otherwise deleted records could reappear after a crash, and the model
+        // could not check them.
         if !self.checkpoint() {
             return;
         }
@@ -562,7 +565,8 @@ impl World {
             model.or_empty_at.push((model.start_min, model.start_max));
         }
         if end < start {
-            // The deleted records before the log start are removed too, last first.
+            // A truncation below the log start also removes already deleted records, newest first, so they are no
+            // longer guaranteed to be on disk.
             model.durable = model.durable.min(model.start_min);
         }
         self.record_relaxed();
@@ -590,7 +594,7 @@ impl World {
         }
         let now_ms = self.now_ms;
         let model = self.model.log_mut(identity);
-        // An empty log starts at its last known start offset, or at the new one.
+        // After a crash during the truncation, the log may be empty at either its old start offset or the new one.
         model.or_empty_at.push((model.start_min, model.start_max));
         model.or_empty_at.push((start, start));
         model.durable = model.start_min.min(start);

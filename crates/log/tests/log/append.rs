@@ -303,7 +303,7 @@ fn a_full_index_rolls_the_segment() {
     let (_disk, mut log) = new_log(config);
     let rolled: Vec<bool> =
         (0..13).map(|_| append(&mut log, &records(1, 1)).unwrap().rolled).collect();
-    // The first batch of a segment has no entry; five entries fill the index.
+    // Expect a roll every six batches: a segment's first batch has no index entry, and five entries fill the index.
     let expected: Vec<bool> = (0..13).map(|n| n > 0 && n % 6 == 0).collect();
     assert_eq!(rolled, expected);
 }

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Producers, transactions and plain records over several segments, closed cleanly.
+/// Builds a cleanly closed log with idempotent, transactional and plain batches in several segments.
 fn filled() -> (MemoryDisk, CheckpointedState) {
     let (disk, mut log) = new_log(small());
     for n in 0..14 {
@@ -192,7 +192,7 @@ fn a_flipped_bit_in_the_middle_loses_only_its_batch() {
 fn a_corrupt_header_is_inferred_from_the_adjacent_batches() {
     let (disk, checkpointed_state) = filled();
     let whole = contents(&disk);
-    // Base offset, length, epoch, format: the checksum covers none of them.
+    // Flip bits in the base offset, length, leader epoch and magic byte, which the checksum does not cover.
     for (at, bit) in [(7, 1), (7, 0x40), (5, 1), (11, 4), (9, 1), (15, 2), (12, 1), (16, 1)] {
         for number in [0, 1, 2] {
             let disk = disk.crash(|_| Fate::Kept);
@@ -296,7 +296,7 @@ fn inconsistent_indexes_snapshots_and_epochs_are_rebuilt() {
                     0 => change(&disk, &file, |bytes| bytes[length - 5] ^= 0x10),
                     1 => change(&disk, &file, |bytes| bytes.truncate(length - 3)),
                     2 => change(&disk, &file, |bytes| bytes.extend([9, 9, 9])),
-                    // A snapshot is optional, as are epochs that startup can derive.
+                    // Skip the missing-file case for snapshots, because they are optional.
                     _ if kind == ".snapshot" => continue,
                     _ => disk.run(&DiskTask::Unlink(file.clone())).unwrap(),
                 }
@@ -585,8 +585,8 @@ fn repair_damaged(damages: &[(usize, Damage)], clean: bool) -> Result<(), TestCa
             places.into_iter().any(|place| bytes.get(place..place + other.len()) == Some(other))
         })
     };
-    // A copy of a damaged batch may survive at a position that conflicts with other batches. Then the repair must keep
-    // at least as many batches as were untouched.
+    // The damage may have copied a batch to a position where it conflicts with untouched batches. The repair may then
+    // keep the copy instead, if it keeps at least as many batches as were untouched.
     let is_copied = |batch: &Vec<u8>| {
         let stands = |bytes: &[u8]| bytes.windows(batch.len()).any(|place| place == batch);
         left.contains(batch) && damaged.iter().any(|bytes| stands(bytes))
@@ -596,7 +596,7 @@ fn repair_damaged(damages: &[(usize, Damage)], clean: bool) -> Result<(), TestCa
         let kept = rescued || left.contains(&batch) || overlaps(number, position, batch.len());
         prop_assert!(kept, "a whole batch is gone, of byte {}", position);
     }
-    // The log cannot be opened if its directory has lost the topic id.
+    // Open the log only if its topic id survived the damage, because it cannot be opened otherwise.
     if after.topic_id == Some(identity().topic_id) {
         let known = Checkpointed {
             recovery_point: after.end,
@@ -661,7 +661,8 @@ fn a_wrong_epoch_before_a_damaged_batch_does_not_spread() {
 
 #[test]
 fn a_batch_with_a_corrupt_offset_does_not_displace_more_records() {
-    // The first flip changes offset 16 to 20, and the second hides where the next batch belongs.
+    // The first flip changes a batch's base offset from 16 to 20. The second damages the next batch, so that it cannot
+    // reveal the wrong offset.
     let flips = [(1176, 2), (1250, 0)];
     let name = "00000000000000000000.log";
     let damages = flips.map(|(at, bit)| (number_of(name), Damage::Flip { at, bit }));
@@ -687,12 +688,14 @@ fn a_snapshot_past_the_log_end_is_not_rebuilt() {
 
 #[test]
 fn bytes_copied_over_other_batches_cost_no_intact_batch() {
-    // Each copy ends with a complete marker whose last bytes equal the first bytes of the next batch.
+    // In these cases, the copied bytes end with a complete transaction marker whose last bytes equal the first bytes of
+    // the next batch.
     for (name, from, to, length) in [
         ("00000000000000000051.log", 1662, 1131, 95),
         ("00000000000000000051.log", 1604, 7, 263),
         ("00000000000000000000.log", 1773, 550, 150),
-        // The copy has only the header of a longer batch, and an intact batch lies within that length.
+        // Here the copied bytes include only the header of a longer batch, and an intact batch lies within the length
+        // that it claims.
         ("00000000000000000051.log", 465, 566, 248),
         ("00000000000000000000.log", 948, 1108, 222),
         // An otherwise intact batch has lost the first bytes of its offset.

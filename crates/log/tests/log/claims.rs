@@ -102,7 +102,7 @@ fn records_that_contradict_the_header_are_rejected() {
             if codec != Codec::None {
                 let unreadable = ErrorCode::UnknownServerError;
                 assert_eq!(code(&garbage), unreadable, "{choice:?} {codec}");
-                // The last bytes of an LZ4 frame hold no records, and recompression replaces them.
+                // Cut more from an LZ4 frame, because its last bytes hold no records and recompression replaces them.
                 let cut_bytes = if codec == Codec::Lz4 { 5 } else { 3 };
                 let packed = compress(codec.into(), &payload_of(&spec)).unwrap();
                 let cut = &packed[..packed.len() - cut_bytes];
@@ -181,7 +181,8 @@ fn retention_keeps_recent_batches_without_a_max_timestamp() {
     });
 }
 
-/// Neither the time index nor the last batch reveals the recent batch.
+/// A recent batch without a max timestamp lies between two old ones, so neither the time index nor the last batch
+/// reveals it.
 #[test]
 fn retention_reads_every_header_before_deleting_a_segment() {
     let config = LogConfig { retention_ms: Some(24 * 3_600_000), ..small() };

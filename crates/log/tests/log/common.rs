@@ -16,7 +16,7 @@ pub struct Spec {
     pub epoch: i32,
     /// Timestamp and value size of each record.
     pub records: Vec<(i64, usize)>,
-    /// Id, epoch, first sequence.
+    /// The producer id, producer epoch and base sequence.
     pub producer: Option<(i64, i16, i32)>,
     pub attributes: i16,
     pub keys: bool,
@@ -26,7 +26,7 @@ pub struct Spec {
     pub base_timestamp: Option<i64>,
     /// The max timestamp in the header, if it differs from the records' maximum.
     pub claimed_timestamp: Option<i64>,
-    /// Instead of records: abort (0) or commit (1), and the coordinator's epoch.
+    /// Builds a transaction marker instead of records: abort (0) or commit (1), and the coordinator epoch.
     pub marker: Option<(i16, i32)>,
 }
 
@@ -207,7 +207,7 @@ pub fn bytes_of(read: &Read) -> Vec<u8> {
     bytes
 }
 
-/// Everything from an offset to the end.
+/// Reads all batches from an offset to the log end.
 pub fn read_all(log: &Log, from: Offset) -> Vec<u8> {
     let limit = ReadLimit { max_bytes: 700, at_least_one: true, upper: log.log_end() };
     let mut at = from;

@@ -165,7 +165,7 @@ fn a_tombstone_removes_the_value_and_stays_until_its_delete_horizon() {
     assert_eq!(batches(&log)[1].header().delete_horizon_ms(), Some(horizon));
     assert_eq!(batches(&log)[1].header().max_timestamp, T0);
 
-    // Another compaction only runs if there are new records.
+    // Append a record before each further compaction, because compaction only runs if there are new records.
     let again = |log: &mut Log, now_ms| {
         put(log, &[("c", Some("1"))], BatchOptions::default());
         close(log, &disk);
@@ -249,7 +249,8 @@ fn aborted_records_are_removed_at_once_and_markers_after_their_delete_horizon() 
     };
     assert_eq!(markers(&log), [None, None], "their batches were there until now");
 
-    // A leader keeps the markers for a lagging follower. Otherwise it needs the offset of the last removed marker.
+    // A leader can keep expired markers for a lagging follower. If they are removed, the leader needs to learn the
+    // offset of the last removed marker.
     let late = NOW + RETENTION_MS as i64;
     for (now_ms, keeps, expected) in [(NOW, false, 2), (late, true, 2), (late, false, 0)] {
         put(&mut log, &[("d", Some("1"))], BatchOptions::default());
@@ -534,7 +535,7 @@ fn a_consumer_read_skips_empty_batches_to_return_a_record() {
         let read = log.read_records(Offset(from), limit).unwrap();
         assert_eq!((read.first, read.next), (Offset(12), Offset(13)), "from {from}");
     }
-    // The record is not committed yet.
+    // Limit the read as if the record at offset 12 were not committed yet. The read must stop before it.
     let limit = ReadLimit { upper: EndOffset(12), ..limit };
     assert_eq!(log.read_records(Offset(0), limit).unwrap().next, Offset(12));
 }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// Keys, and whether each gets a value.
+    /// Appends one batch. Each key has a flag that says whether it gets a value or a tombstone.
     Append {
         keys: Vec<(u8, bool)>,
         codec: u8,
@@ -65,9 +65,9 @@ struct Producer {
     /// The number of restarts with a new producer id.
     lives: i64,
     epoch: i16,
-    /// Its next sequence.
+    /// The producer's next sequence number.
     next: i32,
-    /// It writes under a new epoch from now on.
+    /// Whether the producer bumps its epoch before its next append.
     has_new_epoch: bool,
 }
 

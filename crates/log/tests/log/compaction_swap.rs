@@ -118,7 +118,7 @@ fn with_far_offsets(keys: &[(i64, &str)]) -> (MemoryDisk, Log) {
         recovery_point: end,
         known_end: end,
         log_start: Offset(0),
-        // Kafka's compaction has left gaps.
+        // Mark the whole log as compacted, so that the offset gaps left by Kafka's compaction are allowed.
         cleaned_to: end.next(),
     };
     let mut log = open_on(&disk, compacted(), OpenKind::AfterCrash(known)).unwrap();
@@ -223,7 +223,8 @@ fn the_log_may_change_at_any_step_of_a_swap() {
         for moment in 0..moments {
             match moment % 2 {
                 0 => {
-                    // This call blocks producers, so it must not sync.
+                    // Make every sync fail, to prove that `take_cleaned` does not sync. It must not, because it blocks
+                    // producers.
                     let syncs = [OperationKind::Sync, OperationKind::SyncFolder];
                     let broken = syncs.map(|kind| (kind, std::io::ErrorKind::Other));
                     disk.plan_failures(|plan| plan.by_kind.extend(broken));
@@ -237,7 +238,7 @@ fn the_log_may_change_at_any_step_of_a_swap() {
         }
         change(&mut log);
         let left = found(&log);
-        // The cleaner notices the change at its next call, if it makes one.
+        // The cleaner notices the change to the log at its next `take_cleaned` call.
         let taken = log.take_cleaned(&mut cleaning, NOW).unwrap();
         assert!(taken == Taken::Outdated || !["truncated", "emptied"].contains(name), "{name}");
         assert!(taken == Taken::More || found(&log) == left, "{name} at {moments}");
@@ -254,7 +255,7 @@ fn the_log_may_change_at_any_step_of_a_swap() {
             assert_eq!(log.damage(), None, "{name} at {moments}");
             assert_eq!(found(&log), left, "{name} at {moments}");
         }
-        // Nothing blocks the next compaction.
+        // The interrupted swap must not block the next compaction.
         put(&mut log, &[("d", Some("1"))], BatchOptions::default());
         close(&mut log, &disk);
         clean(&mut log, &mut map, NOW).unwrap();

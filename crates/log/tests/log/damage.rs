@@ -132,14 +132,15 @@ fn a_full_recovery_finds_a_flipped_bit() {
                 continue; // A larger base offset looks like a gap that compaction left.
             }
             let left = read_all(&log, log.log_start());
-            // In Kafka's format, the checksum does not cover the base offset and the leader epoch.
+            // Allow one differing byte, because Kafka's checksum does not cover the base offset and the leader epoch.
             let same = left.iter().zip(&all).filter(|(left, all)| left != all).count();
             assert!(same <= 1 && left.len() <= all.len(), "{} bit {bit}: {same}", entry.name);
         }
     }
 }
 
-/// After a clean shutdown, the active segment's index is loaded as it is.
+/// After a clean shutdown, the active segment's index is loaded without being rebuilt, so reads must cope with a
+/// corrupt entry.
 #[test]
 fn a_flipped_bit_in_an_index_hides_no_record() {
     let (disk, mut log) = new_log(LogConfig { segment_bytes: 1 << 20, ..small() });
@@ -166,7 +167,8 @@ fn a_flipped_bit_in_an_index_hides_no_record() {
     }
 }
 
-/// A broker treats a read error as a disk failure, and takes the whole log directory offline.
+/// A corrupt index must not fail a read, because the broker would treat that as a disk failure and take the whole log
+/// directory offline.
 #[test]
 fn reads_succeed_if_an_index_is_corrupted_after_its_check() {
     let (disk, mut log) = new_log(small());

@@ -30,7 +30,7 @@ fn file(disk: &MemoryDisk) -> String {
     String::from_utf8(read_whole(disk, &path(), 1000).unwrap().unwrap().to_vec()).unwrap()
 }
 
-/// Flips a bit of the file.
+/// Returns a copy of the disk with one bit flipped in the leader epoch checkpoint.
 fn flipped(disk: &MemoryDisk, bit: usize) -> MemoryDisk {
     let disk = disk.crash(|_| Fate::Kept);
     let file = disk.open(&path(), OpenMode::ReadWrite).unwrap();
@@ -71,7 +71,8 @@ fn a_flipped_bit_damages_no_batch_and_is_repaired() {
     }
 }
 
-/// A recovery that begins within a segment has only the file as a source for earlier epochs.
+/// A recovery that begins within a segment does not scan the earlier batches, so it takes their epochs from the leader
+/// epoch checkpoint.
 #[test]
 fn a_flipped_bit_does_not_mislead_a_recovery_that_begins_within_a_segment() {
     let config = || LogConfig { segment_bytes: 1 << 20, ..small() };
@@ -103,7 +104,8 @@ fn a_flipped_bit_does_not_mislead_a_recovery_that_begins_within_a_segment() {
     }
 }
 
-/// A batch whose epoch is not between its neighbours' epochs is corrupt, regardless of the file.
+/// A batch whose epoch is not between its neighbours' epochs is corrupt, regardless of what the leader epoch checkpoint
+/// says.
 #[test]
 fn a_batch_with_an_out_of_order_epoch_is_damaged() {
     let (disk, mut log) = new_log(config());
@@ -127,7 +129,8 @@ fn a_batch_with_an_out_of_order_epoch_is_damaged() {
     }
 }
 
-/// A power cut may leave the file without the newest epochs, because the journal is synced instead of the file.
+/// Removes the newer epochs from the leader epoch checkpoint. A power cut can do that, because commits sync the journal
+/// and not this file.
 fn make_stale(disk: &MemoryDisk) {
     let file = disk.open(&path(), OpenMode::Truncate).unwrap();
     file.write_at(&[b"0\n1\n0 0\n"], 0).unwrap();
@@ -158,7 +161,8 @@ fn recovery_durably_adds_the_epochs_that_the_file_lacks() {
     assert_eq!(file(&disk.crash(|_| Fate::Lost)), written);
 }
 
-/// A leader that lost these epochs would make its followers truncate valid records and refetch them forever.
+/// If a leader lost the epochs of its intact batches, its followers would truncate valid records and refetch them
+/// forever.
 #[test]
 fn a_damaged_tail_keeps_the_epochs_of_the_batches_before_it() {
     let (disk, known, ..) = filled();

@@ -74,8 +74,8 @@ fn the_log_survives_a_full_disk() {
     assert_eq!(log.log_end(), EndOffset(2));
 }
 
-/// A script of appends, syncs, rolls, a truncation and a retention, on a disk where one operation
-/// fails. Returns the log's durable end, and the bytes up to it, as far as it got.
+/// Runs appends, syncs, rolls, a truncation and retention on a disk where one operation may fail. Returns the last
+/// acknowledged end offset, and the bytes up to it.
 fn script(disk: &MemoryDisk) -> (i64, Vec<u8>) {
     let mut acknowledged = (0, Vec::new());
     let Ok(mut log) = open_on(disk, small(), OpenKind::UNKNOWN) else { return acknowledged };

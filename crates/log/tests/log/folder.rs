@@ -109,7 +109,7 @@ fn a_clean_shutdown_marker_is_valid_for_one_start() {
     assert_eq!(log_dir.clean_shutdown(), None);
 }
 
-/// Open files of closed segments are cached by path for the next reader.
+/// The handles of closed segments are cached by path, so a new log at the same path could get a stale handle.
 #[test]
 fn a_new_log_does_not_read_the_files_of_a_deleted_log_with_the_same_name() {
     let place = tempfile::tempdir().unwrap();
@@ -277,7 +277,8 @@ fn a_log_whose_directory_is_missing_is_not_treated_as_new() {
         let mut disk = lose_dir(&disk_with_two_logs(known_to));
         let report = check_log_dir(&disk, Path::new("/data")).unwrap();
         let found: Vec<_> = report.findings.iter().map(|finding| finding.meaning).collect();
-        // A crash may have kept a checkpoint from being rewritten.
+        // The check reports the missing log only after a clean shutdown. After a crash, the checkpoint entry may simply
+        // be outdated.
         let expected: &[_] = if report.clean_stop { &[Meaning::Missing] } else { &[] };
         assert_eq!(found, expected, "{known_to:?}");
         // The next start also reports the missing records, and so does a start after a power loss.
@@ -350,7 +351,7 @@ fn a_partition_that_was_never_written_is_not_reported_missing() {
     assert_eq!(check_whole_log_dir(&disk, Path::new("/data")).unwrap(), []);
 }
 
-/// The broker crashes before it writes checkpoints again.
+/// The broker crashes after removing the partition, and before the next periodic checkpoint.
 #[test]
 fn a_deleted_or_moved_partition_is_not_reported_missing() {
     for moved in [false, true] {
@@ -417,7 +418,8 @@ fn a_new_log_directory_may_contain_file_system_and_git_entries() {
         (".snapshot", true),
         ("lost+found", true),
         ("photos", false),
-        // A broker wrote these, so the log directory has lost its identity.
+        // These names are rejected. Only a broker writes them, so the directory is not new and has lost its
+        // `meta.properties`.
         (".kafka_cleanshutdown", false),
         (".headwater-journal-0", false),
         ("orders-0", false),
@@ -435,7 +437,8 @@ fn only_a_log_directory_without_partitions_is_formatted() {
     let path = Path::new("/data");
     let id = |byte| LogDirOptions { new_directory_id: Uuid([byte; 16]), ..options() };
     LogDir::format(&disk, path, id(3)).unwrap();
-    // A start on an empty mount point leaves this state. Formatting makes it the lost log directory's replacement.
+    // Open the directory, as a broker does when it starts on an empty mount point. It can still be formatted
+    // afterwards, to replace the lost log directory.
     drop(open(&disk, id(9)).unwrap());
     LogDir::format(&disk, path, id(4)).unwrap();
     assert_eq!(open(&disk, id(9)).unwrap().directory_id(), Uuid([4; 16]));
@@ -571,7 +574,8 @@ fn strays_with_the_same_topic_id_are_all_kept() {
     }
     let entries = disk.list(Path::new("/data")).unwrap();
     assert_eq!(entries.iter().filter(|entry| entry.name.ends_with("-stray")).count(), 8);
-    // The true id differs from a damaged one in a few bits, so the ids in later stray names must not resemble it.
+    // Only the first stray's name may resemble the topic id on disk. If that id is corrupt, a similar one could be the
+    // real topic id.
     let near = entries.iter().filter(|entry| entry.name.contains(&"01".repeat(12)));
     assert_eq!(near.count(), 1);
 }

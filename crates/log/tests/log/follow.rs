@@ -161,7 +161,7 @@ fn a_record_set_larger_than_a_segment_is_split_across_segments() {
     assert_eq!((appended.first, appended.last), (Offset(0), Offset(39)));
     assert_eq!((appended.bytes, appended.records), (bytes, 40));
     assert!(log.segments_count() > 2);
-    // One batch is never divided.
+    // A single batch is never split, even if it is larger than a segment.
     let large = valid(records(1, 5000).placed(40, 0));
     log.append_fetched(vec![large, placed(41, 0)], LeaderEpoch(0), T0).unwrap();
     sync(&mut log, &disk);

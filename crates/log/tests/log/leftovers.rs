@@ -17,7 +17,7 @@ fn dense() -> LogConfig {
     LogConfig { index_interval_bytes: 1, ..small() }
 }
 
-/// The logs after each power cut that loses one unsynced change.
+/// Simulates one power cut per unsynced change, each losing only that change. Returns the recovered logs.
 fn after_each_loss(disk: &MemoryDisk, known: Checkpointed) -> Vec<Log> {
     let recover = |lost: &PendingEffect| {
         let disk = disk.crash(|effect| if effect == lost { Fate::Lost } else { Fate::Kept });
@@ -55,7 +55,7 @@ fn a_truncated_abort_does_not_hide_the_commit_in_its_place() {
     let (disk, mut log) = new_log(dense());
     abort_one(&mut log);
     log.close_clean().unwrap();
-    // Apache Kafka does not write this file.
+    // Remove the transaction index's checksum file, as in a log that Apache Kafka wrote.
     disk.run(&DiskTask::Unlink(first_file("txncrc"))).unwrap();
     log.truncate_to(EndOffset(1), T0).unwrap();
     append(&mut log, &marker(1, 0, 1, 0)).unwrap();

@@ -13,7 +13,7 @@ fn config(cleanup_compact: bool) -> LogConfig {
     LogConfig { cleanup_compact, ..small() }
 }
 
-/// A closed log with transactions, whose first segment retention has removed.
+/// A closed log with transactions. Retention has removed its first segment.
 fn filled(is_compacted: bool) -> (MemoryDisk, Log, Checkpointed) {
     let (disk, mut log) = new_log(config(is_compacted));
     for n in 0..24 {

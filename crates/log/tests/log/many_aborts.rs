@@ -32,7 +32,8 @@ fn a_fetch_reads_one_block_of_the_index_and_notices_damage_in_it() {
         for from in (0..790).step_by(2) {
             assert_eq!(firsts(&log, from), [from, from + 2]);
         }
-        // Reading the whole index would find this damage and trigger a scan of the segment.
+        // Corrupt the start of the index. A lookup that read the whole index would notice, and would then scan the
+        // segment.
         let index = partition_dir().join("00000000000000000000.txnindex");
         assert!(disk.flip_bit(&index, 17 * 8));
         let before = disk.operations();

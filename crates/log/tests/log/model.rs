@@ -12,7 +12,7 @@ enum Step {
         size: usize,
     },
     AppendLarge,
-    /// Batches of a leader whose log was compacted.
+    /// Appends as a follower of a compacted log, so the offsets may have a gap.
     Follow {
         gap: i64,
         count: usize,

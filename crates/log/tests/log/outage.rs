@@ -122,7 +122,8 @@ fn a_log_whose_last_batch_is_damaged_rejects_appends() {
 
 #[test]
 fn a_durable_batch_with_a_wrong_base_offset_is_damaged() {
-    /// Larger than the shift caused by a flipped low bit, so that the batch still overlaps its true offsets.
+    /// Records per batch. A flipped low bit shifts the base offset by less than this, so the batch still overlaps its
+    /// true offsets.
     const RECORDS: i64 = 5;
     let batch = records(RECORDS as usize, 40);
     let batch_bytes = batch.bytes().len() as u64;

@@ -18,7 +18,7 @@ fn content(disk: &MemoryDisk, path: &Path) -> Vec<u8> {
     read_whole(disk, path, 1 << 20).unwrap().unwrap().to_vec()
 }
 
-/// Several segments, synced.
+/// Builds a synced log with several segments.
 fn filled() -> (MemoryDisk, Log) {
     let (disk, mut log) = new_log(small());
     for n in 0..30 {
@@ -78,7 +78,7 @@ fn a_flipped_bit_truncates_past_the_recovery_point_and_is_damage_below_it() {
     let bytes = content(&disk, &file(active, "log"));
     let first = from_producer(1, 0, 0, 2).bytes().len();
     for bit in 0..first * 8 {
-        // The checksum does not cover the leader epoch.
+        // Skip the leader epoch field, because the checksum does not cover it.
         if (12 * 8..16 * 8).contains(&bit) {
             continue;
         }
@@ -319,8 +319,8 @@ fn a_power_cut_after_a_recovery_tears_neither_the_topic_id_nor_a_rebuilt_index()
     }
 }
 
-/// A checkpoint writes the time index without its closing entry. A clean shutdown does not add it if the log was not
-/// opened after a crash.
+/// A checkpoint writes the time index without the final entry that closing a segment adds. If the broker then crashes,
+/// and later shuts down cleanly without opening the log, that entry stays missing.
 #[test]
 fn a_time_index_without_its_closing_entry_hides_no_record() {
     let (disk, mut log) = new_log(small());

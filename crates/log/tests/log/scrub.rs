@@ -77,7 +77,7 @@ fn rot_in_a_closed_segment_is_found_though_it_was_verified_before() {
     let all = read_all(&log, Offset(0));
     assert!(log.damage().is_none());
     let size = records(1, 100).bytes().len() as u64;
-    // The third batch of the first segment.
+    // Corrupt the third batch of the first segment.
     flip(&disk, &log_file(0), 2 * size + 80, 3);
     let (_, _, damage) = scrub(&log, 300);
     let damage = damage.unwrap();
@@ -129,7 +129,8 @@ fn an_empty_log_has_nothing_to_scrub() {
     assert_eq!(scrub(&log, 100), (0, 1, None));
 }
 
-/// A reader trusts the index entries of a range that is marked as verified.
+/// The scrubber must check the index too, because readers trust the index entries of any range that it marks as
+/// verified.
 #[test]
 fn an_index_entry_that_points_inside_a_batch_is_found_before_a_read_uses_it() {
     let (disk, mut log) = filled();
@@ -144,7 +145,8 @@ fn an_index_entry_that_points_inside_a_batch_is_found_before_a_read_uses_it() {
     }
 }
 
-/// A batch boundary in the old segment may be in the middle of a batch in the new one.
+/// The scrubber cannot resume at its old position, because that may be in the middle of a batch in the compacted
+/// segment.
 #[test]
 fn a_segment_compacted_during_a_scrub_is_checked_from_its_start() {
     let (disk, mut log) = new_log(compacted());

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 struct Written {
     base: i64,
     last: i64,
-    /// The base offset of its segment, followed by its position in that segment.
+    /// The base offset of the segment that holds the batch.
     segment: i64,
     position: usize,
     bytes: Vec<u8>,
@@ -37,7 +37,7 @@ fn overwrite(disk: &MemoryDisk, path: &Path, bytes: &[u8]) {
     file.write_at(&[bytes], 0).unwrap();
 }
 
-/// Three leader epochs, transactions, records of many sizes, several segments.
+/// Builds a log with three leader epochs, transactions, records of many sizes and several segments.
 fn new_fixture(config: LogConfig, count: i32) -> Fixture {
     let (disk, mut log) = new_log(config);
     let mut batches: Vec<Written> = Vec::new();
@@ -333,7 +333,7 @@ fn a_flipped_bit_anywhere_is_detected() {
             "byte {left} of {}: {read:?}",
             hit.base
         );
-        // Damage found at startup may lie after this batch's base offset.
+        // A read from the batch's base offset must fail too, even if startup located the damage at a later offset.
         let read = log.read(Offset(hit.base), limit);
         assert!(matches!(read, Err(ReadError::Damaged(_))), "byte {left}: {read:?}");
         let damage = log.damage().unwrap();

@@ -5,7 +5,7 @@ use headwater_log::*;
 use headwater_types::*;
 use std::io::Read as _;
 
-/// Producer 7 has the offsets 0 and 1, which end the first segment.
+/// A producer snapshot at offset 2, after producer 7 has written offsets 0 and 1.
 fn snapshot() -> Vec<u8> {
     let (_, mut log) = new_log(small());
     append(&mut log, &from_producer(7, 0, 0, 2)).unwrap();

@@ -92,7 +92,7 @@ fn a_damaged_transaction_index_never_changes_the_aborted_transactions() {
     files.retain(|(path, _)| path.extension().is_some_and(|is| is == "txnindex" || is == "txncrc"));
     assert_eq!((expected.len(), files.len()), (6, 4));
     for (path, length) in files {
-        // The last round shortens the file by an entry.
+        // Corrupt each byte in turn. The extra last iteration shortens the file by one entry instead.
         for byte in 0..=length {
             for kind in [OpenKind::AfterCleanStop(known), OpenKind::AfterCrash(known)] {
                 let disk = disk.crash(|_| Fate::Kept);
@@ -150,7 +150,7 @@ fn the_last_stable_offset_stays_correct_over_many_transactions() {
         append(&mut log, &transactional(1, 0, n, 1)).unwrap();
         append(&mut log, &marker(1, 0, 1, 0)).unwrap();
         let end = i64::from(n) * 2 + 2;
-        // The last two transactions are not committed yet.
+        // Keep the high watermark below the last two transactions.
         let high_watermark = (end - 4).max(0);
         assert_eq!(log.last_stable(EndOffset(high_watermark)), EndOffset(high_watermark));
         assert_eq!(log.last_stable(EndOffset(end - 1)), EndOffset(end - 2));

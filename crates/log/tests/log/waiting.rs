@@ -97,7 +97,7 @@ fn during(disk: &SlowDisk, slow: impl FnOnce() + Send, meanwhile: impl FnOnce())
         let slow = scope.spawn(slow);
         begun.recv_timeout(IN_VAIN).expect("a folder is synced");
         meanwhile();
-        // If the sync no longer waits, it has failed, and the join reports that.
+        // Release the sync. Ignore a send error: the sync has then already failed, and the join reports that.
         let _ = end.send(());
         slow.join().expect("nobody waited for it");
     });

@@ -61,7 +61,8 @@ pub struct LoseDirectories {
     pub directories: Vec<DirectoryId>,
     /// Log directories without a clean shutdown marker. They may lack records that were not synced.
     pub crashed: Vec<DirectoryId>,
-    /// Topics whose committed records may not have been synced at the crash, whatever their durability is now.
+    /// Topics whose committed records may not have been synced at the crash, regardless of their current `durability`
+    /// setting.
     pub unsynced: Vec<TopicId>,
     /// Whether the broker was started with `durability=fsync`.
     pub syncs_by_default: bool,

@@ -23,7 +23,7 @@ pub struct IncrementalAlterConfigs {
 pub struct ResourceChanges {
     /// The resource to change.
     pub resource: crate::image::ConfigResource,
-    /// In the order of the request.
+    /// The config changes, in request order.
     pub changes: Vec<ConfigChange>,
 }
 

@@ -43,10 +43,10 @@ pub enum Command {
     InitializeCluster(InitializeCluster),
     /// Registers a broker's incarnation.
     RegisterBroker(RegisterBroker),
-    /// Registers a broker that already has the metadata. If another incarnation has registered since, the command gets
-    /// STALE_BROKER_EPOCH. So a dead process's late request cannot displace its successor.
+    /// Registers a broker that already has the metadata. It fails with STALE_BROKER_EPOCH if another incarnation has
+    /// registered after `replaced_epoch`, so a dead process's late request cannot displace its successor.
     RegisterBrokerAfter {
-        /// The sender.
+        /// The broker's new registration.
         registration: RegisterBroker,
         /// The broker's epoch in the sender's metadata, or -1.
         replaced_epoch: i64,

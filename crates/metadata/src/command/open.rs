@@ -4,7 +4,8 @@ use super::{Command, CommandError, CommandReply, WireError};
 use crate::extension::{Extension, Reply};
 use std::fmt;
 
-/// Any command. New commands are added to [`Extension`], because [`Command`] cannot get variants.
+/// A plain command or an extension. New commands are added to [`Extension`], because [`Command`] is a released enum
+/// that cannot get new variants.
 #[derive(Clone, Debug, PartialEq)]
 pub enum OpenCommand {
     /// A command that does not wrap an extension. Convert a user's command with `From`, which unwraps any extension.

@@ -14,7 +14,7 @@ use message::outcome::Kind as OutcomeKind;
 use prost::Message as _;
 use std::fmt;
 
-/// The prefix of an envelope. No real cluster id begins with it.
+/// Marks a cluster id field that carries an encoded extension command. No real cluster id begins with it.
 const PREFIX: &str = "\0extension:";
 
 impl From<Command> for OpenCommand {
@@ -121,7 +121,7 @@ pub fn decode_outcome(bytes: &[u8]) -> Result<Result<CommandReply, CommandError>
     })
 }
 
-// The base64 text of an extension may hold a secret.
+// Print a wrapped extension in decoded form, because its base64 text may hold a secret.
 impl fmt::Debug for InitializeCluster {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(bytes) = unpack(&self.cluster_id) {

@@ -13,8 +13,8 @@ pub struct Decision {
     pub records: Vec<MetadataRecord>,
     /// To be given to the caller once the records are committed.
     pub reply: CommandReply,
-    /// The image with the records applied, at the old position. The next command is decided
-    /// against it, even before the records are committed.
+    /// The metadata image with the records applied, but with its log position unchanged. The controller validates the
+    /// next command against it, even before the records are committed.
     pub after: ImageBuilder,
 }
 

@@ -22,7 +22,7 @@ typed_config! {
         /// The default replication factor of a new topic. If it is unset (`None`), the factor depends on the cluster's
         /// size.
         default_replication_factor: Option<i16> = "default.replication.factor", if_set;
-        /// `None` if it is not set.
+        /// The default minimum ISR size; `None` if it is not set explicitly.
         min_insync_replicas: Option<i32> = "min.insync.replicas", if_set;
         auto_create_topics_enable: bool = "auto.create.topics.enable";
         delete_topic_enable: bool = "delete.topic.enable";
@@ -38,7 +38,7 @@ typed_config! {
         socket_send_buffer_bytes: Option<usize> = "socket.send.buffer.bytes", socket_buffer;
         /// `None` uses the OS default.
         socket_receive_buffer_bytes: Option<usize> = "socket.receive.buffer.bytes", socket_buffer;
-        /// 1024 if it is not set.
+        /// The TCP listen backlog; 1024 if it is not set.
         socket_listen_backlog_size: i32 = "socket.listen.backlog.size",
             |from, name| if_set(from, name).unwrap_or(LISTEN_BACKLOG);
         max_connections: usize = "max.connections";
@@ -56,14 +56,14 @@ typed_config! {
         quota_window_size_seconds: u64 = "quota.window.size.seconds";
         controller_quota_window_num: u64 = "controller.quota.window.num";
         controller_quota_window_size_seconds: u64 = "controller.quota.window.size.seconds";
-        /// `None` means never.
+        /// The idle time after which a connection is closed; `None` means never.
         connections_max_idle_ms: Option<u64> = "connections.max.idle.ms",
             |from, name| from.get::<i64>(name).try_into().ok();
         queued_max_requests: usize = "queued.max.requests";
         /// The timeout of requests to the controller.
         request_timeout_ms: u64 = "request.timeout.ms";
         log_retention_check_interval_ms: u64 = "log.retention.check.interval.ms";
-        /// 0 disables scrubbing.
+        /// The rate at which the scrubber checks closed segments for corruption; 0 disables it.
         log_scrub_bytes_per_second: u64 = "log.scrub.bytes.per.second";
         /// `None` for no limit.
         log_unread_cache_bytes: Option<u64> = "log.unread.cache.bytes",
@@ -85,24 +85,24 @@ typed_config! {
         /// The number of logs that are compacted at the same time.
         log_cleaner_threads: usize = "log.cleaner.threads";
         log_cleaner_backoff_ms: u64 = "log.cleaner.backoff.ms";
-        /// The total for all cleaner threads.
+        /// The size of the dedupe buffer, in total for all cleaner threads.
         log_cleaner_dedupe_buffer_bytes: usize = "log.cleaner.dedupe.buffer.size";
         /// The maximum fill ratio of the dedupe buffer; 1 means full.
         log_cleaner_dedupe_buffer_load_factor: f64 = "log.cleaner.io.buffer.load.factor";
-        /// The total for all cleaner threads.
+        /// The size of the I/O buffers, in total for all cleaner threads.
         log_cleaner_io_buffer_bytes: usize = "log.cleaner.io.buffer.size";
-        /// The total for all cleaner threads.
+        /// The I/O rate limit, in total for all cleaner threads.
         log_cleaner_io_bytes_per_second: f64 = "log.cleaner.io.max.bytes.per.second";
         log_flush_scheduler_interval_ms: u64 = "log.flush.scheduler.interval.ms";
         log_flush_offset_checkpoint_interval_ms: u64 = "log.flush.offset.checkpoint.interval.ms";
         log_flush_start_offset_checkpoint_interval_ms: u64 = "log.flush.start.offset.checkpoint.interval.ms";
         replica_high_watermark_checkpoint_interval_ms: u64 = "replica.high.watermark.checkpoint.interval.ms";
-        /// The same interval, or `None` if it is not set explicitly.
+        /// The high watermark checkpoint interval, or `None` if it is not set explicitly.
         replica_high_watermark_checkpoint_interval_set_ms: Option<u64> =
             "replica.high.watermark.checkpoint.interval.ms", if_set;
         /// The delay before the first round of retention, flushes and checkpoints.
         log_initial_task_delay_ms: u64 = "log.initial.task.delay.ms";
-        /// The paths as written in the config.
+        /// The paths of the cordoned log directories, as written in the config.
         cordoned_log_dirs: Vec<String> = "cordoned.log.dirs", list;
         /// `None` for no limit.
         replica_alter_log_dirs_bytes_per_second: Option<u64> = "replica.alter.log.dirs.io.max.bytes.per.second",
@@ -125,7 +125,7 @@ typed_config! {
         log_dir_failure_timeout_ms: u64 = "log.dir.failure.timeout.ms";
         disk_hang_timeout_ms: u64 = "disk.hang.timeout.ms";
         initial_broker_registration_timeout_ms: u64 = "initial.broker.registration.timeout.ms";
-        /// The same timeout, or `None` if it is not set explicitly.
+        /// The initial registration timeout, or `None` if it is not set explicitly.
         initial_broker_registration_timeout_set_ms: Option<u64> = "initial.broker.registration.timeout.ms", if_set;
         controlled_shutdown_enable: bool = "controlled.shutdown.enable";
         /// In bytes a second; `None` for no limit.
@@ -137,13 +137,13 @@ typed_config! {
             |from, name| from.text(name).map(str::trim) == Some(RACK_AWARE_SELECTOR);
         /// The maximum wait of a follower's fetch; never negative.
         replica_fetch_wait_max_ms: i32 = "replica.fetch.wait.max.ms", |from, name| from.get::<i32>(name).max(0);
-        /// The limit per partition.
+        /// The size limit per partition of a follower's fetch.
         replica_fetch_max_bytes: i32 = "replica.fetch.max.bytes";
-        /// The limit for all partitions together.
+        /// The size limit of a follower's whole fetch response.
         replica_fetch_response_max_bytes: i32 = "replica.fetch.response.max.bytes";
         replica_fetch_backoff_ms: u64 = "replica.fetch.backoff.ms";
         replica_socket_timeout_ms: u64 = "replica.socket.timeout.ms";
-        /// The same timeout, or `None` if it is not set explicitly.
+        /// The replica socket timeout, or `None` if it is not set explicitly.
         replica_socket_timeout_set_ms: Option<u64> = "replica.socket.timeout.ms", if_set;
         /// `None` if it is not set.
         socket_connection_setup_timeout_set_ms: Option<u64> = "socket.connection.setup.timeout.ms", if_set;
@@ -162,9 +162,9 @@ typed_config! {
         group_consumer_heartbeat_interval_ms: i32 = "group.consumer.heartbeat.interval.ms";
         group_consumer_assignment_interval_ms: i32 = "group.consumer.assignment.interval.ms";
         group_consumer_max_size: usize = "group.consumer.max.size";
-        /// The first is the default.
+        /// The server-side assignors for consumer groups. The first is the default.
         group_consumer_assignors: Vec<String> = "group.consumer.assignors", list;
-        /// In upper or lower case.
+        /// The migration policy's name as configured, in upper or lower case.
         group_consumer_migration_policy: String = "group.consumer.migration.policy",
             |from, name| from.text(name).unwrap_or_default().to_owned();
         group_consumer_regex_refresh_interval_ms: i32 = "group.consumer.regex.refresh.interval.ms";
@@ -195,7 +195,7 @@ typed_config! {
             |from, name| from.text(name).unwrap_or_default().trim().to_owned();
         offset_metadata_max_bytes: usize = "offset.metadata.max.bytes";
         offsets_commit_timeout_ms: i32 = "offsets.commit.timeout.ms";
-        /// In ms.
+        /// The retention of committed offsets, converted from minutes to ms.
         offsets_retention_ms: i64 = "offsets.retention.minutes",
             |from, name| from.get::<i64>(name).saturating_mul(60_000);
         offsets_retention_check_interval_ms: i64 = "offsets.retention.check.interval.ms";
@@ -230,7 +230,8 @@ fn list(layers: Layers<'_>, name: &str) -> Vec<String> {
     split_list(layers.text(name).unwrap_or_default())
 }
 
-/// Ignores Kafka's default, because it would disable the OS's buffer autotuning and reduce throughput.
+/// A socket buffer size, if it is set explicitly. Kafka's default is ignored, because it would disable the OS's buffer
+/// autotuning and reduce throughput.
 fn socket_buffer(layers: Layers<'_>, name: &str) -> Option<usize> {
     if_set::<i64>(layers, name)?.try_into().ok()
 }

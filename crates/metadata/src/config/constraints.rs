@@ -60,7 +60,7 @@ const BOUNDED: &[(&str, &[&str])] = &[
 /// The violated constraints.
 #[derive(Default)]
 pub(super) struct Violations {
-    /// The broker cannot start with these.
+    /// Violations that prevent the broker from starting.
     pub errors: Vec<ServerConfigError>,
     /// Violations that would stop Apache Kafka. They are only warnings here, because Headwater does not use the
     /// settings.
@@ -89,7 +89,8 @@ impl ConstraintChecker<'_> {
         let has_effect = |name: &&str| {
             ConfigTable::get().broker(name).is_some_and(|spec| spec.status == Status::Works)
         };
-        // An earlier release accepted any values for these, so its config files must still work.
+        // Only warn about streams and share group settings. An earlier release accepted any values for them, and its
+        // config files must still work.
         let is_tolerated =
             |name: &&str| name.starts_with("group.streams.") || name.starts_with("group.share.");
         if names.iter().any(has_effect) && !names.iter().all(is_tolerated) {

@@ -28,7 +28,7 @@ const SECRET_FILES: [(&str, &str); 5] = [
 /// Users of Bitnami's image mount their files into one of these directories.
 const BITNAMI_DIRS: [&str; 2] = ["/bitnami/kafka/config", "/opt/bitnami/kafka/config"];
 
-/// With the suffix `_FILE`, each variable names a file that holds the value.
+/// The security variables of Bitnami's image. With the suffix `_FILE`, each names a file that holds the value.
 const BITNAMI_VARIABLES: [&str; 11] = [
     "KAFKA_CERTIFICATE_PASSWORD",
     "KAFKA_CLIENT_LISTENER_NAME",
@@ -56,7 +56,7 @@ pub(super) struct ContainerVariables<'a> {
 }
 
 impl<'a> ContainerVariables<'a> {
-    /// Takes these variables out of the settings.
+    /// Removes the container images' own variables from `settings`, and returns them.
     pub fn take(settings: &mut BTreeMap<String, Setting>, external: &'a ExternalSources) -> Self {
         let mut images =
             ContainerVariables { variables: BTreeMap::new(), is_bitnami: false, external };
@@ -134,7 +134,8 @@ impl<'a> ContainerVariables<'a> {
         paths.find(|path| self.is_bitnami && self.external.has_file(path))
     }
 
-    /// Bitnami's default is `required` and Kafka's is `none`, so the user must choose.
+    /// Sets `ssl.client.auth` from Bitnami's variables. An SSL listener needs an explicit value, because Bitnami's
+    /// default is `required` and Kafka's is `none`.
     fn client_auth(&self, server: &mut ServerConfig) -> Result<(), String> {
         preset(server, CLIENT_AUTH, self.value("KAFKA_TLS_CLIENT_AUTH")?)?;
         for listener in [server.listeners.clone(), server.controller_listeners.clone()].concat() {
@@ -201,7 +202,8 @@ impl<'a> ContainerVariables<'a> {
         } else {
             ("CLIENT_PASSWORDS", None, self.clients()?)
         };
-        // In Bitnami's image the later of two users with one name wins.
+        // The node's own user replaces a client user with the same name, because the later definition wins in Bitnami's
+        // image.
         users.retain(|(user, _)| own.as_ref().is_none_or(|own| own.0 != *user));
         users.extend(own.clone());
         let option = |name: &str, text: &str| format!(" {}={}", quote(name), quote(text));

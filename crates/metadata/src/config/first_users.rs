@@ -88,7 +88,7 @@ impl FirstUser {
     /// The file in a log directory in which `headwater log format` stores the keys.
     pub const FILE: &str = "first-users";
 
-    /// Derives the keys. `random` is the salt, unless the argument has named one.
+    /// Derives the user's SCRAM keys. `random` is the salt, unless the `--add-scram` argument specifies one.
     pub fn derive(&self, random: &[u8]) -> ScramChange {
         let Self { hash, iterations, .. } = *self;
         let salt = self.salt.as_deref().unwrap_or(random);
@@ -107,7 +107,7 @@ impl FirstUser {
         [FILE_HEADER, &OpenCommand::from(Extension::AlterScram(users)).encode()].concat()
     }
 
-    /// `None` if the file is damaged, or of a newer version.
+    /// Parses the `first-users` file. Returns `None` if it is damaged, or of a newer version.
     pub fn from_file(bytes: &[u8]) -> Option<Vec<ScramChange>> {
         let command = OpenCommand::decode(bytes.strip_prefix(FILE_HEADER)?).ok()?;
         let OpenCommand::Extension(Extension::AlterScram(users)) = command else {

@@ -40,7 +40,8 @@ pub(super) fn check_group(layers: Layers<'_>, overrides: &Overrides) -> Result<(
 
 /// Rejects a name that can never be a dead letter topic, because it would stall the group.
 ///
-/// The prefix and the topic's configs may change later, so the brokers check those.
+/// The required name prefix and the dead letter topic's configs may change later, so the brokers check them and this
+/// function does not.
 fn check_dead_letter_topic(overrides: &Overrides) -> Result<(), ConfigProblem> {
     let name = "errors.deadletterqueue.topic.name";
     let topic = overrides.get(name).map_or("", |text| text.trim());

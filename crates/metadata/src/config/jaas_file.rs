@@ -15,7 +15,7 @@ impl ServerConfig {
     }
 }
 
-/// The options `-DNAME=VALUE`.
+/// Collects the Java system properties (`-DNAME=VALUE`) from the environment variables.
 fn properties(external: &ExternalSources) -> BTreeMap<&str, &str> {
     let quotes = ['"', '\''];
     let options = VARIABLES.iter().filter_map(|name| external.variable(name));

@@ -21,7 +21,7 @@ pub(super) static NONE: Overrides = Overrides::new();
 pub struct Layers<'a> {
     /// The broker's static config.
     pub server: &'a ServerConfig,
-    /// The dynamic configs of the broker resource without a name.
+    /// The dynamic defaults for all brokers. Kafka stores them on the broker resource with an empty name.
     pub cluster_default: &'a Overrides,
     /// The dynamic configs of this broker's own resource.
     pub broker: &'a Overrides,

@@ -14,7 +14,7 @@ use std::fmt;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[doc(alias = "Doubt")]
 pub struct LintWarning {
-    /// Where it was given.
+    /// Where the setting was specified.
     pub place: SourceLocation,
     /// The setting's effect, and a suggested fix.
     pub text: String,
@@ -205,7 +205,7 @@ pub(super) fn ignored_variables(settings: &[Setting]) -> Option<LintWarning> {
                 None
             }
         })
-        // CLUSTER_ID alone may belong to another program.
+        // Warn only about `KAFKA_` variables, because `CLUSTER_ID` may be meant for another program.
         .filter(|variable| variable.starts_with(KAFKA_PREFIX))
         .collect();
     let variables: Vec<&str> = variables.into_iter().collect();

@@ -63,8 +63,8 @@ impl Layers<'_> {
     pub fn listener(&self, name: &str) -> ListenerSettings {
         let name = name.to_ascii_uppercase();
         let (mut own, mut inherited) = (Redacted::default(), Redacted::default());
-        // An earlier release stored arbitrary dynamic settings. Filter them, so that none weakens the listener's
-        // security.
+        // Use only the overrides that are allowed to be dynamic. An earlier release stored arbitrary ones, which could
+        // weaken the listener's security.
         let dynamic =
             self.cluster_default.iter().chain(self.broker).filter(|(name, _)| is_dynamic(name));
         for (setting, text) in self.server.given().iter().chain(dynamic) {

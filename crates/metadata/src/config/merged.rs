@@ -162,8 +162,8 @@ impl MergedSettings {
             Some("") | None => log_dirs.first().cloned().unwrap_or_default(),
             Some(dir) => PathBuf::from(dir),
         };
-        // A controller has no partitions, but its metadata directory needs the lock and the identity of a log
-        // directory.
+        // A controller-only node has no partitions. Use its metadata directory as its only log directory, so that it
+        // still gets a lock and a `meta.properties`.
         let log_dirs =
             if roles.contains(&Role::Broker) { log_dirs } else { vec![metadata_log_dir.clone()] };
         let log_dirs_create = self.is_enabled("log.dirs.create.enable");
@@ -221,7 +221,8 @@ impl MergedSettings {
         })
     }
 
-    /// Returns `None` if an id is not a number, which is reported separately.
+    /// The node id from `node.id` or `broker.id`. Returns `None` if the value is not a number, which the per-setting
+    /// validation reports.
     fn node_id(&self) -> Result<Option<BrokerId>, ServerConfigError> {
         let number = |name| match self.text(name) {
             Some(text) => text.parse::<i32>().map(Some),
@@ -460,7 +461,8 @@ fn check(spec: &ConfigSpec, setting: &Setting) -> Result<(), ServerConfigError> 
     }
 }
 
-/// The id is stored in a properties file in each log directory, where other characters may be special.
+/// Whether a cluster id may contain this character. The id is stored in `meta.properties`, where other characters may
+/// have a special meaning.
 fn is_cluster_id_char(c: char) -> bool {
     c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-')
 }

@@ -80,7 +80,7 @@ pub use topic::{
 };
 pub use warnings::Warning;
 
-// Former names, which released programs use.
+// Aliases under the former names, for programs written against earlier releases.
 pub use self::LintWarning as Doubt;
 pub use self::ServerConfigErrors as Faults;
 pub use self::SourceLocation as Place;

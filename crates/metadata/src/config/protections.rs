@@ -25,8 +25,8 @@ const PROTECTIONS: &[(&str, &str)] = &[
     ("client.quota.callback.class", "only the quotas of kafka-configs would apply"),
 ];
 
-/// Java components that a secured node cannot replace: the setting, the values that change nothing, and the suggested
-/// fix.
+/// Settings that select a Java plugin, which a secured node cannot honour. Each row has the setting, the values that
+/// are accepted because they change nothing, and the suggested fix.
 const JAVA_PLUGINS: &[(&str, &[&str], &str)] = &[
     (
         "principal.builder.class",
@@ -81,9 +81,9 @@ pub(super) fn needs_restart(name: &str, value: &str) -> Option<String> {
         store if PER_LISTENER_ONLY.contains(&store) => has_reference(value),
         "listeners" | PROTOCOL_MAP => value.contains("SSL") || value.contains("SASL"),
         PROVIDERS | AUTHORIZER | "principal.builder.class" | "connections.max.reauth.ms" => true,
-        // No listener uses Kerberos, so these protect nothing.
+        // Allow Kerberos settings. No listener uses Kerberos, so ignoring them weakens nothing.
         kerberos if kerberos.starts_with("sasl.kerberos.") => false,
-        // These only tune Java.
+        // Allow the settings that only tune Java's implementation.
         "ssl.secure.random.implementation" => false,
         refresh if refresh.starts_with("sasl.login.refresh.") => false,
         other => other.starts_with("ssl.") || other.starts_with("sasl."),
@@ -151,7 +151,8 @@ pub(super) fn check_node(
             doubt(&setting.location, text);
         }
     }
-    // The nodes of a cluster may share one file, so the map may name listeners of other nodes.
+    // Tolerate settings for any listener in the protocol map. Nodes may share one config file, so the listener may
+    // belong to another node.
     let mapped = settings.get(PROTOCOL_MAP).and_then(|map| parse_protocol_map(&map.value).ok());
     let mapped = mapped.unwrap_or_default();
     for setting in settings.values().filter(|one| !one.value.trim().is_empty()) {

@@ -55,7 +55,7 @@ pub struct QuorumSettings {
 
 impl QuorumSettings {
     pub(super) fn of(merged: &MergedSettings) -> Self {
-        // An invalid duration is reported separately.
+        // An unparsable duration becomes 0 here, and the per-setting validation reports it.
         let ms = |name| merged.int(name).map_or(0, i64::unsigned_abs);
         Self {
             auto_join_enable: merged.is_enabled("controller.quorum.auto.join.enable"),
@@ -123,9 +123,9 @@ fn is_address_of(address: &VoterAddress, own: &Listener) -> bool {
     is_host && own.port == address.port
 }
 
-/// Checks whether a quorum address uses the port of a listener in `clients`. It is an error if a list of several
-/// addresses certainly points at such a listener. Otherwise it is a warning, because other machines may use other
-/// ports, and a single node needs no address.
+/// Checks whether a quorum address mistakenly uses the port of a client listener. That is an error if the list has
+/// several addresses and one is certainly this node's client listener. Otherwise it is a warning, because other
+/// machines may use other ports, and a single node needs no address.
 pub(super) fn check_ports(
     merged: &MergedSettings,
     voters: &Voters,
@@ -222,7 +222,8 @@ pub(super) fn check_roles(
     Err(ServerConfigError::Demand(format!("{}: {text}", merged.location("process.roles"))))
 }
 
-/// Reads `id@host:port,id@host:port`. A controller must be one of them, and any other node must not.
+/// Parses `controller.quorum.voters` (`id@host:port,id@host:port`). This node must be listed if it is a controller, and
+/// must not be listed otherwise.
 pub(super) fn parse_voters(
     merged: &MergedSettings,
     node_id: BrokerId,
@@ -234,7 +235,7 @@ pub(super) fn parse_voters(
         let Some((id, address)) = parse_voter(part) else {
             return Err(merged.invalid(VOTERS, "expected id@host:port, e.g. 1@localhost:9093"));
         };
-        // A single node never uses its own voter address.
+        // Skip the reachability check if this node is the only voter, because it never connects to its own address.
         if parts.len() > 1 || !is_controller {
             check_reachable(&address).map_err(|why| merged.invalid(VOTERS, &why))?;
         }
@@ -301,7 +302,7 @@ fn check_reachable(address: &VoterAddress) -> Result<(), String> {
     Ok(())
 }
 
-/// A node with other voters must listen for them.
+/// Checks that this node has a controller listener if it is one of several voters.
 pub(super) fn check_controller_listener(
     merged: &MergedSettings,
     node_id: BrokerId,

@@ -200,7 +200,7 @@ pub(super) fn listener_config(name: &str) -> Option<&str> {
 /// Checks all dynamic configs of a broker, or of all brokers.
 ///
 /// # Errors
-/// Kafka's code and text for the client.
+/// A config is invalid. The error has Kafka's code and message for the client.
 pub fn validate_broker_configs(
     scope: BrokerScope,
     overrides: &Overrides,
@@ -299,7 +299,8 @@ fn check_protections(wanted: &Overrides, existing: &Overrides) -> Result<(), Con
     }
 }
 
-/// With eligible leader replicas, `min.insync.replicas` is one number for the whole cluster.
+/// Checks a broker-level change of `min.insync.replicas`. With eligible leader replicas (ELR), all brokers must use the
+/// same value.
 fn check_min_insync(
     scope: BrokerScope,
     wanted: &Overrides,

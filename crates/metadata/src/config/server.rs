@@ -62,7 +62,7 @@ pub struct MetricsListener {
 pub struct ServerConfig {
     pub(super) given: Redacted,
     pub(super) jaas: jaas::File,
-    /// The files and variables of `config.providers`. It is empty without that setting.
+    /// The access to files and environment variables that `config.providers` needs. It is empty without that setting.
     pub(super) external: ExternalSources,
     /// The passwords of the SCRAM users that a new cluster begins with.
     pub(super) first_users: BTreeMap<(ScramHash, String), Secret>,
@@ -149,7 +149,7 @@ pub enum ServerConfigError {
 pub struct ServerConfigErrors {
     /// The error that [`ServerConfigBuilder::build`] returns.
     pub first: ServerConfigError,
-    /// The others.
+    /// The remaining errors.
     pub others: Vec<ServerConfigError>,
 }
 
@@ -287,7 +287,7 @@ impl ServerConfigBuilder {
         self
     }
 
-    /// The names of all settings so far.
+    /// The names of all settings that were added to this builder.
     #[doc(hidden)]
     pub fn names(&self) -> Vec<&str> {
         let sources = [
@@ -332,7 +332,8 @@ impl ServerConfigBuilder {
             replaced.is_none_or(|(_, given)| !settings.contains_key(*given))
         });
         self.program.extend(container_default_listeners(&self.kafka_environment));
-        // Among the program's defaults, too, the last value for a name wins.
+        // Add the embedding program's defaults for unset names. Iterate in reverse, so that the last default for a name
+        // wins.
         for setting in self.program.into_iter().rev() {
             settings.entry(setting.name.clone()).or_insert(setting);
         }

@@ -15,7 +15,8 @@ pub enum ShareStart {
     ByDuration(i64),
 }
 
-/// A group's own `share.*` and `errors.deadletterqueue.*`, or the broker's `group.share.*`.
+/// The effective configs of a share group: its own `share.*` and `errors.deadletterqueue.*` overrides, or else the
+/// broker's `group.share.*`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 #[allow(missing_docs, reason = "each field is the setting of its name")]

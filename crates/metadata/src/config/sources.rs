@@ -179,7 +179,7 @@ pub(super) const KAFKA_PREFIX: &str = "KAFKA_";
 pub(super) const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
 const BITNAMI_CLUSTER_ID: &str = "KAFKA_KRAFT_CLUSTER_ID";
 
-/// `KAFKA_` variables that those images do not treat as settings either.
+/// `KAFKA_` variables that are not broker settings, neither here nor in Kafka's container images.
 const KAFKA_RESERVED: &[&str] = &[
     "KAFKA_GC_LOG_OPTS",
     "KAFKA_HEAP_OPTS",
@@ -229,7 +229,8 @@ pub(super) fn from_environment(
     settings
 }
 
-/// Extracts the settings that Apache Kafka's images would read, with the same underscore rule.
+/// Extracts the settings that Apache Kafka's container images would read. Variable names map to config names as in
+/// `from_environment`.
 pub(super) fn from_kafka_environment(variables: &[(String, String)]) -> Vec<Setting> {
     let of = |variable: &str, name: String, value: &str| Setting {
         name,

@@ -393,7 +393,7 @@ fn is_share_offset_reset(text: &str) -> bool {
     }
 }
 
-/// `PnDTnHnMn.nS`, with at least one part and no sign.
+/// Whether the text is an ISO 8601 duration (`PnDTnHnMn.nS`) with at least one part and no sign.
 fn is_positive_duration(text: &str) -> bool {
     let Some(rest) = text.to_ascii_uppercase().strip_prefix('P').map(str::to_owned) else {
         return false;
@@ -411,7 +411,7 @@ fn is_positive_duration(text: &str) -> bool {
     days_fit && time_fits
 }
 
-/// Hours, minutes and seconds in that order, at least one of them.
+/// Whether the time part of an ISO 8601 duration has at least one of hours, minutes and seconds, in that order.
 fn is_duration_time_part(time: &str) -> bool {
     let mut rest = time;
     for unit in ['H', 'M', 'S'] {

@@ -49,7 +49,7 @@ pub(super) fn check(
             return refuse("Tiered storage needs remote.log.storage.url on every node.");
         }
     }
-    // Coordinators load the internal topics from the local log.
+    // Internal topics cannot be tiered, because coordinators load them from the local log.
     if INTERNAL_TOPICS.contains(&topic) {
         return refuse("An internal topic cannot use tiered storage.");
     }

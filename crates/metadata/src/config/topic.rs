@@ -81,19 +81,19 @@ pub enum SubjectNameStrategy {
     TopicRecordName,
 }
 
-/// Whether a topic is the copy of one in another cluster.
+/// Whether a topic mirrors a topic of another cluster.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mirroring {
     /// The topic has never been mirrored.
     No,
-    /// Only the source's batches are appended.
+    /// The topic is being mirrored, and accepts only batches from the source cluster.
     ReadOnly,
     /// Mirroring has stopped, and the topic now accepts writes.
     Stopped {
         /// The leader epoch at which the topic began to accept writes.
         epoch: LeaderEpoch,
-        /// Both clusters may have assigned the producer ids below this one.
+        /// Producer ids below this bound may have been assigned by both this cluster and the source cluster.
         early_ids_end: i64,
     },
 }
@@ -155,10 +155,11 @@ typed_config! {
         unclean_leader_election_enable: bool = "unclean.leader.election.enable";
         durability: Durability = "durability", durability;
         record_validation: RecordValidation = "record.validation", record_validation;
-        /// This is not a real config. The node sets it from the image, so that it changes together with the configs.
+        /// Whether the topic is mirrored. This is not a real config: the node sets it from the metadata image, so that
+        /// it changes together with the configs.
         #[doc(hidden)]
         mirroring: Mirroring = "mirroring", not_mirrored;
-        /// This is not a real config. The node sets it if the topic is tiered.
+        /// The topic's tiered storage state. This is not a real config: the node sets it if the topic is tiered.
         #[doc(hidden)]
         tier: Option<Arc<TierTopic>> = "tier", |_, _| None;
     }

@@ -71,7 +71,8 @@ macro_rules! as_it_is {
 }
 as_it_is!(bool: Bool, i64: Int, f64: Double, String: Text, Vec<String>: List);
 
-/// A number that does not fit becomes the nearest one that does. So a negative time or size is 0.
+/// Implements `Typed` for integer types by clamping the value to the type's range. So a negative value becomes 0 in an
+/// unsigned type.
 macro_rules! clamped {
     ($($type:ty),*) => {$(
         impl Typed for $type {

@@ -63,7 +63,8 @@ pub(super) fn register(
     Ok(CommandReply::BrokerRegistered { epoch })
 }
 
-/// Rejects a registration that would replace an incarnation unknown to its sender.
+/// Rejects a registration if another incarnation of the broker is registered with an epoch other than `replaced_epoch`,
+/// the one that the sender last saw.
 pub(super) fn check_replaced(
     image: &Image,
     command: &RegisterBroker,
@@ -211,7 +212,7 @@ pub(super) fn allocate_producer_ids(
 ) -> Result<CommandReply, CommandError> {
     check_broker_epoch(out.image(), command.broker, command.broker_epoch)?;
     let first = out.image().next_producer_id();
-    // Kafka's message for exhausted ids. At one block per millisecond, that takes millennia.
+    // Fail with Kafka's message if the producer ids are exhausted. At one block per millisecond, that takes millennia.
     let next = first.checked_add(limits::PRODUCER_ID_BLOCK).ok_or_else(|| {
         CommandError::new(
             ErrorCode::UnknownServerError,

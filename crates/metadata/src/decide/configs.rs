@@ -302,8 +302,8 @@ fn check_exists(image: &Image, resource: &ConfigResource) -> Result<(), CommandE
 
 /// Updates the leaders and eligible replicas after a config change.
 ///
-/// With a lower `min.insync.replicas`, the leader commits records that eligible replicas lack. With unclean elections,
-/// a partition without a leader gets one at once.
+/// A lower `min.insync.replicas` lets the leader commit records that the ELR members lack, so they are no longer
+/// eligible. Enabling unclean elections gives a leaderless partition a leader at once.
 fn handle_config_change(
     out: &mut Emitter,
     resource: &ConfigResource,
@@ -348,8 +348,8 @@ pub(super) fn record_default_min_isr(
     handle_config_change(out, &all, context)
 }
 
-/// Clears the cordon of a removed broker, so that a later broker with its id can take replicas. Otherwise only the
-/// broker itself could clear it.
+/// Clears `cordoned.log.dirs` of an unregistered broker, so that a later broker with its id can take replicas.
+/// Otherwise only the removed broker could clear that config.
 pub(super) fn uncordon(out: &mut Emitter, broker: BrokerId) -> Result<(), CommandError> {
     let resource = ConfigResource::broker(broker);
     if config_override(out.image(), &resource, CORDONED).is_none() {

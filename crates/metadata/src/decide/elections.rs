@@ -89,7 +89,8 @@ fn plan(
 fn recreate_missing_replica(transition: &mut Transition<'_>) {
     let (image, partition) = (transition.image, transition.old);
     let mut brokers = partition.replicas.iter().filter_map(|&id| image.broker(id));
-    // A replica that a reassignment adds may have some of the records.
+    // Do nothing if any replica is online, because even one that a reassignment is still adding may have some of the
+    // records.
     if brokers.clone().any(|broker| partition.is_online_on(broker)) {
         return;
     }

@@ -30,7 +30,7 @@ pub(super) fn update(
     Ok(CommandReply::Done)
 }
 
-/// Kafka's checks, in its order and with its messages.
+/// Validates a feature update with Kafka's checks, in Kafka's order and with its messages.
 fn check(
     image: &Image,
     update: &FeatureUpdate,
@@ -186,7 +186,8 @@ mod tests {
         assert_eq!(upgrade(3), Ok(CommandReply::Done));
     }
 
-    /// Releases without share groups claim the levels 0 and 1, so the usual check would pass them.
+    /// Older releases without share groups still advertise levels 0 and 1 of `share.version`, so the usual range check
+    /// would accept them.
     #[test]
     fn share_groups_wait_until_the_last_broker_is_upgraded() {
         let features = vec![("share.version".into(), version::SHARE_LEVELS)];

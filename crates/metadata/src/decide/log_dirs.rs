@@ -22,7 +22,8 @@ pub(super) fn handle_broker_start(
     let has = |log_dir: &DirectoryId| broker.log_dirs.contains(log_dir);
     let has_all = before.is_some_and(|before| before.log_dirs.iter().all(has));
     let missing = before.and_then(|before| before.log_dirs.iter().copied().find(|id| !has(id)));
-    // A replica whose log directory has not been reported yet may be in any missing one.
+    // A zero id means that the broker has not reported the replica's log directory yet. Treat that replica as gone if
+    // any directory is missing.
     let is_gone = |log_dir: DirectoryId| if log_dir.is_zero() { !has_all } else { !has(&log_dir) };
     change_partitions(
         out,

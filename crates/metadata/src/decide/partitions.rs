@@ -44,8 +44,8 @@ fn alter_one(
     transition.new.isr = proposal.new_isr.iter().map(|(id, _)| *id).collect();
     transition.new.leader_recovering = proposal.leader_recovering;
     let old_leader = state.image.leader;
-    // A leader requests the current ISR if it does not know the outcome of an earlier request. That request may still
-    // be in flight, so bump the partition epoch to invalidate it.
+    // Bump the partition epoch even if the ISR is unchanged. A leader proposes the current ISR when it does not know
+    // the outcome of an earlier request, and the bump invalidates that request if it is still in flight.
     let new = transition.finish().unwrap_or_else(|| state.with_next_partition_epoch());
     out.emit(Kind::Partition(
         new.to_record(proposal.partition.topic, proposal.partition.partition),
@@ -63,7 +63,7 @@ fn alter_one(
     }))
 }
 
-/// Kafka's checks, in its order.
+/// Validates a proposed ISR change with Kafka's checks, in Kafka's order.
 fn check_alteration(
     image: &Image,
     broker: BrokerId,
@@ -162,8 +162,9 @@ fn plan_directory(
         transition.restart_leader = true;
     } else {
         let was_offline = before != replica.directory && !before.is_zero() && !is_online(before);
-        // The broker cannot have copied the records from an offline log directory. A partition's only copy is exempt,
-        // because the broker reports a new directory for it only if it found the files there.
+        // A replica that moves out of an offline log directory has lost its log, because the broker cannot have copied
+        // it. A partition's only copy is exempt: the broker reports a new directory for it only if it found the files
+        // there.
         if was_offline && !partition.has_only_copy_on(broker) {
             transition.lose_log(broker);
         } else if !is_online(replica.directory) {

@@ -131,7 +131,8 @@ impl Placer {
         replicas
     }
 
-    /// Fills the second position with the follower that so far takes over the fewest partitions from this leader.
+    /// Chooses the second replica, which takes over if the leader stops. It is the follower that is second in the
+    /// fewest of this leader's partitions.
     fn choose_successor(&mut self, replicas: &mut [BrokerId]) {
         let Some((leader, followers)) = replicas.split_first_mut() else { return };
         let placed = self
@@ -155,7 +156,8 @@ impl Placer {
 
     /// Adds brokers to `replicas` until there are `wanted`, or no broker is left. Adds none of `excluded`.
     pub fn extend(&mut self, replicas: &mut Vec<BrokerId>, wanted: usize, excluded: &[BrokerId]) {
-        // On a tie, choose the broker that follows the first replica.
+        // Order the candidates starting after the first replica's broker, so that the next broker in the list wins a
+        // tie.
         let first = self.brokers.iter().position(|one| Some(&one.id) == replicas.first());
         let (before, behind) = self.brokers.split_at_mut(first.unwrap_or(0));
         let mut in_rack: BTreeMap<Option<Arc<str>>, usize> = BTreeMap::new();
@@ -185,7 +187,7 @@ impl Placer {
         }
     }
 
-    /// Puts the replica first whose broker was chosen least often as preferred leader.
+    /// Chooses the preferred leader: the replica whose broker has been chosen least often moves to the front.
     pub fn choose_leader(&mut self, replicas: &mut [BrokerId]) {
         let placed = self
             .brokers

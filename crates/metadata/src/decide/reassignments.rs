@@ -72,7 +72,8 @@ fn begin(transition: &mut Transition<'_>, target: &[BrokerId]) {
     let old = transition.old;
     let original = old.original_replicas();
     let mut adding: Vec<_> = target.iter().copied().filter(|id| !original.contains(id)).collect();
-    // A replica added for an earlier target is removed at once, unless the partition depends on it.
+    // If this replaces a running reassignment, drop the replicas that only the old target needed. But keep the
+    // electable ones while too few of the original replicas are in sync.
     let in_sync = original.iter().filter(|id| old.isr.contains(id)).count();
     let is_short = in_sync < old.min_in_sync(transition.rules.min_in_sync);
     let mut removing = old.replicas.clone();
@@ -120,7 +121,7 @@ fn cancel(
     Err(CommandError::new(ErrorCode::InvalidReplicaAssignment, text))
 }
 
-/// Whether the partition may depend on the records of a replica.
+/// Whether a replica is in the ISR, the ELR or the last known ELR, so that the partition may depend on its records.
 fn is_electable(partition: &PartitionImage, replica: &BrokerId) -> bool {
     let PartitionImage { isr, elr, last_known_elr, .. } = partition;
     isr.contains(replica) || elr.contains(replica) || last_known_elr.contains(replica)

@@ -517,7 +517,8 @@ fn leaders_move_when_a_broker_goes_and_come_back_with_it() {
     let decided = alter(&mut cluster, &request).unwrap();
     assert_eq!(decided.isr.len(), 2);
     assert_eq!(alter(&mut cluster, &request).unwrap_err().code, ErrorCode::InvalidUpdateVersion);
-    // An earlier request may still be in flight, and must not succeed after this response.
+    // Proposing the unchanged ISR must still bump the partition epoch, so that an earlier request that is still in
+    // flight cannot succeed.
     let again = PartitionAlteration { partition_epoch: decided.partition_epoch, ..request.clone() };
     let confirmed = alter(&mut cluster, &again).unwrap();
     assert_eq!(confirmed.isr, decided.isr);
@@ -655,7 +656,7 @@ fn a_broker_that_returns_with_an_empty_log_directory_is_not_elected() {
     assert_eq!(shared.directory_of(BrokerId(1)), Some(new_folder));
     assert_eq!(state(&cluster, "only").leader, None, "it must not begin empty by itself");
 
-    // Broker 2 has not reported which log directory holds the replica, and returns with only one of them.
+    // Broker 2 has not reported which of its two log directories holds the replica, and restarts with only one of them.
     let mut cluster = TestCluster {
         image: image_with_brokers([broker(1), two.clone()]),
         ..TestCluster::default()

@@ -92,8 +92,8 @@ pub(super) fn plan_new_partitions(
             more.name, more.count
         ));
     }
-    // Kafka allows adding partitions to an internal topic, but reads the partition count at startup. Most groups then
-    // lose their state, at once or later.
+    // Reject new partitions for an internal topic. Kafka allows them, but the new partition count maps most groups to
+    // another partition, so they lose their state at once or after a restart.
     if INTERNAL_TOPICS.contains(&&*more.name) {
         return refuse(format!(
             "The number of partitions of {} cannot be changed: its records would not be found \

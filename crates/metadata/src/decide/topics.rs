@@ -51,7 +51,7 @@ pub(super) fn create(
 /// A topic that passed every check.
 pub(super) struct Plan {
     pub configs: Configs,
-    /// At least one.
+    /// The initial state of each partition; never empty.
     pub partitions: Vec<PartitionImage>,
     replication_factor: i16,
 }
@@ -365,8 +365,8 @@ pub(super) fn new_partition(image: &Image, replicas: Vec<BrokerId>) -> Option<Pa
     })
 }
 
-/// Adds a new partition's absent replicas to the ELR if its ISR is below the minimum. This is safe because such a
-/// partition commits nothing. Otherwise it would stay leaderless forever if its first leader lost its disk.
+/// Adds a new partition's inactive replicas to the ELR if its ISR is below `min.insync.replicas`. That is safe, because
+/// such a partition commits nothing. Without them, it would stay leaderless forever if its first leader lost its disk.
 pub(super) fn make_absent_eligible(partitions: &mut [PartitionImage], rules: ElectionRules) {
     for new in
         partitions.iter_mut().filter(|new| new.isr.len() < new.min_in_sync(rules.min_in_sync))

@@ -17,7 +17,7 @@ use headwater_types::{BrokerId, DirectoryId, LeaderEpoch};
 
 /// Builds a change to one partition's state.
 pub(super) struct Transition<'a> {
-    /// The brokers as they are after the change.
+    /// The metadata image, which already includes any broker change that causes this transition.
     pub(super) image: &'a Image,
     /// The state before the change.
     pub(super) old: &'a PartitionImage,
@@ -26,7 +26,7 @@ pub(super) struct Transition<'a> {
     /// The new state, as it is being built. [`Transition::finish`] decides the leader, the eligible replicas and the
     /// epochs.
     pub(super) new: PartitionImage,
-    /// The topic's rules.
+    /// The topic's configs that affect elections.
     pub(super) rules: ElectionRules,
     /// If set, the preferred replica takes over if it can lead. Otherwise the current leader stays as long as it can.
     pub(super) elect_preferred: bool,
@@ -34,9 +34,9 @@ pub(super) struct Transition<'a> {
     pub(super) is_requested: bool,
     /// The leader epoch rises even if the leader stays.
     pub(super) restart_leader: bool,
-    /// The replica that may lack committed records.
+    /// A replica that must not be in the ELR after this change, because it may lack committed records.
     ineligible: Option<BrokerId>,
-    /// The replica that has no records any more.
+    /// A replica that has lost its whole log, so that not even an unclean election may choose it.
     lost: Option<BrokerId>,
 }
 
@@ -62,7 +62,8 @@ impl<'a> Transition<'a> {
         self.new.isr.retain(|&id| id != broker);
     }
 
-    /// A replica may have lost the end of its log. It is not eligible, but stays the last known leader.
+    /// Removes a replica from the ISR and the ELR, because it may have lost the end of its log. It can still be the
+    /// last known leader.
     pub(super) fn lose_tail(&mut self, broker: BrokerId) {
         self.leave_isr(broker);
         self.ineligible = Some(broker);
@@ -101,13 +102,15 @@ impl<'a> Transition<'a> {
         self.complete_reassignment();
         self.new.elr = self.eligible();
         self.elect();
-        // The election may have put the last new replica into the ISR. After an automatic unclean election, keep the
-        // old replica assigned: its broker may only be restarting, and would delete records that have no other copy.
+        // Try again to complete the reassignment, because the election may have put the last new replica into the ISR.
+        // Skip that if unclean elections are automatic: the old replica's broker may only be restarting, and would
+        // delete records that have no other copy.
         if self.is_requested || !self.rules.unclean {
             self.complete_reassignment();
         }
         if self.new.isr.len() >= self.new.min_in_sync(self.rules.min_in_sync) {
-            // The leader commits again, so replicas outside the in-sync set fall behind.
+            // Clear the ELR. The ISR is large enough for the leader to commit again, so replicas outside it will lack
+            // committed records.
             self.new.elr.clear();
         }
         let former_isr = self.former_isr();
@@ -167,7 +170,8 @@ impl<'a> Transition<'a> {
                 self.new.isr = vec![leader];
             }
         } else if let Some(leader) = self.unclean_leader() {
-            // The other replicas will truncate all records that the new leader lacks.
+            // An unclean leader starts alone in the ISR, with an empty ELR. The other replicas will truncate all
+            // records that it lacks.
             self.new.leader = Some(leader);
             self.new.isr = vec![leader];
             self.new.elr.clear();
@@ -194,7 +198,7 @@ impl<'a> Transition<'a> {
         }
         if self.rules.unclean {
             ranked.extend(self.former_isr());
-            // A replica that a reassignment adds may have copied little.
+            // Rank the replicas that a reassignment adds last, because they may have copied few records.
             ranked.extend(new.original_replicas());
             ranked.extend(&new.adding_replicas);
         }
@@ -238,7 +242,7 @@ pub(super) fn change_topic(
     select: impl Fn(&PartitionImage) -> bool,
     mut change: impl FnMut(&mut Transition<'_>),
 ) -> Result<(), CommandError> {
-    // The bound on a user's request does not apply, because a broker may hold every partition of the cluster.
+    // Lift the per-command record limit, because one broker's change may affect every partition of the cluster.
     out.lift_limit();
     let image = out.image().clone();
     let rules = ElectionRules::of(&image, topic, context);

@@ -2,8 +2,9 @@
 //!
 //! Only this module knows that encoding. Code that interprets a record matches on [`OpenKind`].
 //!
-//! A record is stored as a config of client metrics that has a topic id. An older Headwater can read that far enough to
-//! say that `headwater.version` is too new. It would report an unknown kind of record as damage.
+//! An extension record is stored as a client-metrics config record that has a topic id. An older Headwater can parse
+//! that, and then reports that `headwater.version` is too new. It would report an unknown record kind as corruption
+//! instead.
 
 use super::{OpenKind, Record};
 use crate::command::wire::{WireError, decode, encode};
@@ -18,7 +19,7 @@ const RECORD_TYPE: i32 = ConfigResourceKind::ClientMetrics as i32;
 const RECORD_NAME: &str = "extension";
 
 impl<'a> OpenKind<'a> {
-    /// Fails for an extension that this version cannot read.
+    /// Unwraps a stored record. Fails if it holds an extension that this version cannot read.
     pub fn read(kind: &'a Kind) -> Result<Self, WireError> {
         if let Kind::Config(outer) = kind
             && let Some(record) = Record::from_envelope(outer)

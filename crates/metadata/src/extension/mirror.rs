@@ -18,16 +18,16 @@ const SECRET_WORDS: [&str; 9] = [
     "oauthbearer.config",
 ];
 
-/// The state of a mirror, or of one of its topics. The numbers are stored.
+/// The state of a mirror, or of one of its topics. The numeric values are stored in the metadata log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MirrorState {
     Mirroring = 0,
     Paused = 1,
-    /// Records are still copied. The topic stops once it has all of them.
+    /// Records are still copied. Mirroring stops once the topic has caught up with the source.
     Stopping = 2,
     /// The topic accepts writes. This is final.
     Stopped = 3,
-    /// The topic is about to be replaced by a new copy. A mirror never has this state.
+    /// The topic is about to be replaced by a new copy. Only a topic can have this state, never a whole mirror.
     Recovering = 4,
 }
 
@@ -98,7 +98,7 @@ pub struct MirrorTopic {
     pub name: String,
     /// The local topic id. It equals `source_id`, unless that is zero or this cluster has used it before.
     pub id: TopicId,
-    /// Empty once the mirror is deleted.
+    /// The name of the mirror; empty once the mirror is deleted.
     pub mirror: String,
     pub source_cluster_id: String,
     /// Zero if the source has no topic ids.
@@ -150,22 +150,25 @@ pub enum MirrorChange {
     },
     /// Sets these settings. An empty value removes one.
     Alter(MirrorSettings),
-    /// All topics must be stopped.
+    /// Deletes the mirror. All its topics must have stopped mirroring.
     Delete,
-    /// With no topics listed, it applies to the mirror and all its topics. `Mirroring` clears failures. `Recovering`
-    /// applies only to topics with a failure. `Stopped` is rejected, and stopped topics stay stopped.
+    /// Sets the state of the listed topics, or of the mirror and all its topics if none is listed. `Mirroring` clears
+    /// failures. `Recovering` applies only to topics with a failure. `Stopped` is rejected, and stopped topics stay
+    /// stopped.
     SetState {
         topics: Vec<String>,
         state: MirrorState,
         fences_source: bool,
     },
-    /// Creates copies, adds their missing partitions, and replaces those that are recovering.
+    /// Creates local copies of source topics, adds missing partitions to existing copies, and replaces the copies in
+    /// the `Recovering` state.
     AddTopics(Vec<SourceTopic>),
     /// Raises the leader epoch of all partitions of each topic to at least the given epoch.
     RaiseEpochs(Vec<(TopicId, LeaderEpoch)>),
     Fail(Vec<(TopicPartition, String)>),
-    /// Makes topics writable, all or none. Each comes with its [`MirrorTopic::end_sum`]. Without force they must be stopping
-    /// and have no failure. With `is_whole` the mirror stops too, unless it has other topics.
+    /// Stops mirroring these topics and makes them writable, all or none. Each comes with its [`MirrorTopic::end_sum`].
+    /// Unless `is_forced`, they must be `Stopping` and have no failure. With `is_whole`, the mirror itself stops too,
+    /// unless it has other topics.
     Stop {
         topics: Vec<(TopicId, i64)>,
         is_forced: bool,

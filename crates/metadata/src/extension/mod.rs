@@ -25,14 +25,14 @@ use headwater_security::acl::{Acl, AclFilter};
 use headwater_security::sasl::{ScramCredential, ScramHash};
 use headwater_types::{TopicId, Uuid};
 
-/// Any record, without its envelope. New records are added to [`Record`].
+/// A stored metadata record, with any extension unwrapped from its config record. New records are added to [`Record`].
 pub(crate) enum OpenKind<'a> {
     /// A record that does not wrap an extension. A `Config` variant here is a real config.
     Plain(&'a Kind),
     Extension(Record),
 }
 
-/// A command. Principals have their type in front: `User:alice`.
+/// A command that was added after the `Command` enum was released. Principals include their type, as in `User:alice`.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Extension {
@@ -134,7 +134,7 @@ pub(crate) enum Record {
     TierTopic(TierTopic),
     RemoveTierTopic(TopicId),
     TierDeletion(TierDeletion),
-    /// By tier id.
+    /// Removes the pending deletion of remote data with this tier id.
     RemoveTierDeletion(Uuid),
 }
 

@@ -71,7 +71,7 @@ impl Quotas {
         self.0.is_empty()
     }
 
-    /// Whether one is an unchanged copy of the other.
+    /// Whether both share the same map, which means that no quota has changed between them.
     pub fn is_same(&self, other: &Self) -> bool {
         self.0.ptr_eq(&other.0)
     }

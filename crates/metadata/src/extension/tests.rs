@@ -21,7 +21,8 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
 }
 
-/// Also checks that the released type has the same bytes, and converts both ways.
+/// Decodes a command. Also checks that the released `Command` type has the same encoding, and converts in both
+/// directions.
 fn decode_command(bytes: &[u8]) -> OpenCommand {
     let command = OpenCommand::decode(bytes).unwrap();
     assert_eq!(OpenCommand::from(Command::decode(bytes).unwrap()), command);

@@ -22,11 +22,12 @@ pub struct TierDeletion {
     pub tier_id: Uuid,
 }
 
-/// A change that a broker asks for. Each is safe to repeat.
+/// A change of the tiered storage metadata that a broker requests. Each is safe to repeat.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum TierChange {
-    /// These partitions have a segment in the store. Each is a topic id, a tier id and an index. An old tier id is ignored.
+    /// Reports partitions that have a segment in the remote store, each as topic id, tier id and partition index. An
+    /// entry with an outdated tier id is ignored.
     Uploaded(Vec<(TopicId, Uuid, i32)>),
     /// The remote directory with this tier id is now empty.
     Deleted(Uuid),

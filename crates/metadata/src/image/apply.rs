@@ -203,7 +203,7 @@ impl ImageBuilder {
             return Err(ApplyError::NameTaken { name: record.name.clone() });
         }
         if self.image.topics.contains_key(&id) {
-            // Seen before: a snapshot may overlap with the log that follows it.
+            // Ignore a topic that already exists, because a snapshot may overlap with the log that follows it.
             return Ok(());
         }
         let name: Arc<str> = record.name.as_str().into();

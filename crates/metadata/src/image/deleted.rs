@@ -4,7 +4,8 @@ use crate::limits::DELETED_TOPICS_KEPT;
 use headwater_types::TopicId;
 use rpds::{QueueSync, RedBlackTreeSetSync};
 
-/// At most [`DELETED_TOPICS_KEPT`] ids. They prove a deletion to a broker that has missed it.
+/// The ids of the last [`DELETED_TOPICS_KEPT`] deleted topics. They let a broker that missed a deletion confirm that
+/// the topic was deleted.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct DeletedTopics {
     oldest_first: QueueSync<TopicId>,

@@ -14,7 +14,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Extensions {
     acls: Acls,
-    /// Each user has at least one credential.
+    /// The SCRAM credentials by user name. Each user has at least one.
     users: RedBlackTreeMapSync<String, BTreeMap<ScramHash, ScramCredential>>,
     quotas: Quotas,
     tokens: RedBlackTreeMapSync<String, DelegationToken>,
@@ -103,7 +103,7 @@ impl Image {
         &self.extensions.quotas
     }
 
-    /// The token may have expired.
+    /// Looks up a delegation token by id. It may have expired.
     pub fn delegation_token(&self, id: &str) -> Option<&DelegationToken> {
         self.extensions.tokens.get(id)
     }

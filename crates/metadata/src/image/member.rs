@@ -31,9 +31,10 @@ pub enum Vote {
     Never = 0,
     /// It observes until an operator adds it to the voters.
     OnRequest = 1,
-    /// It votes, or will vote once it has the log.
+    /// The member is a voter, or becomes one once it has caught up with the metadata log.
     Wanted = 2,
-    /// An operator has removed it from the voters. Its own settings do not bring it back.
+    /// An operator has removed it from the voters. It does not become a voter again automatically, whatever its own
+    /// settings say.
     Removed = 3,
 }
 

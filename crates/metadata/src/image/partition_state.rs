@@ -8,7 +8,8 @@ use super::PartitionImage;
 use crate::record::PartitionRecord;
 use headwater_types::{BrokerId, DirectoryId, LeaderEpoch, PartitionIndex, TopicId};
 
-/// Everything that the image stores about a partition. New fields go here, because [`PartitionImage`] cannot gain any.
+/// Everything that the image stores about a partition. New fields go here, because [`PartitionImage`] is a released
+/// public struct that cannot gain any.
 ///
 /// A record replaces the whole state, so build the record for an existing partition from this type.
 #[derive(Clone, Debug, PartialEq, Eq)]

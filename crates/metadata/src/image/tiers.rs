@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Tiers {
-    /// Each of these topics exists.
+    /// The tiered topics by topic id. Each of them also exists in the image.
     pub topics: RedBlackTreeMapSync<TopicId, Arc<TierTopic>>,
-    /// By tier id.
+    /// The remote data that awaits deletion, by tier id.
     pub deletions: RedBlackTreeMapSync<Uuid, TierDeletion>,
 }
 
@@ -23,7 +23,7 @@ impl Tiers {
 
 #[doc(hidden)]
 impl Image {
-    /// A topic is tiered if it has this entry.
+    /// A topic's tiered storage entry; `None` if the topic is not tiered.
     pub fn tier_topic(&self, topic: TopicId) -> Option<&Arc<TierTopic>> {
         self.extensions.tiers.topics.get(&topic)
     }

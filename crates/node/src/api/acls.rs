@@ -193,7 +193,8 @@ fn refusal_of_change(call: &Call<'_>, items: usize) -> Option<Refusal> {
         .or_else(|| refusal_of_size(items))
 }
 
-/// `disabled` is Kafka's text for a broker without an authorizer.
+/// The error for an ACL request if the caller is not authorized, or the broker has no authorizer. `disabled` is Kafka's
+/// message for the second case.
 fn refusal(call: &Call<'_>, operation: Operation, disabled: &'static str) -> Option<Refusal> {
     if !call.allows_on_cluster(operation) {
         return Some((ErrorCode::ClusterAuthorizationFailed, Some(CLUSTER_NOT_ALLOWED)));

@@ -1,7 +1,7 @@
 //! AddPartitionsToTxn and AddOffsetsToTxn: partitions join a transaction.
 //!
-//! Producers with the first transaction protocol send versions up to 3. Only brokers send version 4 and later, for
-//! several producers at once.
+//! Producers that use transaction protocol version 1 send request versions up to 3. Only brokers send version 4 and
+//! later, for several producers at once.
 
 use super::support::coordinator_error;
 use crate::authorizer::{Operation, Resource};

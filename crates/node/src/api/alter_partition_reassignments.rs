@@ -44,8 +44,8 @@ pub(super) fn handle(
     })
 }
 
-/// A name or list that is too long is truncated to just above its limit. So the command's size is bounded, and the
-/// controller still rejects the partition.
+/// Converts a topic's requested reassignments for the controller. An overlong topic name or replica list is truncated
+/// to just above its limit, so the command's size is bounded and the controller still rejects the partition.
 fn reassignments_of(topic: &ReassignableTopic) -> impl Iterator<Item = Reassignment> {
     let brokers = |ids: &[i32]| {
         ids.iter().copied().map(BrokerId).take(REPLICAS_PER_PARTITION_MAX + 1).collect()

@@ -1,4 +1,5 @@
-//! AlterUserScramCredentials (KIP-554). The broker derives the keys, so the salted password goes no further.
+//! AlterUserScramCredentials (KIP-554). The broker derives the SCRAM keys itself, so the salted password is never sent
+//! to the controller.
 
 use super::support::{
     CLUSTER_NOT_ALLOWED, RESPONSE_ITEMS_MAX, Refusal, code_and_message, controller_deadline,

@@ -24,7 +24,7 @@ use std::net::IpAddr;
 const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";
 const IP: &str = "ip";
-/// The ways to match a part of an entity.
+/// The `match_type` codes of a DescribeClientQuotas filter component.
 const MATCH_NAME: i8 = 0;
 const MATCH_DEFAULT: i8 = 1;
 const MATCH_ANY: i8 = 2;
@@ -168,7 +168,8 @@ fn respond(
     AlterClientQuotasResponse { entries: entries.collect(), ..Default::default() }
 }
 
-/// Errors quote only the start of a client's string, so that they fit into the response.
+/// Validates one AlterClientQuotas entry. Error messages quote only the start of a client's string, so that they fit
+/// into the response.
 fn parse(entry: &alter_client_quotas::EntryData) -> ItemResult<QuotaChange> {
     let invalid = |text: String| CommandError::new(ErrorCode::InvalidRequest, text);
     let mut entity = QuotaEntity::default();

@@ -109,7 +109,8 @@ pub(super) fn preprocess(
     sorted
 }
 
-/// The part of the command for one resource whose configs are kept in the metadata.
+/// Authorizes and validates one resource's config changes, and converts them for the controller. It is for resources
+/// whose configs are stored in the cluster metadata.
 fn to_metadata(call: &Call<'_>, altered: &AlteredResource) -> Result<ResourceChanges, Refusal> {
     let kind = ConfigResourceKind::from_code(altered.resource_type).ok_or_else(|| {
         let text = format!("Unknown resource type {}", altered.resource_type);
@@ -149,7 +150,8 @@ fn check_dead_letter_prefix(call: &Call<'_>, changes: &[ConfigChange]) -> Result
     Err((ErrorCode::InvalidConfig, Some(Str::from(text))))
 }
 
-/// A topic cannot begin to use tiered storage while this broker's store is misconfigured, because it would fill the disks.
+/// Rejects enabling tiered storage for a topic while this broker's object store is misconfigured, because the topic
+/// would fill the local disks.
 pub(super) fn check_store(call: &Call<'_>, topic: &str, configs: &Configs) -> Result<(), Refusal> {
     let image = &call.view.image;
     if !is_tiered(configs) || image.topic_id(topic).and_then(|id| image.tier_topic(id)).is_some() {

@@ -90,7 +90,7 @@ pub(super) fn handle(
 }
 
 /// The count to check against the request size limit: the largest of the numbers of topics, configs and assigned
-/// partitions. Each item costs far more here than on the wire.
+/// partitions. Items are limited because each is small on the wire but expensive for the broker.
 fn item_count(topics: &[CreatableTopic]) -> usize {
     let configs: usize = topics.iter().map(|topic| topic.configs.len()).sum();
     let assignments: usize = topics.iter().map(|topic| topic.assignments.len()).sum();
@@ -148,7 +148,7 @@ struct SubmittedTopic {
 
 struct PendingCreation {
     results: Vec<CreatableTopicResult>,
-    /// In the order of the command.
+    /// The topics that were sent to the controller, in the order of the command.
     submitted: Vec<SubmittedTopic>,
 }
 

@@ -201,8 +201,9 @@ impl<T: 'static> Parked for ExpiryChange<T> {
             Wake::Job(found) => match found.downcast::<Option<String>>().map(|id| *id) {
                 Ok(Some(id)) => return Progress::Handled(self.submit(call, id)),
                 Ok(None) if self.has_caught_up => Err(ErrorCode::DelegationTokenNotFound),
-                // Another broker may just have created the token. Send any command and search again, because this
-                // broker's metadata has caught up once the command completes.
+                // The token is unknown here, but may just have been created through another broker. Send the controller
+                // a harmless command and then search again, because this broker's metadata has caught up once the
+                // command completes.
                 Ok(None) => {
                     call.extension(Extension::RemoveExpiredTokens);
                     Ok(())
@@ -286,8 +287,8 @@ fn describe_token(
     }
 }
 
-/// The client must have authenticated with SASL or a certificate. A token does not count, or its holder could keep
-/// access by creating new tokens.
+/// Checks that the client has authenticated with SASL or a certificate. Authentication with a delegation token does not
+/// count, or its holder could keep access by creating new tokens.
 fn check_connection(call: &Call<'_>) -> Result<(), ErrorCode> {
     let is_allowed = match call.login.as_deref().and_then(Login::session) {
         Some(session) => !session.by_delegation_token,

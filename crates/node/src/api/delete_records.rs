@@ -4,7 +4,8 @@
 //! elected. So deleted records return neither after a crash nor under another leader. Kafka checkpoints the offset
 //! within a minute. The request's timeout applies only to the wait for other replicas.
 //!
-//! If records are written and not committed yet, the request first waits for this broker's own sync: see `own_sync.rs`.
+//! If records are appended but not committed yet, the request first waits until this broker has synced them to disk:
+//! see `own_sync.rs`.
 
 use super::opening::when_open;
 use super::own_sync::{OWN_SYNC_WAIT_MAX_MS, after_own_sync};
@@ -84,7 +85,7 @@ fn delete_after_sync(
     })
 }
 
-/// Adds the partitions whose requested offset is not committed yet.
+/// Adds to `lagging` the partitions whose requested offset is not committed yet.
 fn add_lagging(
     call: &Call<'_>,
     topic: &str,
@@ -174,7 +175,8 @@ fn wait_for_replicas(
     })
 }
 
-/// `unfinished` is the error of partitions whose low watermark has not reached the offset.
+/// Builds the response. A partition whose low watermark has not reached the requested offset gets the error
+/// `unfinished`.
 fn respond(
     call: &Call<'_>,
     outcomes: Outcomes,

@@ -148,7 +148,7 @@ fn may_delete_id(call: &Call<'_>, id: TopicId) -> bool {
 
 fn may_delete_by_name(call: &Call<'_>, name: &str, known: bool) -> Result<(), Refusal> {
     let may = |operation| call.allows_on_topic(operation, name);
-    // DELETE implies DESCRIBE, but another ACL may deny DESCRIBE.
+    // Check both permissions. DELETE implies DESCRIBE, but another ACL may deny DESCRIBE.
     if call.has_cluster_permission(Operation::Delete)
         || (may(Operation::Delete) && may(Operation::Describe))
     {

@@ -20,8 +20,8 @@ use headwater_types::ErrorCode;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The maximum number of configs in one response, enough for 10,000 topics. Repeating a topic costs the request a few
-/// bytes, but the response kilobytes.
+/// The maximum number of configs in one response, enough for 10,000 topics. The limit is needed because each topic
+/// takes a few bytes in the request, but kilobytes in the response.
 const RESPONSE_CONFIGS_MAX: usize = 400_000;
 /// The maximum number of resources in one response. Resources with an error do not count toward the config limit.
 const RESPONSE_RESOURCES_MAX: usize = 100_000;
@@ -153,7 +153,7 @@ fn broker_configs(
     let me = call.node.me().0;
     let text = match name.parse::<i32>() {
         Ok(id) if id == me => return Ok(describe_broker(layers)),
-        // Only that broker knows its static configuration.
+        // Reject another broker's id, because only that broker knows its static configuration.
         Ok(_) => {
             format!("Unexpected broker id, expected {me} or empty string, but received {name}")
         }

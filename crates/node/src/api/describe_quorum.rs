@@ -42,7 +42,7 @@ pub(super) fn handle(
     if status.leader.is_none() || call.view.image.members().next().is_none() {
         return HandlerResult::Now(describe(call, &request, &status));
     }
-    // Only the leader knows the other members' progress.
+    // Ask the quorum leader, because only it knows the other members' replication progress.
     call.command(Command::DescribeQuorum);
     AwaitCommand::park(Some(call.now.deadline_after(LEADER_WAIT_MS)), move |call, wake| {
         let status = outcome(wake, |reply| match reply {
@@ -113,7 +113,8 @@ fn is_metadata_partition(partition: &PartitionData) -> bool {
 }
 
 fn replicas(call: &Call<'_>, replicas: &[QuorumReplica]) -> Vec<ReplicaState> {
-    // The leader is always up to date with itself.
+    // For the leader's own entry, report a missing timestamp as the current time, because the leader is always caught
+    // up.
     let or_now = |time_ms| if time_ms < 0 { call.now.wall_ms } else { time_ms };
     let leader = call.node.quorum().leader;
     replicas

@@ -45,7 +45,7 @@ pub(super) fn handle(
     call.command(Command::CreateTopics(command));
     let mut keys = Some(keys);
     AwaitCommand::park(controller_deadline(call), move |call, wake| {
-        // The outcome does not matter, because another request may have created the topic.
+        // Ignore the result of CreateTopics, because another request may have created the topic first.
         let _ = outcome(wake, |reply| match reply {
             CommandReply::TopicsCreated(_) => Some(()),
             _ => None,
@@ -104,7 +104,8 @@ fn topic_of(call: &Call<'_>, key_type: i8, key: &str) -> Result<&'static str, Er
     call.allows(Operation::Describe, resource).then_some(topic).ok_or(error)
 }
 
-/// The key is `group:topicId:partition`, and the group may hold colons too.
+/// Authorizes and validates a share coordinator key, and returns the share state topic. The key is
+/// `group:topicId:partition`, and the group id may contain colons too.
 fn share_topic(call: &Call<'_>, key: &str) -> Result<&'static str, ErrorCode> {
     if !call.allows_on_cluster(Operation::ClusterAction) {
         return Err(ErrorCode::ClusterAuthorizationFailed);

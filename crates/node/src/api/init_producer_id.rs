@@ -70,8 +70,8 @@ fn respond(
     })
 }
 
-/// Submits a change that may need a new producer id. The coordinator cannot wait for one, so if it rejects the change
-/// for lack of an id, the request waits for the next block and retries.
+/// Sends the transaction coordinator a request that may need a new producer id. The coordinator cannot wait for an id,
+/// so if it has none, this waits for the next block of ids from the controller and retries.
 pub(super) fn change_with_id_block<T: 'static>(
     call: &mut Call<'_>,
     id: Str,
@@ -123,7 +123,7 @@ fn allocate_id(call: &mut Call<'_>) -> Allocation {
 type Continuation<T> =
     Box<dyn FnOnce(&mut Call<'_>, Result<ProducerId, ErrorCode>) -> HandlerResult<T> + Send>;
 
-/// Waits for a block of ids, asked for by this request or another.
+/// A parked request that waits for a block of producer ids, which it or another request has asked the controller for.
 struct AwaitBlock<T>(Option<Continuation<T>>);
 
 impl<T> AwaitBlock<T> {

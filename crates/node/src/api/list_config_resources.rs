@@ -13,7 +13,7 @@ use headwater_protocol::wire::Str;
 use headwater_types::ErrorCode;
 use std::collections::BTreeSet;
 
-/// First version that knows kinds other than client metrics.
+/// First version that can list resource types other than client metrics.
 const KINDS_FROM: i16 = 1;
 
 const GROUP: i8 = ConfigResourceKind::Group.code();

@@ -23,7 +23,7 @@ fn merge_responses(call: &Call<'_>, responses: Vec<Response>) -> ListGroupsRespo
     for response in responses.into_iter().filter_map(response_of!(ListGroups)) {
         match ErrorCode::from_code(response.error_code) {
             Some(ErrorCode::None) => all.groups.extend(response.groups),
-            // The partition has moved, so another broker lists its groups.
+            // This `__consumer_offsets` partition has moved to another broker, which lists its groups.
             Some(ErrorCode::NotCoordinator) => {}
             _ => {
                 return ListGroupsResponse {

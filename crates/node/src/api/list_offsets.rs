@@ -1,6 +1,7 @@
 //! ListOffsets: the offset at a timestamp, or a special offset such as the earliest or latest.
 //!
-//! A response that depends on the high watermark first waits for this broker's own sync: see `own_sync.rs`.
+//! A request whose result depends on the high watermark first waits until this broker has synced its appended records
+//! to disk: see `own_sync.rs`.
 
 mod remote;
 
@@ -107,8 +108,8 @@ pub(super) fn handle(
     when_open(call, unopened, move |call| respond_after_warming(call, request))
 }
 
-/// Before a search by timestamp, has background tasks check the cold data (not read since the log was opened) that it
-/// needs, because the search itself holds the partition's lock.
+/// Waits for background tasks to check the cold data (not read since the log was opened) that a timestamp search needs,
+/// and then responds. The search does not do that itself, because it holds the partition's lock.
 fn respond_after_warming(
     call: &mut Call<'_>,
     request: ListOffsetsRequest,
@@ -133,14 +134,15 @@ fn respond_after_sync(
     after_own_sync(call, lagging, wait_ms, move |call| respond(call, request))
 }
 
-/// The partitions whose result depends on a high watermark that waits for this broker's own sync.
+/// The requested partitions whose result depends on the high watermark, and whose high watermark is held back by this
+/// broker's pending disk sync.
 fn lagging(call: &Call<'_>, request: &ListOffsetsRequest) -> Vec<(Arc<Partition>, EndOffset)> {
     to_wait_for(call, request, |partition, spec| {
         spec.depends_on_high_watermark().then(|| partition.own_lag())?.map(|lag| lag.log_end)
     })
 }
 
-/// The partitions of a request for which `goal` names something to wait for.
+/// Calls `goal` for each requested partition, and collects those for which it returns a condition to wait for.
 fn to_wait_for<T>(
     call: &Call<'_>,
     request: &ListOffsetsRequest,
@@ -238,7 +240,8 @@ fn find_in(
         Err(SearchError::Failed(error)) => return Err(code_of(&error)),
     };
     let is_answer = spec != OffsetSpec::Latest && found.offset >= 0;
-    // An earlier leader may have reported a higher end offset, and the end must never move back (KIP-207).
+    // Return a retriable error until this new leader's high watermark has caught up. The previous leader may have
+    // reported a higher end offset, which must never move back (KIP-207).
     if is_end_unknown && spec.depends_on_high_watermark() && !is_answer {
         return Err(match call.api_version >= KNOWS_NOT_AVAILABLE_FROM {
             true => ErrorCode::OffsetNotAvailable,

@@ -28,7 +28,7 @@ pub(super) fn handle(
     if let Some((error, message)) = refusal {
         return HandlerResult::Now(request.refused(error, message));
     }
-    // This command changes nothing. It completes once this broker has applied all earlier metadata changes.
+    // Send an empty reassignment as a barrier. It completes once this broker has applied all earlier metadata changes.
     let nothing =
         ReassignPartitions { partitions: Vec::new(), allow_replication_factor_change: false };
     call.command(Command::ReassignPartitions(nothing));

@@ -98,8 +98,8 @@ fn listed_brokers<'a>(call: &'a Call<'_>) -> Vec<(&'a Arc<BrokerImage>, &'a Endp
     listed
 }
 
-/// The broker to advertise as the controller. Any will do, because each forwards to the active controller. It must be
-/// listed in the same response, or librdkafka waits for it without asking again.
+/// The broker to advertise as the controller. Any broker will do, because each forwards to the active controller. It
+/// must be among the response's brokers, or librdkafka waits for it without refreshing its metadata.
 pub(super) fn controller_of(call: &Call<'_>) -> i32 {
     controller_among(call, &listed_brokers(call))
 }
@@ -221,8 +221,8 @@ fn described_partition(
     });
     let error = match leader {
         Some(_) if reachable => ErrorCode::None,
-        // A leader that cannot be reached through this listener (KIP-302): older clients know
-        // only "no leader".
+        // The leader has no endpoint on this listener (KIP-302). Clients before version 6 get LEADER_NOT_AVAILABLE
+        // instead.
         Some(_) if call.api_version >= 6 => ErrorCode::ListenerNotFound,
         Some(_) | None => ErrorCode::LeaderNotAvailable,
     };

@@ -280,8 +280,8 @@ fn led_partition(
     })
 }
 
-/// The permission checks here are not audited, because services send this request at every start, even for topics that
-/// they have no permission for.
+/// Describes which of the named topics are mirrored. The permission checks are not audited, because services send this
+/// request at every start, even for topics that they may not access.
 fn describe_topics(call: &Call<'_>, names: &[Str]) -> Vec<DescribedMirror> {
     let image = &call.view.image;
     let mut names: BTreeSet<&str> = names.iter().map(|name| &**name).collect();

@@ -74,7 +74,7 @@ use headwater_protocol::messages;
 use headwater_protocol::wire::{DecodeError, Reader};
 use headwater_protocol::{ApiKey, Request};
 
-/// One row of the table.
+/// One supported API in `TABLE`, with its versions and its handler.
 pub(crate) struct Api {
     /// The API key.
     pub key: ApiKey,
@@ -88,7 +88,7 @@ pub(crate) struct Api {
     pub handler: fn(&mut Call<'_>, &mut Reader) -> Result<Step, DecodeError>,
 }
 
-/// Builds a row that serves every version that the codec supports.
+/// Builds a `TABLE` entry for an API that is served in every version that the codec supports.
 macro_rules! api {
     ($module:ident :: $request:ident => $handler:path) => {
         api!($module::$request, advertised from *messages::$module::$request::VERSIONS.start() => $handler)

@@ -35,7 +35,8 @@ pub(super) fn handle(
     // Let the connection's next commits overlap with this one. A consumer may commit asynchronously after each record,
     // and one sync then covers many commits.
     call.allow_pipelining(ApiKey::OffsetCommit);
-    // Keep a copy for the error response after a timeout. The offsets may still be committed then.
+    // Keep a copy of the request to build the error response if it times out. The offsets may still be committed after
+    // that.
     let requested = api.clone();
     send_to_shards_until(call, deadline_ms, [(partition, api)].into(), move |_, responses| {
         let response = responses.into_iter().next();

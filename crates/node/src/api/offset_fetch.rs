@@ -37,8 +37,8 @@ pub(super) fn handle(
         false => vec![single_group(&mut request)],
     };
     let groups = deduplicate(groups);
-    // Old versions need a group's error on each partition. Otherwise the client would assume that nothing was
-    // committed, and reset its position.
+    // Keep the requested partitions, because old versions must repeat a group-level error on each of them. Otherwise
+    // the client would assume that nothing was committed, and reset its position.
     let asked_at_first = match groups.first() {
         Some(group) if call.api_version < GROUP_ERROR_FROM => group.topics.clone(),
         Some(_) | None => None,
@@ -157,7 +157,7 @@ fn resolve_topic(
             None => Some(ErrorCode::UnknownTopicId),
         }
     } else {
-        // A client may fetch the offsets of a deleted topic.
+        // An unknown topic name is not an error, because a client may fetch the offsets of a deleted topic.
         topic.topic_id = image.topic_id(&topic.name).unwrap_or_default();
         None
     };

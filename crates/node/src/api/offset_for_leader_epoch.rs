@@ -119,7 +119,8 @@ fn end_offset_for(view: &LogView<'_>, requested: LeaderEpoch) -> (LeaderEpoch, E
         return UNKNOWN;
     }
     match view.log.latest_epoch() {
-        // The consumer learned this epoch from the mirror's source cluster, where the epoch may have no records.
+        // On a mirrored partition, a consumer may know a newer epoch from the source cluster, where that epoch may have
+        // no records. Report the log end offset as its end.
         latest if view.is_read_only && Some(requested) > latest => {
             (requested, view.offsets.log_end)
         }

@@ -1,4 +1,5 @@
-//! Lets a request wait for this broker's own sync, if its response depends on the high watermark.
+//! Lets a request wait until this broker has synced its appended records to disk, if the response depends on the high
+//! watermark.
 //!
 //! A producer with acks=1 gets its response when its records are written, before they are synced. With a single
 //! replica, Apache Kafka advances the high watermark at the same time. So a client that then asks for the end offset,

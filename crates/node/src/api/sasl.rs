@@ -39,7 +39,7 @@ pub(super) fn handshake(call: &mut Call<'_>, reader: &mut Reader) -> Result<Step
 pub(super) fn authenticate(call: &mut Call<'_>, reader: &mut Reader) -> Result<Step, DecodeError> {
     if call.login.as_deref().is_some_and(Login::expects_bare_message) {
         let message = std::mem::replace(reader, Reader::new(Bytes::new())).into_rest();
-        // A raw SASL token has no field for an error.
+        // On failure, just close the connection, because a raw SASL token has no field for an error.
         let Some(SaslOutcome::Accepted { response: answer, .. }) = exchange(call, &message) else {
             return Ok(send(call, None));
         };

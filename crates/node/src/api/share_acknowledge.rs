@@ -21,7 +21,7 @@ use headwater_types::{ErrorCode, PartitionIndex, Ticket, TopicId, TopicPartition
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Kafka's limit: a UUID as text.
+/// Kafka's maximum length of a member id, which is that of a UUID as text.
 const MEMBER_ID_CHARS_MAX: usize = 36;
 /// The type of acknowledgement that renews a lock (KIP-1222).
 const RENEW: i8 = 4;
@@ -83,7 +83,7 @@ fn begin(
     Ok(PendingAcknowledge { ticket, group: step.group, acknowledgements })
 }
 
-/// Checks the feature and the sender. Returns the group id and the member id.
+/// Checks that share groups are enabled and that the sender may read the group. Returns the group id and the member id.
 pub(super) fn admit<'r>(
     call: &Call<'_>,
     group: Option<&'r str>,
@@ -188,7 +188,8 @@ impl Acknowledgements {
     }
 }
 
-/// Returns the write to wait for, if there were any acknowledgements.
+/// Applies one partition's acknowledgements. Returns the share partition and the number of the state write to wait for,
+/// or `None` if `acks` is empty.
 fn acknowledge(
     call: &mut Call<'_>,
     step: &SessionStep,

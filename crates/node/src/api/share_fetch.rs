@@ -27,9 +27,11 @@ use std::sync::Arc;
 
 /// Longest that a fetch may wait, in ms.
 const WAIT_MAX_MS: i64 = 86_400_000;
-/// The acquire mode in which `MaxRecords` is strict (KIP-1206). The other one is 0.
+/// The ShareFetch acquire mode in which `MaxRecords` is a strict limit (KIP-1206). In mode 0, it is rounded up to whole
+/// batches.
 const RECORD_LIMIT: i8 = 1;
-/// How many times one fetch may open a share partition's `Entry`. The broker can drop an entry while the fetch waits.
+/// How many times one fetch may open a share partition's in-memory state (`Entry`). Retries are needed because the
+/// broker can drop that state while the fetch waits.
 const ENTRIES_MAX: u8 = 3;
 
 pub(super) fn handle(
@@ -50,7 +52,8 @@ pub(super) fn handle(
                 error_message,
                 ..ShareFetchResponse::default()
             };
-            // As in Kafka, the delay keeps the client from retrying in a tight loop.
+            // As in Kafka, delay SHARE_SESSION_LIMIT_REACHED by the fetch's wait time, so that the client does not
+            // retry in a tight loop.
             if error == ErrorCode::ShareSessionLimitReached && wait_ms > 0 {
                 return AwaitCommand::park(deadline_ms, move |_: &mut Call<'_>, _: Wake| {
                     response.clone()
@@ -98,8 +101,8 @@ fn begin(
         .partitions
         .step_session(&session, sessions_max)
         .map_err(|error| (error, None))?;
-    // Each slot must wait for a share state write (`required_write`) before it acquires records. Create the slots
-    // first, so that the writes for the acknowledgements satisfy that requirement.
+    // Each partition's `Slot` must wait for a share state write (`required_write`) before it acquires records. Create
+    // the slots before applying the acknowledgements, so that the writes for those count and no extra write is needed.
     let added: BTreeSet<_> = step.added.iter().collect();
     let wanted = step.partitions.iter().filter(|_| !step.is_final);
     let slots = wanted.map(|id| Slot::new(call, &step.group, *id, added.contains(id))).collect();
@@ -199,7 +202,8 @@ impl Fetch {
         Some(self.respond(call))
     }
 
-    /// Requests the state writes that must precede acquiring, for as many partitions as can fill the response.
+    /// Requests the share state write that each partition needs before it may acquire records. It stops once enough
+    /// partitions are covered to fill the response.
     fn request_state_writes(&self, call: &mut Call<'_>) {
         let mut wanted = self.params.records_max;
         for slot in &self.slots {
@@ -212,7 +216,8 @@ impl Fetch {
         }
     }
 
-    /// Whether the partitions have `MinBytes`, or that does not matter.
+    /// Whether the partitions have at least `MinBytes` available. Also true if `MinBytes` is at most 1, or the wait
+    /// time has passed.
     fn has_min_bytes(&mut self, call: &mut Call<'_>) -> bool {
         if self.params.bytes_min <= 1 || self.params.is_expired {
             return true;
@@ -259,8 +264,8 @@ impl Fetch {
         !demand.is_response_empty || self.is_urgent() || (self.params.is_expired && !is_soon)
     }
 
-    /// Whether an error requires an immediate response. As in Fetch, an unknown partition waits for the other
-    /// partitions.
+    /// Whether an error requires an immediate response. As in Fetch, an unknown partition does not end the wait while
+    /// other partitions can still get records.
     fn is_urgent(&self) -> bool {
         use ErrorCode::{TopicAuthorizationFailed, UnknownTopicId, UnknownTopicOrPartition};
         let is_unknown = |slot: &Slot| {
@@ -340,7 +345,7 @@ impl Parked for Fetch {
 /// One partition of a fetch.
 struct Slot {
     key: ShareKey,
-    /// `None` if there is an error.
+    /// The share partition's in-memory state, or `None` if `error` is set.
     entry: Option<Arc<Entry>>,
     error: ErrorCode,
     required_write: u64,
@@ -395,7 +400,7 @@ impl Slot {
         step: impl Fn(&Arc<Entry>, &mut Env<'_>, u64) -> Result<T, NoRecords>,
     ) -> Result<T, NoRecords> {
         while let Some(entry) = &self.entry {
-            // The ACLs may have changed while the fetch has waited.
+            // Authorize again, because the ACLs may have changed while the fetch was parked.
             let result = match call.would_allow(Operation::Read, Resource::Topic(entry.log.name()))
             {
                 true => step(entry, &mut Env::of(call), self.required_write),

@@ -36,7 +36,7 @@ pub(super) fn handle(
     )
 }
 
-/// The error and its message, unless share groups are on and the sender has the permission.
+/// Returns an error and its message if share groups are disabled, or the sender may not do `operation` to the group.
 pub(super) fn refusal(
     call: &Call<'_>,
     operation: Operation,

@@ -191,7 +191,7 @@ fn each_partition(groups: &mut [Group], mut visit: impl FnMut(ShareKey, &mut Par
     }
 }
 
-/// Without the partition leader's response, the lag stays -1.
+/// Fills in a partition's start offset and lag. Without `progress` from the partition leader, the lag stays -1.
 fn fill(response: &mut Partition, state: Option<&StateResult>, progress: Option<&ShareProgress>) {
     match state {
         None | Some(Ok(None)) => {}

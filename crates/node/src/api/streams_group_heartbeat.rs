@@ -119,7 +119,7 @@ fn create_missing(
                     .iter()
                     .zip(each)
                     .filter_map(|(topic, one)| Some((topic, one.err()?)));
-                // Another member's heartbeat may have created the topic first.
+                // Ignore TOPIC_ALREADY_EXISTS, because another member's heartbeat may have created the topic first.
                 failed
                     .find(|(_, error)| error.code != ErrorCode::TopicAlreadyExists)
                     .map(|(topic, error)| format!("{} ({error})", topic.name))

@@ -36,7 +36,8 @@ pub(super) fn early_refusal(items: usize, timeout_ms: i32) -> Option<Refusal> {
     if let Some(refusal) = refusal_of_size(items) {
         return Some(refusal);
     }
-    // As in Kafka: the deadline would pass before the controller handles the command.
+    // As in Kafka, a timeout of zero or less fails at once, because it would expire before the controller handles the
+    // command.
     (timeout_ms <= 0).then_some((ErrorCode::RequestTimedOut, None))
 }
 
@@ -131,7 +132,8 @@ impl Call<'_> {
     }
 }
 
-/// The error of a transaction's coordinator, for a client that may be older than PRODUCER_FENCED (KIP-588).
+/// Maps a transaction coordinator's error for the client. One that predates PRODUCER_FENCED (KIP-588) gets
+/// INVALID_PRODUCER_EPOCH instead.
 pub(super) fn coordinator_error(error: Option<ErrorCode>, is_older: bool) -> ErrorCode {
     match error {
         Some(ErrorCode::ProducerFenced) if is_older => ErrorCode::InvalidProducerEpoch,

@@ -55,7 +55,7 @@ fn refusal(call: &Call<'_>, request: &TierRequest) -> Option<Refusal> {
     })
 }
 
-/// A request that waits for the shell.
+/// A Tier request that waits while the shell does its work in the object store.
 struct PendingTierRequest {
     action: i8,
 }

@@ -58,7 +58,7 @@ pub(super) fn handle(
         partitions.insert(Str::from_static(OFFSETS_TOPIC), [partition].into());
     }
     verify(call, &id.clone(), (producer, protocol), partitions, move |call, verdict| {
-        // The ACLs may have changed while the coordinator was asked.
+        // Authorize again, because the ACLs may have changed while the request waited for the transaction coordinator.
         let verdict = refusal(call, &id, producer, &request.group_id).map_or(verdict, Err);
         let guard =
             match verdict.map_err(|error| error_for_producer(error, call.api_version)).and(guard) {
@@ -94,7 +94,7 @@ fn refusal(call: &Call<'_>, id: &str, producer: Producer, group: &str) -> Option
 /// The producer's error if the transaction coordinator did not confirm the transaction.
 fn error_for_producer(error: ErrorCode, api_version: i16) -> ErrorCode {
     match error {
-        // After this error the producer asks the same broker again.
+        // Return COORDINATOR_LOAD_IN_PROGRESS, because the producer then retries on the same broker.
         ErrorCode::CoordinatorNotAvailable | ErrorCode::ConcurrentTransactions => {
             ErrorCode::CoordinatorLoadInProgress
         }

@@ -33,7 +33,7 @@ pub(super) fn handle(
     })
 }
 
-/// Leaves the features with fixed levels out of the command.
+/// Validates the request and builds the controller command. Features whose level cannot change are left out of it.
 fn parse(call: &Call<'_>, request: &UpdateFeaturesRequest) -> Result<UpdateFeatures, Refusal> {
     if let Some(refusal) = early_refusal(request.feature_updates.len(), request.timeout_ms) {
         return Err(refusal);

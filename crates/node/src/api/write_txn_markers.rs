@@ -129,7 +129,7 @@ fn outcome(written: MarkerAppend) -> ErrorCode {
     }
 }
 
-/// `next_error` is called for each partition, in the order of the request.
+/// Builds the response. `next_error` supplies each partition's error code, in request order.
 fn respond(
     request: &WriteTxnMarkersRequest,
     mut next_error: impl FnMut() -> ErrorCode,

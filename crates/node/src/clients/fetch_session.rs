@@ -10,14 +10,14 @@ use headwater_types::{EndOffset, ErrorCode, LeaderEpoch, Offset, SplitMix64, Top
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 
-/// How long a session must be idle before any other may evict it, and how old it must be before one with more
-/// partitions may (Kafka's `min.incremental.fetch.session.eviction.ms`).
+/// A session that has been idle this long may be evicted by any new session. A session this old may be evicted by one
+/// with more partitions (Kafka's `min.incremental.fetch.session.eviction.ms`).
 pub const IDLE_BEFORE_EVICTION_MS: u64 = 120_000;
 
 /// The maximum number of partitions in a session. A client with more sends full fetches.
 pub const SESSION_PARTITIONS_MAX: usize = 50_000;
 
-/// Partitions that all sessions may hold together, about 40 MB of them.
+/// The maximum total number of partitions in all fetch sessions. That many take about 40 MB.
 pub const CACHED_PARTITIONS_MAX: usize = 200_000;
 
 const _: () = assert!(SESSION_PARTITIONS_MAX <= CACHED_PARTITIONS_MAX);
@@ -60,7 +60,7 @@ pub struct PartitionFetch {
 pub struct ReportedOffsets {
     /// The high watermark.
     pub high_watermark: EndOffset,
-    /// The first offset.
+    /// The log start offset.
     pub log_start: Offset,
 }
 
@@ -81,7 +81,8 @@ struct Session {
     used_ms: u64,
     /// Each partition's key in `partitions`.
     positions: BTreeMap<FetchKey, u64>,
-    /// In the order in which they are served; one that was served goes to the end.
+    /// The session's partitions, in the order in which they are read. A partition that returned records moves to the
+    /// end.
     partitions: BTreeMap<u64, CachedPartition>,
     next_position: u64,
 }

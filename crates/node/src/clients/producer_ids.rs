@@ -4,7 +4,7 @@ use headwater_types::{ProducerId, Ticket};
 use parking_lot::Mutex;
 use std::ops::Range;
 
-/// The block in use, and the requests that wait for the next one.
+/// The current block of producer ids, and the requests that wait for the next block.
 #[derive(Debug, Default)]
 pub(crate) struct ProducerIds {
     state: Mutex<State>,
@@ -16,7 +16,7 @@ struct State {
     waiting: Vec<Ticket>,
     /// The request that has asked for the next block, if it is still waiting.
     requester: Option<Ticket>,
-    /// Whether a coordinator has found the block used up.
+    /// Whether a transaction coordinator has failed to get a producer id because `block` was exhausted.
     needs_block: bool,
 }
 
@@ -71,7 +71,8 @@ impl ProducerIds {
         std::mem::take(&mut state.waiting)
     }
 
-    /// Drops the block if it begins below `end`, because a mirror's source cluster may have used the same producer ids.
+    /// Discards the current block of producer ids if it begins below `end`, because a mirror's source cluster may have
+    /// used the same ids.
     pub fn drop_block_below(&self, end: i64) {
         let mut state = self.state.lock();
         if state.block.start < end {
@@ -79,8 +80,8 @@ impl ProducerIds {
         }
     }
 
-    /// Removes a request that no longer waits. If it requested a block, the reply will be dropped, so the next request
-    /// asks again.
+    /// Removes a request that no longer waits for producer ids. If it was the one that asked the controller for a
+    /// block, the reply will be dropped, so the next request asks again.
     pub fn stop_waiting(&self, ticket: Ticket) {
         let mut state = self.state.lock();
         state.waiting.retain(|waiting| *waiting != ticket);

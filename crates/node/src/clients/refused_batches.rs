@@ -3,10 +3,10 @@
 //! If the problem clears while further batches are in flight, those get the error of the rejected batch. Apache Kafka
 //! does not do that, which causes two problems:
 //!
-//! - It answers OUT_OF_ORDER_SEQUENCE_NUMBER. librdkafka then raises its epoch and sends the unanswered batches of all
-//!   partitions as new ones, so records are stored twice.
-//! - If the rejected batch was the producer's first, it appends the second, because an unknown producer may begin with
-//!   any sequence.
+//! - Kafka responds to the later batches with OUT_OF_ORDER_SEQUENCE_NUMBER. librdkafka then bumps its epoch and resends
+//!   the unacknowledged batches of all partitions as new ones, so records are stored twice.
+//! - If the rejected batch was the producer's first, Kafka appends the second batch, because an unknown producer may
+//!   begin with any sequence.
 //!
 //! The log crate handles this separately for a full disk, because a log can also be used without a node.
 
@@ -16,8 +16,8 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// How many batches may follow a rejected one: an idempotent producer has five in flight. After that, a sequence gap is
-/// real.
+/// How many later batches may get the same error as a rejected batch, given that an idempotent producer has at most
+/// five in flight. After that, a sequence gap is treated as real.
 const LATER_BATCHES_MAX: u8 = 4;
 
 /// How long after a rejection the broker attributes a sequence gap to it, in ms. A request may wait 15 s for a log to
@@ -32,7 +32,8 @@ const REFUSALS_MAX: usize = 100_000;
 #[derive(Default)]
 pub(crate) struct RefusedBatches {
     refusals: Mutex<BTreeMap<(TopicPartition, ProducerId), Refusal>>,
-    /// Whether any rejection was of a producer's first batch. If not, only a failing produce takes the lock.
+    /// Whether `refusals` holds a rejection of a producer's first batch. While it does not, a successful produce need
+    /// not lock `refusals`.
     has_first: AtomicBool,
 }
 

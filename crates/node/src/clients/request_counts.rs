@@ -5,13 +5,13 @@ use headwater_protocol::ApiKey;
 use headwater_types::ErrorCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Counts since the start, by row of the API table.
+/// Request and error counts since the broker started, with one entry for each API in `api::TABLE`.
 pub(crate) struct RequestCounts(Vec<ApiCounts>);
 
 struct ApiCounts {
-    /// By version.
+    /// The number of requests, indexed by API version.
     versions: Vec<AtomicU64>,
-    /// By index in [`ErrorCode::ALL`].
+    /// How often each error code was returned, indexed as in [`ErrorCode::ALL`].
     errors: Vec<AtomicU64>,
 }
 

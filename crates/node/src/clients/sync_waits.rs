@@ -1,7 +1,8 @@
 //! Finds producers whose throughput is limited by disk syncs.
 //!
-//! A producer with one request in flight sends nothing while that request waits for its sync. A broker that does not
-//! sync serves it faster, and its owner cannot see why. So the broker reports it in a metric and in `cluster health`.
+//! A producer that keeps one request in flight sends nothing while that request waits for its disk sync. It would be
+//! faster on a broker that does not sync, and its owner cannot see why. So the broker reports such producers in a
+//! metric and in `cluster health`.
 
 use crate::context::RequestContext;
 use headwater_protocol::extension::WaitingProducer;
@@ -12,7 +13,8 @@ use std::net::IpAddr;
 
 /// The minimum length of the time window in which a connection is evaluated.
 const WINDOW_MS: u64 = 5_000;
-/// The minimum number of requests in a window. Fewer, longer waits indicate a failure rather than a producer problem.
+/// A producer is reported only if it sent at least this many requests in a window. Fewer, longer waits indicate a
+/// failure rather than a producer problem.
 const REQUESTS_MIN: u32 = 50;
 /// The percentage of a window that the producer must have spent waiting.
 const WAITED_PERCENT_MIN: u64 = 50;

@@ -1,4 +1,4 @@
-//! The released form of effects, for programs that drain an outbox themselves.
+//! The stable public `Effect` type, for embedding programs that drain an `Outbox` themselves.
 
 use super::{Ask, Wake};
 use crate::outbox::{self, Job, Outbox, Pool, Task};
@@ -35,8 +35,8 @@ pub enum Effect {
     Attend {
         /// Which partition of the offsets topic.
         partition: i32,
-        /// The time on the monotonic clock. `None` or a past time means at once. An earlier call does not replace this
-        /// one.
+        /// When to make the call, on the monotonic clock. `None` or a past time means at once. A call that is scheduled
+        /// for an earlier time does not cancel this one.
         at_ms: Option<u64>,
     },
     /// Send a leader's proposed ISR changes to the active controller, and call

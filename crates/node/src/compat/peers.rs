@@ -64,7 +64,7 @@ pub struct Ask {
     pub timeout_ms: u64,
     /// The maximum size of the response, in bytes.
     pub answer_bytes_max: usize,
-    /// The shell sends it in the newest version that both brokers know.
+    /// The request, which the shell sends in the newest version that both brokers support.
     pub request: PeerRequest,
 }
 

@@ -1,4 +1,4 @@
-//! The released [`Shell`], adapted to the node's own trait.
+//! The stable public [`Shell`] trait, and its adapter to the node's internal trait of the same name.
 
 use super::{Ask, Wake};
 use crate::node::Node;
@@ -18,11 +18,12 @@ pub trait Shell {
     /// reply to [`Node::decided`].
     fn submit(&mut self, command: Command, requester: Option<Requester>);
 
-    /// Runs a task on an I/O thread and delivers its outbox, also after a panic. Without a pool it is a short job.
+    /// Runs a task on an I/O thread, and then delivers the task's outbox, even if the task panicked. `pool` is `None`
+    /// for a short job.
     fn run(&mut self, pool: Option<Pool>, task: Task);
 
-    /// Calls [`Node::run_timer`] at a time on the monotonic clock. `None` or a past time means at once. An earlier call
-    /// does not replace this one.
+    /// Calls [`Node::run_timer`] at a time on the monotonic clock. `None` or a past time means at once. Scheduling the
+    /// same timer for an earlier time does not cancel this call.
     fn schedule(&mut self, timer: Timer, at_ms: Option<u64>);
 
     /// Sends a request to another broker, and passes the response to [`Node::answered`].

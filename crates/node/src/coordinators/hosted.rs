@@ -1,4 +1,5 @@
-//! The state machine of one partition that this broker leads, and its writes to the log.
+//! The coordinator state machine for one internal topic partition that this broker leads, and its writes to that
+//! partition's log.
 //!
 //! The machine's lock is held while its records are appended, so that the log has them in the order in which they were
 //! decided. That lock is taken before the partition's lock, never after. The metadata is also read under the machine's
@@ -58,7 +59,8 @@ enum State<K: CoordinatorKind> {
     Loading,
     /// All of the log was read.
     Loaded(Box<Loader<K>>),
-    /// The log could not be read for a possibly transient reason, or the machine is broken.
+    /// The coordinator must be loaded again: reading the log failed for a possibly transient reason, or the state
+    /// machine is broken.
     Failed,
     /// Loaded and serving requests.
     Active(Box<Shard<K>>),
@@ -78,7 +80,8 @@ impl WriteError {
     fn code(&self) -> ErrorCode {
         match self {
             Self::Batch(error) => code_of(error),
-            // A move between log directories is finishing. Clients retry with this coordinator.
+            // The log is being reopened at the end of a move between log directories. This error makes clients retry on
+            // the same coordinator.
             Self::Partition(PartitionError::Opening) => ErrorCode::CoordinatorLoadInProgress,
             Self::Partition(
                 PartitionError::NotLeader
@@ -98,7 +101,7 @@ pub(crate) struct TransactionContext {
     pub guard: Option<VerificationGuard>,
 }
 
-/// The context in which a machine runs a step.
+/// The context in which a coordinator state machine handles one request, notification or timer.
 struct Step<'a, K: CoordinatorKind> {
     node: &'a Node,
     cluster: Arc<K::World>,
@@ -177,7 +180,7 @@ impl<K: CoordinatorKind> HostedMachine<K> {
         out: &mut Outbox,
     ) -> Option<K::Response> {
         let mut inner = self.inner.lock();
-        // If the machine panics, the state stays `Failed` and the machine is reloaded.
+        // Leave `Failed` in place while the request is handled, so that the state machine is reloaded if it panics.
         let mut shard = match std::mem::replace(&mut inner.state, State::Failed) {
             State::Active(shard) => shard,
             State::Unloaded => {
@@ -237,7 +240,7 @@ impl<K: CoordinatorKind> HostedMachine<K> {
         now: Now,
         out: &mut Outbox,
     ) -> Result<PendingAppend, ErrorCode> {
-        // A machine that is being loaded could miss the marker.
+        // Reject the marker unless the coordinator is active, because one that is still loading the log could miss it.
         let State::Active(shard) = &mut self.inner.lock().state else {
             return Err(ErrorCode::NotLeaderOrFollower);
         };
@@ -296,14 +299,14 @@ impl<K: CoordinatorKind> HostedMachine<K> {
     fn activate(&self, inner: &mut Inner<K>, loader: Loader<K>, step: &mut Step<'_, K>) {
         let high_watermark = match self.partition.committed_end(self.epoch) {
             Ok(high_watermark) => high_watermark,
-            // The replica has moved to another log directory meanwhile.
+            // The replica moved to another log directory during loading, so load it again after a backoff.
             Err(PartitionError::Opening) => {
                 inner.state = State::AwaitingLoad {
                     until_ms: step.now.monotonic_ms.saturating_add(LOAD_RETRY_MS),
                 };
                 return;
             }
-            // The broker has lost the partition meanwhile.
+            // This broker lost the partition during loading.
             Err(_) => {
                 inner.state = State::Unloaded;
                 return;
@@ -316,7 +319,8 @@ impl<K: CoordinatorKind> HostedMachine<K> {
     /// Does a loaded machine's background work.
     fn poll_active(&self, inner: &mut Inner<K>, mut shard: Box<Shard<K>>, step: &mut Step<'_, K>) {
         let Ok(mut replies) = self.complete_committed(&mut shard, step) else {
-            // None of the pending records will be committed now.
+            // This broker no longer serves the partition, so the pending records will not be committed. Unload the
+            // coordinator and fail its waiting requests.
             inner.state = State::Unloaded;
             return self.send(shard.unload(), step.out);
         };
@@ -370,7 +374,8 @@ impl<K: CoordinatorKind> HostedMachine<K> {
         }
     }
 
-    /// Appends the records of a step. Returns the responses that need not wait for the commit.
+    /// Delivers the events and appends the records that the state machine has produced. Returns the responses that can
+    /// be sent now.
     fn apply_output(
         &self,
         shard: &mut Shard<K>,
@@ -388,7 +393,7 @@ impl<K: CoordinatorKind> HostedMachine<K> {
                 Err(error) => shard.append_failed(step.now, &step.cluster, error.code()),
             });
         }
-        // If the partition went out of service meanwhile, `poll` runs anyway and handles the error.
+        // Ignore an error here. If the partition has gone out of service, `poll` runs anyway and handles that.
         replies.extend(self.complete_committed(shard, step).unwrap_or_default());
         replies
     }

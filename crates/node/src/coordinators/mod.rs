@@ -1,7 +1,7 @@
 //! Hosts state machines that live in internal topics: groups, transactions and the state of share groups.
 //!
 //! A key's hash selects a partition, and the leader of that partition coordinates the key. A [`Coordinator`] holds a
-//! [`HostedMachine`] machine for each partition that this broker leads, and follows the metadata. Work without a request (a
+//! [`HostedMachine`] for each partition that this broker leads according to the metadata. Work without a request (a
 //! timer, the end of loading, a commit) enters through [`Coordinator::poll`].
 
 mod hosted;
@@ -67,9 +67,9 @@ pub(crate) trait CoordinatorKind:
 /// The queue of deferred responses: see [`CoordinatorKind::RESPONSE_TIMER`]. Its lock is taken after all others.
 type Mailbox<K> = Arc<Mutex<Replies<<K as Machine>::Response>>>;
 
-/// The machines of one kind on this broker.
+/// This broker's state machines for one kind of coordinator: group, transaction or share.
 pub(crate) struct Coordinator<K: CoordinatorKind> {
-    /// By partition index.
+    /// The state machine of each internal topic partition that this broker leads, by partition index.
     hosted: ArcSwap<BTreeMap<i32, Arc<HostedMachine<K>>>>,
     events: Arc<NodeEvents>,
     mailbox: Mailbox<K>,

@@ -37,17 +37,17 @@ pub(crate) fn partition_of(key: &str, partitions: usize) -> i32 {
     java::hash(key).checked_abs().unwrap_or(0) % partitions
 }
 
-/// The definition of a coordinator's topic according to the settings, or `None` for any other name. It has no more
-/// replicas than the cluster has nodes. Unregistered nodes count too: until they register, the controller rejects the
-/// creation, and clients retry.
+/// Builds the definition of a coordinator's internal topic from the settings, or returns `None` for any other name. The
+/// replication factor is capped at the number of nodes, including expected ones that have not registered yet. Until
+/// enough have registered, the controller rejects the creation, and clients retry.
 pub(crate) fn internal_topic(name: &str, server: &ServerConfig, image: &Image) -> Option<NewTopic> {
-    // All settings of these topics are read-only.
+    // Use the startup configuration, because the settings of internal topics cannot change at runtime.
     let settings = || BrokerConfig::resolve(Layers::at_start(server));
     let (partitions, replicas, configs) = match name {
         OFFSETS_TOPIC => {
             let settings = settings();
             let configs = vec![
-                // Keep the coordinator's compression, which has its own setting.
+                // Store batches as the group coordinator compressed them, because it has its own codec setting.
                 ("compression.type", "producer".to_owned()),
                 ("segment.bytes", settings.offsets_topic_segment_bytes.to_string()),
             ];
@@ -116,7 +116,7 @@ mod tests {
         }
         assert_eq!(partition_of("", 50), 0);
         assert_eq!(partition_of("anything", 1), 0);
-        // Its hash is Integer.MIN_VALUE.
+        // The Java hash code of this group id is `Integer.MIN_VALUE`.
         assert_eq!(partition_of("polygenelubricants", 50), 0);
     }
 }

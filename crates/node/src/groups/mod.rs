@@ -124,7 +124,7 @@ impl MemberIds {
     }
 }
 
-/// The part of a change that concerns groups.
+/// The notifications that a metadata change causes for the group coordinator.
 fn notifications_for(delta: &Delta) -> Vec<Notification> {
     let deleted = delta.topics_deleted.iter().map(|topic| (topic.id, Str::from(&*topic.name)));
     let deleted: Vec<_> = deleted.collect();

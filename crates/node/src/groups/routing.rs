@@ -32,7 +32,8 @@ pub(crate) fn send_to_share_group<T: 'static>(
     send_to_group_then(call, group, api, |_, response| respond_or_close(response.and_then(finish)))
 }
 
-/// Sends a request to one group, if the sender may perform `operation` on it. [`response_of`] makes `pick`.
+/// Sends a request to one group, if the sender may perform `operation` on it. `pick` extracts this API's response;
+/// build it with [`response_of`].
 pub(crate) fn send_to_group<T: 'static>(
     call: &mut Call<'_>,
     operation: Operation,
@@ -44,7 +45,8 @@ pub(crate) fn send_to_group<T: 'static>(
         return respond_or_close(pick(api.refuse(ErrorCode::GroupAuthorizationFailed)));
     }
     let partition = call.group_partition(group);
-    // A rebalance may take minutes, and the member may lose its permission meanwhile.
+    // Authorize JoinGroup and SyncGroup again before responding, because a rebalance may take minutes and the ACLs may
+    // change meanwhile.
     let may_wait_long = matches!(api, Api::JoinGroup(_) | Api::SyncGroup(_));
     let refusal = (may_wait_long && call.node.security.authorization.has_acls())
         .then(|| (group.to_owned(), api.refuse(ErrorCode::GroupAuthorizationFailed)));
@@ -158,8 +160,8 @@ fn dispatch<T: 'static>(
     transaction: Option<TransactionContext>,
     finish: impl FnOnce(&mut Call<'_>, Vec<Response>) -> HandlerResult<T> + Send + 'static,
 ) -> HandlerResult<T> {
-    // With stale metadata, another broker may be the coordinator by now. Members that this broker kept serving would
-    // read the same partitions as the new coordinator's members.
+    // Close the connection if this broker's metadata is stale, because another broker may be the coordinator by now.
+    // Members served here would read the same partitions as the new coordinator's members.
     if call.node.is_metadata_stuck() {
         return HandlerResult::Close;
     }
@@ -192,13 +194,13 @@ fn respond_or_close<T>(response: Option<T>) -> HandlerResult<T> {
 
 type Finish<T> = Box<dyn FnOnce(&mut Call<'_>, Vec<Response>) -> HandlerResult<T> + Send>;
 
-/// A request that waits for the groups of some partitions.
+/// A parked request that waits for responses from the group coordinators of some `__consumer_offsets` partitions.
 struct AwaitGroups<T> {
-    /// By partition; `None` until it has answered.
+    /// The response from each `__consumer_offsets` partition; `None` until it has arrived.
     responses: BTreeMap<i32, Option<Response>>,
     /// The number of outstanding responses.
     outstanding: usize,
-    /// Taken when it is called.
+    /// The callback that builds the client's response. `None` once it has been called.
     finish: Option<Finish<T>>,
 }
 
@@ -234,7 +236,8 @@ impl<T> Parked for AwaitGroups<T> {
 impl Call<'_> {
     /// Which partition of the offsets topic a group belongs to.
     pub(crate) fn group_partition(&self, group: &str) -> i32 {
-        // A transaction may add the partition before the topic exists.
+        // Use the configured partition count if `__consumer_offsets` does not exist yet, because a transaction may add
+        // the group's partition before then.
         let topic = self.view.image.topic_named(OFFSETS_TOPIC).map(|topic| topic.partition_count());
         let configured =
             || usize::try_from(self.view.settings.offsets_topic_num_partitions).unwrap_or(1);

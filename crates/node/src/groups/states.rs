@@ -17,11 +17,11 @@ const NOT_CHANGED: &str = "the state of a share partition cannot be initialised,
 
 /// A share state change whose per-partition operations (steps) are in flight.
 struct PendingChange {
-    /// The offsets topic partition that made the change, and its leader epoch. The epoch is needed because `number`
-    /// restarts in each one.
+    /// The `__consumer_offsets` partition whose coordinator requested the change, and its leader epoch. The epoch is
+    /// needed because `number` restarts in each leader epoch.
     from: (i32, LeaderEpoch),
     number: u64,
-    /// The number of steps that have not ended, and the failures so far.
+    /// The number of per-partition operations that are still in flight, and the failures of the finished ones.
     results: Mutex<(usize, Failures)>,
 }
 

@@ -18,8 +18,8 @@ const GROUPS_MAX: usize = 10_000;
 /// The maximum number of logs that one scrape opens, so that the next scrape can report their lag.
 const OPENED_MAX: usize = 1_000;
 
-/// Up to this lag, the broker checks whether the unread offsets hold any record. Offsets further back may not be in
-/// memory.
+/// If a group's lag is at most this, the broker checks whether the unread offsets hold any record, and reports 0 if
+/// not. It skips the check for a larger lag, because older offsets may not be in memory.
 const CHECKED_OFFSETS_MAX: i64 = 2_000;
 
 /// One group.
@@ -104,7 +104,8 @@ impl Coordinator<GroupCoordinator> {
 fn lag(partition: &Partition, committed: i64) -> (Option<i64>, bool) {
     let status = partition.status();
     let Some(offsets) = status.ends else { return (None, false) };
-    // A group may be ahead of a follower, so only the leader knows that an offset does not exist.
+    // Only the leader can tell that a committed offset is beyond the log end, because a group may be ahead of a
+    // follower.
     if status.is_leader && committed > offsets.log_end.0 {
         return (None, true);
     }

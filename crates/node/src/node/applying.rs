@@ -93,7 +93,8 @@ impl Node {
         let has_caught_up = old.has_caught_up || self.is_registered(&image);
         let view = Arc::new(View { image, partitions, settings, group_settings, has_caught_up });
         self.view.store(Arc::clone(&view));
-        // Stale metadata may still name this broker as a leader, and the coordinators would then write as that leader.
+        // Update the coordinators only once the metadata has this broker's current registration. Older metadata may
+        // wrongly name it as a leader, and the coordinators would then write as that leader.
         if self.is_registered(&view.image) {
             self.groups.apply_metadata(self.me, &old.image, &view, delta, out);
             self.transactions.coordinator.apply_metadata(self.me, &view, delta, out);
@@ -114,7 +115,7 @@ impl Node {
         out: &mut Outbox,
     ) {
         let image = context.image;
-        // Most changes of a topic bring no new replica.
+        // Resolve the topic's config lazily, because most topic changes add no local replica.
         let config = LazyCell::new(|| topic_config(&self.server, image, self.me, topic));
         for (index, partition_image) in topic.partitions() {
             let key = TopicPartition { topic: topic.id, partition: index };
@@ -126,8 +127,8 @@ impl Node {
                 partitions.remove_mut(&key);
                 continue;
             }
-            // Several log directories hold a copy, so wait for current metadata. Stale metadata could select the
-            // abandoned copy, and the newer one would be set aside.
+            // If several log directories hold a copy of this log, wait until the metadata is current. Stale metadata
+            // could select the abandoned copy, and the newer one would be set aside.
             if !self.is_registered(image)
                 && self.storage.log_dirs.found(key).nth(1).is_some()
                 && partition_image.has_only_copy_on(self.me)
@@ -177,7 +178,7 @@ impl Node {
         }
     }
 
-    /// Takes replicas out of the view that were assigned away and have no files any more.
+    /// Removes from the view those replicas that were reassigned to other brokers and have no files left.
     pub(crate) fn remove_partitions(&self, partitions: &[&Arc<Partition>]) {
         // If an image is being applied, leave the removal to the next tick.
         let Some(_guard) = self.applying.try_lock().filter(|_| !partitions.is_empty()) else {

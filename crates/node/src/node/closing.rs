@@ -65,7 +65,7 @@ fn close_log_dir(
             }
         }
     }
-    // This also catches a sync that failed just now.
+    // Check for a log directory failure again, because a sync may have failed while the logs were being closed.
     if let Some(failure) = log_dir.failure() {
         return Err(failure.clone().into());
     }
@@ -75,7 +75,8 @@ fn close_log_dir(
     }
     match clean_shutdown {
         Some(CleanShutdown { broker_epoch }) => checkpoint_guard.close_clean(&logs, broker_epoch),
-        // A log directory that has no log yet must still look new: see `start::check_log_dirs`.
+        // Write no checkpoints into a log directory without logs, so that it still looks new at the next start: see
+        // `start::check_log_dirs`.
         None if logs.is_empty() => Ok(()),
         None => checkpoint_guard.write(&logs),
     }
@@ -98,10 +99,11 @@ fn close_together(
         }
         match partition.begin_close(step) {
             Ok(closing) => begun.extend(closing.map(|closing| (partition, closing))),
-            // File handles may have run out. The other partitions free theirs after the sync, so retry in the next
-            // group.
+            // File handles may have run out. The partitions in `begun` free theirs after the sync, so leave this
+            // partition for the next call.
             Err(error) if error.is_full() && !begun.is_empty() => break,
-            // `CloseStep::Rest` retries this log, and frees file handles as it goes.
+            // Ignore the error, because the later pass with `CloseStep::Rest` retries this log, and frees file handles
+            // as it goes.
             Err(error) if step == CloseStep::Indexes && error.is_retriable_full() => {}
             Err(error) => outcome = outcome.and(Err(error)),
         }

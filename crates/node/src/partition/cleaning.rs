@@ -12,8 +12,8 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// The first and the longest backoff after the disk had no room for a compaction, in ms. Each attempt reads the dirty
-/// part again.
+/// The initial and maximum backoff after a compaction fails for lack of disk space, in ms. Retries are costly, because
+/// each reads the log's dirty part again.
 const DISK_FULL_BACKOFF_MS: RangeInclusive<u64> = 60_000..=3_600_000;
 
 /// A leader keeps expired tombstones for a follower that is behind and has fetched within this time, in ms.
@@ -32,7 +32,7 @@ pub(super) struct CompactionState {
     requested_ms: u64,
     /// No compaction begins before this time on the monotonic clock, because the disk had no room.
     backoff_until_ms: u64,
-    /// The length of that backoff, in ms. 0 if there was room the last time.
+    /// The length of the last backoff for a full disk, in ms. 0 if the last compaction had enough space.
     backoff_ms: u64,
     /// When the last compaction ended, by the wall clock.
     last_ms: Option<i64>,
@@ -112,8 +112,8 @@ impl State {
         }
     }
 
-    /// The cleanable part of the log. `None` if the log may not be compacted now, or its files cannot be read. The next
-    /// reader gets that read error.
+    /// The cleanable part of the log. `None` if the log may not be compacted now, or its files cannot be read. A read
+    /// error is dropped here, because the log's next reader gets it too.
     fn cleanable(&mut self, now: Now) -> Option<Cleanable> {
         let serving = self.log_to_compact()?;
         let high_watermark = serving.high_watermark();
@@ -131,7 +131,7 @@ impl Partition {
             return None;
         }
         let serving = state.log_to_compact()?;
-        // A failed or damaged log would stay dirty, so the cleaner would forever choose it before other logs.
+        // Skip a failed or damaged log. It would stay dirty, so the cleaner would always choose it before other logs.
         if serving.log.failure().is_some() || serving.log.damage().is_some() {
             return None;
         }
@@ -294,14 +294,16 @@ impl Partition {
         }
     }
 
-    /// A compaction's failed sync may also have lost the directory entries of segments that other threads wrote.
+    /// Marks the log directory as failed if a compaction's sync has failed. That failure may also have lost the
+    /// directory entries of segments that other threads wrote.
     fn handle_failed_sync(&self, error: &DiskError) {
         if error.is_sync_failure() {
             self.log_dir.load().mark_failed(error);
         }
     }
 
-    /// Handles a disk error during compaction. A full disk may have room the next time.
+    /// Handles a disk error during compaction. A full disk causes a backoff and a retry; any other error marks the log
+    /// as uncleanable.
     fn handle_cleaning_disk_error(&self, state: &mut State, error: &DiskError, now: Now) {
         if error.is_full() {
             state.compaction.back_off(now);

@@ -17,9 +17,9 @@ impl Partition {
         Some(step)
     }
 
-    /// Runs an append. If the batches have sequence numbers and this log is damaged, leaves them to the replica that is
-    /// about to take over. A damaged log may have lost a producer's last batch, and would then reject the next batch or
-    /// store a duplicate.
+    /// Runs `append`, but fails with `NotLeader` if the batches have sequence numbers, the log is damaged, and another
+    /// replica is about to take over. A damaged log may have lost a producer's last batch, and would then reject the
+    /// next batch or store a duplicate.
     pub(super) fn guard_sequences(
         &self,
         state: &mut State,
@@ -30,7 +30,8 @@ impl Partition {
             return Err(PartitionError::NotLeader);
         }
         match append(state) {
-            // The search for a duplicate batch has hit the damage.
+            // The append discovered damage while it searched for a duplicate batch. Redirect the producer to the next
+            // leader instead of reporting a sequence error.
             Err(PartitionError::Append(AppendError::OutOfOrderSequence { .. }))
                 if state.hands_over_for_repair(self.me) =>
             {

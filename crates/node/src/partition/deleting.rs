@@ -1,6 +1,8 @@
-//! A partition's part in DeleteRecords: the leader moves its log start, and learns when the followers have.
+//! A partition's part in DeleteRecords: the leader advances its log start offset, and tracks when the followers have
+//! done the same.
 //!
-//! A tiered partition asks its uploader instead, which moves the manifest's start first.
+//! With tiered storage, the partition passes the new start offset to its uploader instead, which first records it in
+//! the remote manifest.
 
 use super::phase::Phase;
 use super::{Partition, PartitionError, State};
@@ -32,7 +34,8 @@ impl Partition {
         if offset < Offset(0) {
             return Err(ChangeError::OutOfRange { offset, limit }.into());
         }
-        // An earlier or a later leader may have committed the records.
+        // The offset is above this broker's high watermark, but an earlier or a later leader may have committed it.
+        // Return a retriable error instead of an out-of-range one.
         if offset > limit.next() && (may_be_replaced || leader.lags_behind_its_start()) {
             return Err(PartitionError::NotLeader);
         }
@@ -48,7 +51,8 @@ impl Partition {
         Ok(offset)
     }
 
-    /// Whether a power cut may bring deleted records back.
+    /// Whether the log start offset has not been checkpointed yet, so that deleted records could reappear after a power
+    /// failure.
     pub(crate) fn is_start_unwritten(&self) -> bool {
         let Phase::Serving(serving) = &self.state.lock().phase else { return false };
         serving.durable_start < serving.log.log_start()
@@ -76,7 +80,8 @@ impl Partition {
         self.state.lock().low_watermark(cluster)
     }
 
-    /// Whether the low watermark has yet to reach an offset. If so, `ticket` is woken when it may have.
+    /// Returns `true` if the caller must wait for the low watermark to reach `before`. `ticket` is then woken when the
+    /// low watermark may have moved.
     pub(crate) fn wait_for_deletion(
         &self,
         before: Offset,

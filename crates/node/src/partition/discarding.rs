@@ -42,13 +42,15 @@ pub(super) fn reason_in(image: &PartitionImage, me: BrokerId) -> Option<DiscardR
 
 impl Partition {
     pub(super) fn due_maintenance(&self, state: &State) -> Option<MaintenanceAction> {
-        // If an update is deferred, the metadata in `state` is stale.
+        // Decide nothing while a metadata update for this partition is deferred, because the metadata in `state` is
+        // stale until it is applied.
         if self.deferred.try_lock().is_none_or(|deferred| deferred.is_some()) {
             return None;
         }
         let log_dir = self.log_dir.load();
         let tell = MaintenanceAction::ReportDirectory(log_dir.id());
-        // Without a leader this log may be the best one that is left.
+        // Discard the log only if the partition has a leader and this replica is outside the ISR. Without a leader,
+        // this log may be the best copy left.
         let is_spare = state.image.leader.is_some() && !state.image.isr.contains(&self.me);
         match state.discard {
             Some(_) if log_dir.has_failed() => None,
@@ -100,7 +102,7 @@ impl Partition {
         }
         drop((state, ended, no_renames));
         if reason != DiscardReason::Reassigned {
-            // Open on this thread, because this opening writes the checkpoints.
+            // Open the new log synchronously on this thread, because opening it writes the checkpoint files.
             self.open_blocking(now, out);
         }
     }

@@ -10,17 +10,19 @@ use headwater_replication::Durability;
 use headwater_types::EndOffset;
 use std::sync::Arc;
 
-/// A replica's state with respect to the list of unsynced topics.
+/// Whether a replica's topic is on the list in `.headwater-unsynced`. Only listed topics may commit records before they
+/// are synced to disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum UnsyncedListing {
-    /// The replica does not need its topic on the list.
+    /// The replica does not need its topic on the list of unsynced topics.
     #[default]
     Unneeded,
-    /// The replica syncs its records until its topic is on the list.
+    /// The replica has asked for its topic to be listed as unsynced. Until it is, records are synced before they are
+    /// committed.
     Requested,
-    /// Unsynced records may be committed.
+    /// The topic is listed as unsynced, so records may be committed before they are synced.
     Listed,
-    /// The topic must stay on the list until the log is synced up to this offset.
+    /// The topic must stay on the list of unsynced topics until the log is synced up to this offset.
     Ending(EndOffset),
 }
 
@@ -66,7 +68,8 @@ impl Partition {
         self.state.lock().durability() == Durability::Fsync
     }
 
-    /// Records whether the topic is on the list of unsynced topics, and returns whether it must be.
+    /// Records whether the topic is on the list of topics that commit records without an fsync. Returns `true` if this
+    /// partition needs the topic on that list.
     pub(super) fn update_listing(
         self: &Arc<Self>,
         state: &mut State,

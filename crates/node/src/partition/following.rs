@@ -35,7 +35,8 @@ pub(crate) struct FetchedData {
     pub response: LeaderResponse,
     pub batches: Vec<ValidBatch>,
     pub removed: RemovedMarkers,
-    /// Whether the leader counts only synced records, though this replica's durability is lower.
+    /// Whether the leader asks this follower to sync. The leader then commits only synced records, even if this
+    /// replica's durability setting is lower.
     pub wants_sync: bool,
 }
 
@@ -85,7 +86,7 @@ pub(crate) fn truncate_all(
             .iter()
             .map(|truncation| (truncation, truncation.partition.state.lock()))
             .collect();
-        // The replica may have another role by now.
+        // Skip replicas whose role or log has changed since the fetch that detected the divergence.
         locked.retain(|(truncation, state)| {
             state
                 .next_fetch(&truncation.partition)
@@ -101,7 +102,8 @@ pub(crate) fn truncate_all(
 }
 
 impl Partition {
-    /// Notifies the fetcher that the last position it sent may be outdated.
+    /// Notifies the fetcher that this replica's log position may have changed since the fetcher last sent it to the
+    /// leader.
     pub(super) fn notify_fetcher(&self) {
         if let Some(fetchers) = self.fetchers.upgrade() {
             fetchers.mark_changed(self.id);
@@ -139,7 +141,7 @@ impl Partition {
             self.begin_opening(&mut state, now, out);
             return Ok(None);
         }
-        // After an error, the next call retries.
+        // Ignore a failure to open the log, because the next call retries.
         let is_open = self.open_if_new(&mut state, now).is_ok();
         Ok(state.next_fetch(self).filter(|_| is_open))
     }
@@ -187,8 +189,8 @@ impl Partition {
         let log = &mut serving.log;
         let end_of = |epoch| epoch_end(log, epoch);
         let before = follower.clone();
-        // A leader that lacks committed records eventually removes this replica from the ISR. The replica must still
-        // count as complete then, or it would truncate those records.
+        // Whether this replica has all committed records. A leader that lacks some eventually removes this replica from
+        // the ISR. The replica must still count as complete then, or it would truncate those records.
         let is_complete = *distrusted == Some(fetch.epoch)
             || image.isr.contains(&self.me)
             || image.elr.contains(&self.me);
@@ -240,11 +242,12 @@ impl Partition {
                 let bytes = self.record_append_outcome(appended, now)?;
                 self.record_cached(&state, bytes, now, out);
             }
-            // Only an unclean election loses committed records, and it leaves no other replica in sync.
+            // Do not truncate committed records on an in-sync replica. Only an unclean election may lose such records,
+            // and after one this replica would not be in sync.
             Step::Truncate { end } if is_complete && end < before.high_watermark() => {
                 *follower = before;
-                // A damaged batch may have begun an epoch that the log does not know now. Then the logs only seem to
-                // diverge, and the leader may have the only good copy.
+                // If this log is damaged, do not blame the leader. The damage may hide the start of a leader epoch, so
+                // that the logs only seem to diverge, and the leader may have the only good copy.
                 if let Some(damage) = log.damage() {
                     return Err(PartitionError::from(ChangeError::Damaged(damage)).into());
                 }
@@ -261,7 +264,8 @@ impl Partition {
                 *follower = before;
                 state.discard = Some(DiscardReason::CannotBeCut);
             }
-            // The checkpoints and the journal cannot represent a log start that moves backwards.
+            // Discard the whole log, because the checkpoints and the journal cannot represent a log start that moves
+            // backwards.
             Step::StartAt { start } if start < log.log_start() => {
                 self.back_up_committed(log, start.as_end(), &before, config, now);
                 *follower = before;
@@ -347,7 +351,7 @@ impl State {
     }
 }
 
-/// Whether batches that continue a log at `end` have fewer records than offsets.
+/// Whether compaction has left offset gaps within `batches`, or between the log end `end` and the first batch.
 fn is_compacted(batches: &[ValidBatch], mut end: EndOffset) -> bool {
     batches.iter().map(ValidBatch::header).any(|header| {
         let expected = std::mem::replace(&mut end, header.end_offset());

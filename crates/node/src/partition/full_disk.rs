@@ -2,7 +2,7 @@
 
 use headwater_types::Now;
 
-/// How long appends must have failed, in ms.
+/// How long appends must keep failing before the disk counts as persistently full, in ms.
 const PERSISTENT_AFTER_MS: u64 = 2_000;
 
 /// The times of the first and the last rejected append since one has succeeded, on the monotonic clock.

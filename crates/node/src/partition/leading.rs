@@ -35,9 +35,11 @@ pub(crate) struct ResponseCapacity {
 
 /// A partition's part of the response to a follower.
 pub(crate) enum ReplicaUpdate {
-    /// The data for the response. The partition has left the session.
+    /// The data for the response. The partition was removed from the fetch session until the follower sends its next
+    /// position.
     Read { read: PartitionRead, removed: RemovedMarkers, wants_sync: bool, is_throttled: bool },
-    /// A task reads the records first, and then queues the partition again.
+    /// The records must be loaded from disk first. A background task does that, and then queues the partition in the
+    /// session again.
     Cold,
     /// The throttle allows no records now.
     Throttled,
@@ -72,15 +74,16 @@ impl Partition {
         let leader = serving.role.leader_mut().ok_or(PartitionError::NotLeader)?;
         let (fetch, current) = (read.fetch, leader.epoch());
         let offset = fetch.log.log_end.next();
-        // A log without epochs cannot diverge, but after an unclean election it may start beyond this log's end.
+        // Detect a follower that is ahead of this log but has no leader epoch for the divergence check. After an
+        // unclean election its log may start beyond this log's end.
         let is_ahead = fetch.log.latest_epoch == LeaderEpoch::NONE
             && fetch.log.log_end > serving.log.log_end();
         if fetch.epoch == current && (offset < serving.log.log_start() || is_ahead) {
             serving.tier.as_ref().map_or(Ok(()), |tier| tier.check_start_for_replica())?;
             return Err(out_of_range(&serving.log, offset).into());
         }
-        // A mirror's leader begins no epoch. A follower may have a later epoch from the previous leader, and must
-        // truncate it.
+        // The leader of a mirrored partition does not add its own epoch to the log. So a follower may have a later
+        // epoch from the previous leader. Use this log's last epoch and end then, so that the follower truncates.
         let known = epoch_end(&serving.log, fetch.log.latest_epoch).or_else(|| {
             (config.mirroring == Mirroring::ReadOnly).then_some(EpochEnd {
                 epoch: serving.log.latest_epoch().unwrap_or(LeaderEpoch::NONE),
@@ -94,7 +97,8 @@ impl Partition {
             Ok(Fetched::InStep { moved: None }) => {}
             Ok(Fetched::Diverged(end)) => {
                 serving.log.check_epoch_end(fetch.log.latest_epoch)?;
-                // Only a replica that has all committed records can take over.
+                // Hand over the leadership only for a follower that has all committed records: it is undamaged, and in
+                // the ISR or the ELR.
                 let is_complete = !fetch.log.is_damaged
                     && image.isr.iter().chain(&image.elr).any(|id| *id == run.replica);
                 if read.refuses_truncation && is_complete {

@@ -52,7 +52,8 @@ pub(crate) struct TickOutcome {
 pub(crate) struct TickContext {
     /// Whether the topic is on the list of [`crate::storage::unsynced`].
     pub is_listed: bool,
-    /// Whether the metadata has this broker's current registration. Before that it may be older than the log.
+    /// Whether the metadata has this broker's current registration. Until it does, the metadata may be stale and have
+    /// an older leader epoch than the log.
     pub is_registered: bool,
 }
 
@@ -124,7 +125,8 @@ impl Partition {
             if after > before {
                 waiters.high_watermark_moved(after, out);
             }
-            // The topic may commit only synced records from now on, and no sync was requested for the latest ones.
+            // Queue a sync, because the durability may just have changed to `Fsync`, and the latest records would
+            // otherwise never be committed.
             if durability == Durability::Fsync {
                 self.queue_sync_if_dirty(serving);
             }
@@ -164,7 +166,7 @@ impl Partition {
             self.notify_fetcher();
         }
         drop(deferred);
-        // A replica that DeleteRecords requests wait for may have died.
+        // Let the waiting DeleteRecords requests check again, because a replica that they wait for may have died.
         state.waiters.wake_deleters(out);
         if self.log_dir.load().has_failed() {
             self.notify_fetcher();
@@ -176,7 +178,8 @@ impl Partition {
         }
         if is_registered {
             self.check_latest_epoch(&mut state, out);
-            // A full or failed disk is reported by the append, and the next tick tries again.
+            // Ignore the error. The append inside `finish_stop` reports a full or failed disk, and the next tick
+            // retries.
             let _ = self.finish_stop(&mut state, now, out);
         }
         let is_unsynced = self.update_listing(&mut state, is_listed, out);
@@ -187,7 +190,8 @@ impl Partition {
         TickOutcome { maintenance: action, is_unsynced }
     }
 
-    /// A log with an epoch above the partition's can neither lead nor follow. The metadata must be current.
+    /// Checks whether the log has a higher leader epoch than the metadata, because such a log can neither lead nor
+    /// follow. Call this only with current metadata.
     fn check_latest_epoch(self: &Arc<Self>, state: &mut State, out: &mut Outbox) {
         let Phase::Serving(serving) = &mut state.phase else { return };
         let needs_role = serving.log.forget_empty_epoch_above(state.image.leader_epoch);
@@ -257,12 +261,13 @@ impl Partition {
         if let Err(error) = synced.as_ref()
             && error.is_sync_failure()
         {
-            // The failed sync may also have lost the directory entries of files that other threads wrote.
+            // Fail the whole log directory, because the failed sync may also have lost the directory entries of files
+            // that other threads wrote.
             log_dir.mark_failed(error);
         }
         match &mut self.state.lock().phase {
             Phase::Serving(serving) => serving.log.end_removal(&removal, synced, now.wall_ms),
-            // The partition's directory may be gone by now.
+            // Ignore a "not found" error, because the partition's directory may have been removed during the sync.
             _ => match synced {
                 Err(error) if !error.is_not_found() => Err(ChangeError::Offline(error)),
                 _ => Ok(None),
@@ -402,7 +407,8 @@ impl Partition {
         }
     }
 
-    /// Ends a step after its sync. The last step closes the log, and returns its checkpoint entry.
+    /// Ends one step of a clean stop after that step's sync. The last step closes the log, and returns its checkpoint
+    /// entry.
     pub(crate) fn end_close(
         &self,
         closing: PendingClose,
@@ -467,8 +473,8 @@ pub(super) fn role_of(
     if leader == Some(me)
         && let Err(LeadError::OlderEpoch { .. }) = begin_leading(image, config, log)
     {
-        // The log has a newer epoch, so this metadata is stale and an update will follow. A full disk is no reason not
-        // to lead, because the log's next sync writes the epoch.
+        // Do not lead: the log has a newer epoch, so this metadata is stale and an update will follow. In contrast, the
+        // broker does lead after a full-disk error, because the log's next sync writes the epoch.
         leader = None;
     }
     let start = LeaderStart {

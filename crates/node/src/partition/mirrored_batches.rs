@@ -73,7 +73,7 @@ pub(super) struct ContiguousBatches {
     pub has_gaps: bool,
     end: EndOffset,
     latest: LeaderEpoch,
-    /// Only an empty log may begin within a batch.
+    /// Whether the log is empty. If so, the first batch may begin before the log end.
     is_log_empty: bool,
 }
 

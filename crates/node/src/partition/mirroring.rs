@@ -16,8 +16,8 @@ use headwater_protocol::records::{BatchError, EndTransactionMarker};
 use headwater_types::{EndOffset, LeaderEpoch, Now, Offset, TopicPartition};
 use std::sync::Arc;
 
-/// The lag that a mirror may always have without being assumed to miss tombstones, in ms. Otherwise a topic with a tiny
-/// `delete.retention.ms` could never be copied.
+/// The lower bound on how long a mirror may lag before it is assumed to have missed tombstones, in ms. Without it, a
+/// topic with a tiny `delete.retention.ms` could never be copied.
 const TOMBSTONE_WINDOW_MIN_MS: i64 = 60_000;
 
 /// How far the leader has copied a partition.
@@ -134,7 +134,8 @@ impl Partition {
         for batch in batches {
             next.add(batch).map_err(MirrorError::Failed)?;
         }
-        // An error after valid batches can wait, because it recurs with the next response.
+        // Report a parse error only if no valid batch precedes it. Otherwise append the valid batches first; the error
+        // recurs with the next response.
         if next.sets.is_empty() && needed.is_none() {
             match fault {
                 Some(fault @ (BatchError::Crc { .. } | BatchError::Length { .. })) => {
@@ -215,7 +216,7 @@ impl Partition {
     /// allocated too.
     ///
     /// # Errors
-    /// A marker cannot be written. No write may be taken before a later call succeeds.
+    /// An abort marker cannot be written. The leader must reject writes until a later call succeeds.
     pub(super) fn finish_stop(
         self: &Arc<Self>,
         state: &mut State,
@@ -263,8 +264,9 @@ impl State {
         };
         serving.check_restored().ok()?;
         let latest_epoch = serving.log.latest_epoch().unwrap_or(LeaderEpoch::NONE);
-        // An empty log may have an epoch without records, which the source cluster need not know. But the source must
-        // know an epoch whose records are in tiered storage, so in that case do not report the log as empty.
+        // If the last record is in tiered storage, report the log start of both tiers, so that the log does not look
+        // empty. The source cluster need not know the latest epoch of an empty log, but it must know an epoch that has
+        // records.
         let manifest = serving.tier.as_ref().and_then(|tier| tier.manifest.as_ref());
         let uploaded = manifest.and_then(|one| one.epoch_of(Offset(serving.log.log_end().0 - 1)));
         let offsets = if uploaded == Some(latest_epoch) {

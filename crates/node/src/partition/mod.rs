@@ -181,9 +181,9 @@ pub(crate) struct PartitionInit {
     pub fetchers: Weak<Fetchers>,
     /// `replica.fetch.wait.max.ms`: the interval between an idle follower's fetches.
     pub replica_fetch_wait_ms: u32,
-    /// Shared by all replicas of the broker.
+    /// Limits the page cache of replicas without consumers. Shared by all replicas of the broker.
     pub unread_cache: Arc<UnreadCache>,
-    /// Shared by all replicas of the broker.
+    /// The handle to tiered storage. Shared by all replicas of the broker.
     pub tier_slot: Arc<TierSlot>,
 }
 
@@ -192,14 +192,14 @@ pub struct Partition {
     id: TopicPartition,
     name: Arc<str>,
     me: BrokerId,
-    /// Changed only while `state` is locked.
+    /// The log directory that holds the partition. It changes only while `state` is locked.
     log_dir: ArcSwap<BrokerLogDir>,
     events: Arc<NodeEvents>,
     /// Weak, because the fetchers hold the partitions that they fetch.
     fetchers: Weak<Fetchers>,
     unread_cache: Arc<UnreadCache>,
     tier_slot: Arc<TierSlot>,
-    /// The broker's setting, which may change while it runs.
+    /// The broker's `producer.id.expiration.ms`, which may change at run time.
     pub(crate) producer_id_expiration_ms: AtomicI64,
     replica_fetch_wait_ms: u32,
     /// [`Phase::needs_opening`], for requests to read without the lock. [`Partition::transition_to`] writes it.
@@ -222,13 +222,15 @@ type Metadata = (PartitionImage, Arc<TopicConfig>);
 
 struct State {
     phase: Phase,
-    /// Separate from the phase, because a move may be requested before the log is open.
+    /// The current compaction, or move to another log directory. Not part of `phase`, because a move may be requested
+    /// before the log is open.
     task: Option<LongTask>,
     /// Why the log is to be discarded. The replica fetches nothing meanwhile.
     discard: Option<DiscardReason>,
     /// Whether the partition is offline because its files are too damaged to be opened.
     is_unusable: bool,
-    /// Whether the replica is in sync because it has caught up with another leader, and not by an election.
+    /// Whether the replica joined the ISR by catching up with another broker's log, rather than by being elected
+    /// leader.
     has_caught_up: bool,
     /// The epoch of a leader that lacks committed records. A follower finds that out, and tells the leader.
     incomplete_leader_epoch: Option<LeaderEpoch>,
@@ -400,7 +402,8 @@ impl Partition {
         self.open_if_new(state, now)?;
         match state.config.mirroring {
             Mirroring::No => {}
-            // The handler saw a different metadata image. The client retries.
+            // The request handler allowed this write from a different metadata image, in which the topic is not a
+            // read-only mirror. Return an error that the client retries.
             Mirroring::ReadOnly => return Err(PartitionError::NotLeader),
             Mirroring::Stopped { .. } => self.finish_stop(state, now, out)?,
         }
@@ -444,7 +447,7 @@ impl Partition {
             Err(AppendError::Full(error)) => {
                 self.events.record_full(error, log_dir.path(), now);
             }
-            // The other replicas can continue without this log directory.
+            // Fail the whole log directory, because other replicas can take over the partition.
             Err(AppendError::Offline(error)) if image.replicas.len() > 1 => {
                 log_dir.mark_failed(error);
             }
@@ -519,7 +522,8 @@ impl Partition {
         }
         let end = committed_end(&mut state.phase, LeaderEpoch::NONE)?;
         let log = &state.phase.serving()?.log;
-        // An offset without an epoch was removed by retention, which removes only committed records.
+        // Another leader has replaced the record if its offset now has a different epoch. If it has no epoch, retention
+        // has removed it, and retention removes only committed records.
         let is_replaced =
             log.epoch_of(pending_append.last).is_some_and(|epoch| epoch != pending_append.epoch);
         if is_replaced || !log.log_end().covers(pending_append.last) {
@@ -528,7 +532,7 @@ impl Partition {
         Ok(end.covers(pending_append.last))
     }
 
-    /// Whether another replica that is in sync has not reported `end` yet.
+    /// Whether an in-sync follower has not yet reported that its log reaches `end`.
     pub fn waits_for_others(&self, end: EndOffset) -> bool {
         let Phase::Serving(serving) = &self.state.lock().phase else { return false };
         serving.role.leader().is_some_and(|leader| leader.waits_for_others(end))

@@ -181,16 +181,18 @@ impl Partition {
                 }
                 self.resume_tier(serving, config);
                 if let Some(leader) = serving.role.leader_mut() {
-                    // The copy was synced.
+                    // Report the new durable end to the leader role, because the move has synced the copied log.
                     leader.synced(serving.log.durable_end());
                 }
-                // The log directory may have removed the partition from its dirty list meanwhile, or never listed it.
+                // Reset the sync state and queue the log again. The old log directory may have dequeued it during the
+                // move, and the new one has never queued it.
                 serving.sync = SyncState::default();
                 self.queue_sync_if_dirty(serving);
                 match serving.role.leader() {
                     Some(_) => {
                         waiters.wake_after_move(before, serving.high_watermark(), out);
-                        // The ISR may have changed, and a deadline may have passed.
+                        // Wake the waiting producers, because the ISR may have changed or their timeouts may have
+                        // expired during the move.
                         waiters.isr_changed(out);
                     }
                     None => waiters.wake_all(out),
@@ -221,8 +223,8 @@ impl Partition {
         let (from, to) = (from.storage(), moving.to().storage());
         let future = match copy.take() {
             Some(future) => future,
-            // Keep even an empty log open, because the leader must remember the followers that it has proposed for the
-            // ISR.
+            // Open an empty log in the new log directory instead of closing the partition. The leader role exists only
+            // while the log is open, and must remember the followers that it has proposed for the ISR.
             None if serving.log.segments_count() == 0
                 && serving.log.log_end().0 == 0
                 && !to.expects_log(&identity)

@@ -33,8 +33,8 @@ impl Partition {
         matches!(self.state.lock().phase, Phase::Opening)
     }
 
-    /// Asks for a task that opens the log, if one is needed. Returns whether `ticket` is woken when that
-    /// task has ended.
+    /// Starts a task that opens the log, if one is needed. Returns `true` if the caller must wait; `ticket` is then
+    /// woken when the task ends.
     pub(crate) fn wait_for_open(
         self: &Arc<Self>,
         ticket: Ticket,
@@ -105,7 +105,8 @@ impl Partition {
         };
         self.transition_to(&mut state.phase, next);
         state.waiters.wake_openers(out);
-        // A log that could not be opened has to wait for the next tick.
+        // If this broker follows, start fetching now that the log is open. If opening failed, the fetcher retries at
+        // the next tick.
         if let (Phase::Serving(_), Some(leader)) = (&state.phase, state.followed_leader(self.me)) {
             out.schedule(Timer::Replication(leader), None);
         }

@@ -23,11 +23,11 @@ const CHUNK_BYTES: u64 = 4 << 20;
 /// How long a replica counts as consumed after a fetch, in ms. It covers consumers that restart, or run once a day.
 const CONSUMED_MS: u64 = 25 * 3_600_000;
 
-/// The maximum number of excess chunks that stay queued while an eviction task runs. Older chunks are left to the
-/// kernel.
+/// The maximum number of chunks beyond the cache limit that stay queued while an eviction task runs. Older chunks are
+/// dropped from the queue, and left for the kernel to evict.
 const BACKLOG_MAX: usize = 256;
 
-/// The unread chunks of all replicas of a broker.
+/// Tracks the segment chunks in the page cache that no consumer is expected to read, for all replicas of a broker.
 #[derive(Default)]
 pub(crate) struct UnreadCache {
     queue: Mutex<Queue>,
@@ -36,11 +36,11 @@ pub(crate) struct UnreadCache {
 
 #[derive(Default)]
 struct Queue {
-    /// `None` for no limit.
+    /// The maximum number of unread chunks to keep cached. `None` for no limit.
     chunks_max: Option<usize>,
     /// Oldest first.
     chunks: VecDeque<Chunk>,
-    /// Alive while an eviction task runs.
+    /// Shows whether an eviction task is running: that task holds the only strong reference.
     task: Weak<()>,
 }
 
@@ -89,8 +89,8 @@ impl Chunk {
     fn evict(&self, now: Now) {
         let Some(partition) = self.partition.upgrade() else { return };
         let slice = match &*partition.state.lock() {
-            // For dirty pages the kernel only starts writeback. So the slice includes the earlier chunks, which are
-            // clean by now.
+            // Evict from the start of the segment, not only this chunk. The kernel does not evict dirty pages but only
+            // starts their writeback, so earlier chunks may still be cached, and are clean by now.
             state @ State { phase: Phase::Serving(serving), .. } if state.is_unread(now) => {
                 serving.log.segment_prefix(self.segment, self.end)
             }

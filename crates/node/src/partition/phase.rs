@@ -25,7 +25,7 @@ pub(super) enum Phase {
         /// Whether there are files. Then a task has to open them.
         has_files: bool,
     },
-    /// A task has the files: it opens, moves or discards them.
+    /// A background task has exclusive use of the log's files, to open, move or discard them.
     Opening,
     Serving(Box<OpenLog>),
     /// Out of service until the broker restarts, for this reason.

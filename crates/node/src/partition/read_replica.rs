@@ -51,7 +51,7 @@ impl Partition {
                         [LeaderEpoch::NONE, follower.epoch()].contains(&request.current_epoch);
                     let read = serving.read(request).ok();
                     self.report_damage(&serving.log);
-                    // Damage may hide the marker that has aborted earlier records.
+                    // Do not serve from a damaged log, because the damage may hide a transaction's abort marker.
                     let is_sound = serving.log.damage().is_none();
                     let read =
                         read.filter(|read| is_current && is_sound && read.divergence.is_none());

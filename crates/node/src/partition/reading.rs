@@ -53,8 +53,8 @@ pub struct PartitionRead {
 }
 
 impl Partition {
-    /// Reads for a consumer. The caller counts its response with [`Partition::count_answered`]. It never waits for
-    /// tiered storage, and returns no records until they are downloaded.
+    /// Reads for a consumer. The caller records the response in the metrics with [`Partition::count_answered`]. The
+    /// read never waits for tiered storage, and returns no records until they are downloaded.
     ///
     /// # Errors
     /// This broker cannot serve that offset.
@@ -62,7 +62,8 @@ impl Partition {
         let mut state = self.state.lock();
         state.consumed_ms = Some(now.monotonic_ms);
         let read = self.read_from(&mut state, request, now);
-        // A read before the damage succeeds, but may still have detected it.
+        // Report damage even after a successful read, which may have detected damage beyond the records that it
+        // returned.
         if let Phase::Serving(serving) = &state.phase {
             self.report_damage(&serving.log);
         }
@@ -70,13 +71,14 @@ impl Partition {
             self.handle_disk_error(&state.image, error);
         }
         match read {
-            // The consumer retries, and another replica leads soon.
+            // Return a retriable error for a damaged log, because another replica is about to take over the leadership.
             Err(PartitionError::Read(ReadError::Damaged(_)))
                 if state.hands_over_for_repair(self.me) =>
             {
                 Err(PartitionError::NotLeader)
             }
-            // The damage may hide the marker that has aborted earlier records.
+            // Reject even a successful `read_committed` read from a damaged log, because the damage may hide a
+            // transaction's abort marker.
             Ok(_)
                 if request.isolation == Isolation::ReadCommitted
                     && state.hands_over_for_repair(self.me) =>
@@ -157,7 +159,8 @@ impl OpenLog {
             return Err(leading::out_of_range(&self.log, request.offset).into());
         }
         let Ok(divergence) = self.divergence(request) else {
-            // Only the leader gets the manifest.
+            // The divergence check needs the tiered storage manifest, which only the leader loads. A follower rejects
+            // the read, and the leader returns no records for now.
             self.role.leader().ok_or(PartitionError::NotLeader)?;
             return Ok(offsets.without_records(request.offset));
         };
@@ -220,7 +223,8 @@ pub struct LogView<'a> {
     pub epoch: LeaderEpoch,
     /// Whether an earlier leader may have reported a higher end offset than this one can yet (KIP-207).
     pub is_end_unknown: bool,
-    /// Whether a mirror copies it. Then its epochs are the source's, and `epoch` has not begun in it.
+    /// Whether the partition is a read-only mirror. If so, the log has the source cluster's leader epochs, and no entry
+    /// for the start of `epoch`.
     pub(crate) is_read_only: bool,
     pub(super) tier: Option<&'a TierState>,
     pub(super) waiters: &'a mut Waiters,

@@ -16,7 +16,7 @@ use std::sync::atomic::Ordering;
 /// Why a search has no result.
 #[derive(Debug)]
 pub(crate) enum SearchError {
-    /// It needs the manifest or a download.
+    /// The search must wait for the tiered storage manifest or for a download.
     Pending,
     Failed(PartitionError),
 }
@@ -27,7 +27,7 @@ impl From<ReadError> for SearchError {
     }
 }
 
-/// Only the manifest knows the answer, and this replica lacks it.
+/// The lookup needs the tiered storage manifest, which this replica has not loaded.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NoManifest;
 
@@ -129,7 +129,8 @@ impl OpenLog {
         let epoch = request.last_fetched_epoch;
         let uploaded = match self.tier.as_ref().map(|tier| tier.epoch_end(&self.log, epoch)) {
             None => None,
-            // This consumer needs only local records, so it goes on as if the earlier ones were deleted.
+            // Do not wait for the manifest, because this consumer needs only local records. Check its epoch against the
+            // local log, as if the uploaded records were deleted.
             Some(Err(NoManifest)) if request.offset == self.log.log_start() => None,
             Some(found) => found?,
         };
@@ -148,7 +149,8 @@ impl TierState {
             return Ok(None);
         }
         let Some(Manifest { epochs, .. }) = self.manifest.as_deref() else {
-            // A consumer that has read all uploaded records must go on while the store is down.
+            // Without the manifest, use the last epoch before the local log start. A consumer that has read all
+            // uploaded records can then continue while the store is down.
             let last = log.epoch_before_start().filter(|last| *last <= epoch).ok_or(NoManifest)?;
             return Ok(first_local.map(|(_, start)| EpochEnd { epoch: last, end: start.as_end() }));
         };
@@ -243,7 +245,8 @@ impl LogView<'_> {
         Ok(self.tier.and_then(|tier| tier.manifest.as_ref()).filter(|_| start < local_start))
     }
 
-    /// Searches below the local start, where every reader may see all records.
+    /// Searches the remote tier by timestamp, below the local log start. Those records are visible at every isolation
+    /// level.
     fn find_remote(
         &self,
         timestamp_ms: i64,

@@ -22,7 +22,7 @@ pub(super) struct TierState {
     pub leader_epoch: Option<LeaderEpoch>,
     /// Whether the metadata says that the store has a segment of this partition.
     pub has_uploads: bool,
-    /// The last confirmed manifest.
+    /// The latest manifest that is confirmed to be in the store. `None` until it is loaded.
     pub manifest: Option<Arc<Manifest>>,
     /// The requested log start offset. Earlier records are to be deleted from both tiers.
     pub requested_start: Offset,
@@ -32,7 +32,8 @@ impl TierState {
     /// The log start offset that clients see, if it is known.
     pub fn start(&self, log: &Log) -> Option<Offset> {
         match &self.manifest {
-            // If the local start has jumped ahead, the manifest catches up only at its next write.
+            // Take the higher start offset. If the local log start has jumped ahead, the manifest reflects that only
+            // after its next write.
             Some(manifest) if manifest.segments.is_empty() => {
                 Some(manifest.start.max(log.log_start()))
             }
@@ -72,8 +73,9 @@ impl TierState {
         }
     }
 
-    /// The leader does not report its local start until it has reconciled the manifest with its log. After an unclean
-    /// election the follower might start at a segment that is about to be truncated.
+    /// Fails if the leader must not send its local log start to a follower yet, because it has not reconciled the
+    /// manifest with its log. After an unclean election the follower might otherwise start at a segment that is about
+    /// to be truncated.
     pub fn check_start_for_replica(&self) -> Result<(), PartitionError> {
         match self.lacks_manifest() && self.slot.remote().is_some() {
             true => Err(PartitionError::Offline(Arc::from("its manifest is not loaded yet"))),
@@ -133,13 +135,14 @@ impl OpenLog {
         self.tier.is_some() && offset < self.log.log_start()
     }
 
-    /// Whether followers may delete this offset at any time, or have done so.
+    /// Whether this offset is already in the remote tier, so that followers may delete their local copy at any time.
     pub fn is_uploaded(&self, offset: Offset) -> bool {
         let manifest = self.tier.as_ref().and_then(|tier| tier.manifest.as_ref());
         self.is_remote(offset) || manifest.is_some_and(|manifest| manifest.end().covers(offset))
     }
 
-    /// An empty log must continue after the uploaded records, and only the manifest has that offset.
+    /// Fails while the local log is empty and the manifest of its uploaded records is not loaded. The log must continue
+    /// after those records, and only the manifest has that offset.
     ///
     /// # Errors
     /// The manifest is not loaded yet. Clients and followers retry.
@@ -156,7 +159,8 @@ impl OpenLog {
 /// Closes a follower's active segment once the leader has deleted a part of it, because only closed segments are removed.
 pub(super) fn roll_behind_leader(log: &mut Log, leaders_start: Offset, now: Now) {
     if log.last_segment().is_some_and(|(base, _)| base < leaders_start.0) {
-        // The next fetch response triggers a retry, and the next append reports a full or failed disk.
+        // Ignore a failed roll. The next fetch response triggers a retry, and the next append reports a full or failed
+        // disk.
         let _ = log.roll(now.wall_ms);
     }
 }

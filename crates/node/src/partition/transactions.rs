@@ -14,7 +14,8 @@ use std::sync::Arc;
 /// Proof that a producer's batch may be appended in its transaction: see [`Verification`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct VerificationGuard {
-    /// The leader epoch of the verification. Another leader may have appended a marker in a later epoch.
+    /// The leader epoch in which verification began. The guard is invalid in a later epoch, because another leader may
+    /// have ended the transaction meanwhile.
     epoch: LeaderEpoch,
     verification: Option<Verification>,
 }
@@ -76,7 +77,7 @@ impl Partition {
     ) -> Result<VerificationGuard, PartitionError> {
         let state = &mut *self.state.lock();
         self.open_if_new(state, now)?;
-        // The log may still have state under this id for a producer of the mirror's source cluster. So treat the
+        // If mirroring has just stopped, the log may still have a source cluster's producer under this id. So treat the
         // producer as unknown, which always requires verification.
         let id = if state.unfinished_stop().is_some() { ProducerId::NONE } else { producer.id };
         let serving = state.phase.serving()?;

@@ -22,7 +22,8 @@ impl Partition {
     ) {
         let first = end.next().max(log.log_start());
         let high_watermark = follower.high_watermark();
-        // After a crash the high watermark is that of the last checkpoint, so later records may be committed too.
+        // Also back up records that predate a quorum recovery, even above the high watermark. After a crash the high
+        // watermark comes from the last checkpoint, so later records may be committed too.
         let is_from_before_recovery = log.epoch_of(first).is_some_and(|epoch| {
             epoch.0 / RECOVERY_EPOCH_JUMP < follower.epoch().0 / RECOVERY_EPOCH_JUMP
         });

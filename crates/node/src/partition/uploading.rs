@@ -1,4 +1,5 @@
-//! The leader's log as the shell's uploader sees it. Only a confirmed manifest moves the local start.
+//! The leader's log as the shell's tiered storage uploader sees it. The local log start advances only after the store
+//! has confirmed the manifest.
 
 use super::lifecycle::role_of;
 use super::phase::{OpenLog, Phase};
@@ -18,7 +19,7 @@ use headwater_types::{EndOffset, LeaderEpoch, Now, Offset};
 use parking_lot::MutexGuard;
 use std::sync::Arc;
 
-/// One leadership of a tiered partition.
+/// Identifies one leader epoch in which this broker leads a tiered partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TierLeadership {
     /// The partition's location in the store.
@@ -51,8 +52,9 @@ impl Partition {
     /// rolls the segment if that is due.
     pub fn tier_leadership(self: &Arc<Self>, now: Now, out: &mut Outbox) -> Option<TierLeadership> {
         let state = &mut *self.state.lock();
-        // Stale metadata may name this broker as the leader although its log has lost records since. Taking ownership
-        // of the manifest would then truncate those records in the store too.
+        // Act as leader only once this broker's metadata has caught up. Stale metadata may name it as the leader
+        // although its log has lost records since. Taking over the manifest would then truncate those records in the
+        // store too.
         let leads = state.image.leader == Some(self.me) && self.tier_slot.has_caught_up();
         if state.config.tier.is_none() || !leads {
             return None;
@@ -64,7 +66,7 @@ impl Partition {
         let leadership =
             TierLeadership { location: tier.location.clone(), leader_epoch: tier.leader_epoch? };
         if is_roll_due(log, &state.config, self.tier_slot.interval_ms, now) {
-            // The next call tries again, and the next append reports a full or failed disk.
+            // Ignore a failed roll. The next call retries, and the next append reports a full or failed disk.
             let _ = log.roll(now.wall_ms);
         }
         Some(leadership)
@@ -160,7 +162,8 @@ impl Partition {
         }
         let State { phase, waiters, .. } = state;
         let Ok(serving) = phase.serving() else { return };
-        // A new leader's high watermark may lag behind the manifest. A later step moves the start further.
+        // Delete no further than the high watermark, which on a new leader may lag behind the manifest. A later
+        // uploader step deletes the rest.
         let limit = serving.high_watermark();
         let start = local_start.min(manifest.end().next()).min(limit.next());
         // Only a log with a damaged tail rejects the deletion, and it keeps its records until it is repaired.
@@ -174,7 +177,7 @@ impl Partition {
             waiters.wake_openers(out);
             self.idleness.record_use();
         }
-        // Deleted records must not come back if the store is down after a crash.
+        // Make the new log start durable. Otherwise deleted records would reappear after a crash if the store is down.
         if serving.durable_start < manifest.start.min(serving.log.log_start()) {
             self.report_start(out);
         }
@@ -244,7 +247,8 @@ impl State {
         let fenced = || Error::new(ErrorKind::Fenced, "This broker no longer leads the partition.");
         let serving = match &self.phase {
             Phase::Serving(serving) => &**serving,
-            // Not fenced: the broker still leads after the move finishes.
+            // Do not return `Fenced`: the log is only moving to another log directory, and the broker still leads
+            // afterwards.
             Phase::Opening => return Err(Error::new(ErrorKind::Local, "The log is being moved.")),
             Phase::Closed { .. } | Phase::Offline(_) | Phase::Deleted { .. } => {
                 return Err(fenced());

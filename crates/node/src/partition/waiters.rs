@@ -13,7 +13,8 @@ use headwater_types::{EndOffset, Ticket};
 /// slow reader.
 #[derive(Debug, Default)]
 pub(super) struct Waiters {
-    /// Woken once, when a task has opened the log or read cold data, or the manifest has changed.
+    /// Requests that wait for the log to open, for data to be loaded from disk, or for a manifest change. Each is woken
+    /// once.
     openers: Vec<Ticket>,
     producers: Vec<(EndOffset, Ticket)>,
     readers: Vec<Reader>,
@@ -23,7 +24,7 @@ pub(super) struct Waiters {
     deleters: Vec<Ticket>,
     /// The timer to schedule for this partition's coordinator, if it waits for a commit.
     coordinator: Option<Timer>,
-    /// Whether a marker of a coordinator on this broker waits for its commit.
+    /// Whether a transaction marker from this broker's own transaction coordinator is waiting to be committed.
     has_marker: bool,
 }
 
@@ -133,8 +134,8 @@ impl Waiters {
         self.deleters.retain(|waiting| *waiting != ticket);
     }
 
-    /// The high watermark has moved. Readers come first, because followers and consumers wait for the
-    /// producers' records.
+    /// Wakes the requests that wait for the high watermark to advance. Consumers and followers are woken before
+    /// producers, because they are waiting for the new records.
     pub fn high_watermark_moved(&mut self, high_watermark: EndOffset, out: &mut Outbox) {
         for reader in &mut self.readers {
             reader.wake(out);

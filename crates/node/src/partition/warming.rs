@@ -14,7 +14,8 @@ use std::sync::Arc;
 /// How far a task reads beyond the fetch that it serves, in bytes. The next fetches then need no task.
 const READ_AHEAD_BYTES: usize = 4 << 20;
 
-/// Chunks that one task checks at most. Tasks of other partitions wait meanwhile.
+/// The maximum number of log chunks that one preload task checks. The limit keeps the tasks of other partitions from
+/// waiting too long.
 const CHUNKS_MAX: usize = 64;
 
 /// Smaller reads do not probe the page cache, because the kernel's readahead serves them.
@@ -115,7 +116,8 @@ impl Partition {
             state.cache_miss = Some(CacheMiss::Loaded(from));
         }
         state.warming = next;
-        // In `Opening`, the task that has the files wakes the waiting requests.
+        // Wake the waiting requests, except in `Opening`. In that phase, the task that opens, moves or discards the log
+        // wakes them.
         if !matches!(state.phase, Phase::Opening) {
             state.waiters.wake_openers(out);
         }

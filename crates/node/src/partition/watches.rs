@@ -27,7 +27,7 @@ pub(crate) struct ReplicaRead {
 pub(super) struct Watch {
     pub session: Weak<ReplicaSession>,
     pub read: ReplicaRead,
-    /// `None` while the partition is not in the session's queue.
+    /// The urgency with which the partition is queued for the session's next response. `None` if it is not queued.
     queued: Option<Urgency>,
 }
 
@@ -93,7 +93,7 @@ impl Watches {
         self.0.iter()
     }
 
-    /// The high watermark has moved.
+    /// Notifies all followers that the high watermark has advanced.
     pub fn notify_of_commit(&mut self, out: &mut Outbox) {
         self.0.iter_mut().for_each(|watch| watch.notify(watch.read.commit_urgency, out));
     }

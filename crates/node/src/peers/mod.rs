@@ -51,7 +51,7 @@ pub struct RequestId {
     pub broker: BrokerId,
     /// The connection to use.
     pub connection: PeerConnection,
-    /// Greater than 0, and than the number of each earlier request on the connection.
+    /// The request's sequence number. It is positive, and increases with each request on the connection.
     pub number: u64,
 }
 

@@ -17,8 +17,8 @@ use headwater_replication::{IsrLimits, IsrResponse};
 use headwater_types::{ErrorCode, Now};
 use parking_lot::Mutex;
 
-/// The longest gap between two ISR checks for which a follower's silence counts, in ms. After a longer gap this process
-/// may have been paused, with the followers' fetches still unread.
+/// The maximum gap between two ISR checks, in ms. After a longer gap one check is skipped, because this process may
+/// have been paused, and followers whose fetches are still unread would look dead.
 const CHECK_GAP_MAX_MS: u64 = 3_000;
 
 /// The maximum lag of a replica that joins the ISR, in ms.
@@ -126,8 +126,9 @@ fn isr_response(
         Ok(now) if now.leader_epoch == proposal.leader_epoch => {
             IsrResponse::Decided { in_sync: now.isr, partition_epoch: now.partition_epoch }
         }
-        // A member of the proposed ISR is fenced or has restarted. All other errors mean that the controller and this
-        // broker have different metadata, so an earlier proposal may have been accepted.
+        // Only this error is a definite rejection: a member of the proposed ISR is fenced or has restarted. All other
+        // errors mean that the controller and this broker have different metadata, so an earlier proposal may have been
+        // accepted.
         Err(error) if error.code == ErrorCode::IneligibleReplica => IsrResponse::Refused,
         Ok(_) | Err(_) => IsrResponse::Unknown,
     }

@@ -50,7 +50,7 @@ pub struct MirrorProbe {
     pub settings: MirrorSettings,
     /// Whether to return topics and diagnostics besides the cluster id.
     pub is_thorough: bool,
-    /// For [`SharedMirrorState::complete_probe`].
+    /// Identifies the waiting request. The shell passes it to [`SharedMirrorState::complete_probe`].
     pub ticket: Ticket,
 }
 
@@ -121,7 +121,7 @@ impl SharedMirrorState {
         std::mem::take(&mut self.probes.lock().queued)
     }
 
-    /// Resumes the request of a probe.
+    /// Resumes the request that waits for a probe, with the probe's outcome.
     pub fn complete_probe(
         &self,
         ticket: Ticket,

@@ -29,7 +29,7 @@ impl Node {
     }
 }
 
-/// The entry of a topic that only its mirror may change.
+/// A topic's mirror metadata, if the topic is a read-only mirror.
 pub(crate) fn read_only<'a>(image: &'a Image, topic: &str) -> Option<&'a MirrorTopic> {
     image.mirror_topic(topic).filter(|entry| entry.is_read_only())
 }

@@ -7,7 +7,8 @@ use headwater_metadata::command::{Command, ElectLeaders, ElectionType};
 use headwater_types::Now;
 use parking_lot::Mutex;
 
-/// As in Apache Kafka. Clients must discover each new leader, so not all partitions change leaders at once.
+/// The maximum number of preferred leader elections per check, as in Apache Kafka. It keeps clients from having to
+/// discover all new leaders at once.
 const ELECTIONS_MAX: usize = 1_000;
 
 /// When leadership was last checked, on the monotonic clock. The first check is one interval after startup.

@@ -35,7 +35,7 @@ pub(crate) struct ReplicaSession {
     pub run: FollowerRun,
     /// When the last fetch came, on the monotonic clock.
     last_fetch_ms: AtomicU64,
-    /// A partition takes this lock while it holds its own lock.
+    /// The partitions with updates for the follower. Lock order: a partition's lock first, then this lock.
     updates: Mutex<PendingUpdates>,
 }
 
@@ -115,7 +115,8 @@ impl ReplicaSessions {
         let known = sessions.get_mut(&run.replica);
         if epoch == INITIAL_EPOCH {
             let age = |run: FollowerRun| (run.broker_epoch, run.fetch_number);
-            // A fetch that the follower has abandoned may arrive after the one that replaces it.
+            // Reject a fetch that is older than the current session. A fetch that the follower has abandoned may arrive
+            // after its replacement.
             if known.as_ref().is_some_and(|(known, _)| age(known.run) > age(run)) {
                 return Err(ErrorCode::InvalidFetchSessionEpoch);
             }

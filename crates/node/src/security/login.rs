@@ -8,7 +8,8 @@ use headwater_types::{ErrorCode, Now};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// ApiVersions requests before the handshake. A client repeats the request if its version was too new.
+/// The maximum number of ApiVersions requests before the SASL handshake. A client repeats the request if its version
+/// was too new.
 const VERSION_REQUESTS_MAX: u8 = 4;
 
 /// The minimum time between two re-authentications on one connection, in ms.
@@ -46,7 +47,7 @@ impl SaslListener {
 #[derive(Debug)]
 pub(crate) struct Login {
     listener: Arc<SaslListener>,
-    /// Changes with each handshake, so that no nonce repeats.
+    /// The random bytes for the SASL nonce. They change with each handshake, so that no nonce repeats.
     random: Random,
     phase: Phase,
     /// The session of the last successful login.
@@ -87,7 +88,7 @@ pub(crate) enum Framing {
 pub(crate) enum SaslOutcome {
     /// The lifetime is 0 while the login is incomplete, and for a session that never expires.
     Accepted { response: Vec<u8>, lifetime_ms: i64 },
-    /// The text is for the client.
+    /// The login was rejected. `text` is the error message for the client.
     Refused { text: String },
 }
 
@@ -147,7 +148,7 @@ impl Login {
             *counter = u64::from_le_bytes(*counter).wrapping_add(1).to_le_bytes();
         }
         let Some(exchange) = self.server().begin(mechanism, self.random) else {
-            // RFC 4422 allows 20 characters.
+            // Truncate the mechanism name to the 20 characters that RFC 4422 allows.
             let name = format!("{mechanism:.20}");
             self.fail(format!("the SASL mechanism {name:?} is not enabled"));
             return ErrorCode::UnsupportedSaslMechanism;

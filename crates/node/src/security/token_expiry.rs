@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// The timer of `delegation.token.expiry.check.interval.ms`.
 #[derive(Default)]
 pub(crate) struct TokenExpiry {
-    /// On the monotonic clock.
+    /// The time of the next check for expired tokens, on the monotonic clock.
     due_ms: AtomicU64,
 }
 

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 /// The maximum number of reads in one attempt. If they yield nothing to deliver, the fetch is woken again.
 const READS_MAX: u32 = 16;
-/// The maximum number of batches that one read passes to the core.
+/// The maximum number of batches that one log read offers to the `SharePartition` for acquisition.
 const BATCHES_MAX: usize = 16_384;
 
 /// The rest of a fetch that is still to be filled.
@@ -69,7 +69,8 @@ impl From<PartitionError> for NoRecords {
     fn from(error: PartitionError) -> Self {
         match error {
             PartitionError::Opening => Self::Unopened,
-            // The log or the entry has not applied the new metadata yet.
+            // The log and this share partition have different leader epochs. Wait until both have applied the new
+            // metadata.
             PartitionError::FencedEpoch { .. } | PartitionError::UnknownEpoch { .. } => {
                 Self::AwaitingRecords
             }
@@ -84,7 +85,8 @@ impl Entry {
         let state = &mut *self.lock(env);
         state.used_ms = env.now.monotonic_ms;
         let Some(core) = state.core.as_mut().filter(|_| !state.is_dropped) else {
-            // The fetch needs no state write of its own, because loading ends with one.
+            // The share state is not loaded yet. The fetch needs no state write of its own, because loading ends with a
+            // write.
             if !state.is_dropped {
                 self.begin_load(state, env);
             }
@@ -126,7 +128,7 @@ impl Entry {
         self.with_loaded_state(env, demand, |state, env| {
             self.refresh(state, env)?;
             let next = self.next_offset(state, env)?.ok_or(NoRecords::AwaitingRecords)?;
-            // As in Kafka, older data is enough for any minimum.
+            // As in Kafka, treat `MinBytes` as met if the next record is old data that must be loaded from disk.
             if self.log.is_cold(next, 1) {
                 return Ok(demand.bytes_max);
             }
@@ -246,8 +248,8 @@ impl Entry {
                 return Err(NoRecords::AwaitingRecords);
             }
             let had = delivery.ranges.len();
-            // The end of the batches that were offered to the core. If it leaves an earlier offset unacquired, it has
-            // stopped on purpose.
+            // The end of the batches that were offered for acquisition. If an earlier offset is still available
+            // afterwards, the `SharePartition` has stopped on purpose, so the loop ends.
             let mut offered_end = from.as_end();
             let mut is_unread = false;
             match self.read(state, env, from, bytes, is_empty)? {
@@ -272,7 +274,8 @@ impl Entry {
                 Some(_) if self.log.wait_for_remote(from, demand.ticket, env.now, env.out) => {
                     return Err(NoRecords::AwaitingRecords);
                 }
-                // A download may just have ended, or the next batch is larger than the last ones.
+                // The read returned nothing. Retry if that can help: a tiered storage download may just have ended, or
+                // the next batch may exceed the estimated read size.
                 Some(_) => is_unread = is_empty || bytes < capacity,
             }
             misses += u32::from(delivery.ranges.len() == had);
@@ -285,7 +288,8 @@ impl Entry {
         Ok(())
     }
 
-    /// `None` if the log start has moved past `from`. The core is then updated with the new start.
+    /// Reads the log at `from`. Returns `None` if the log start has moved past `from`, and then passes the new start to
+    /// the `SharePartition`.
     fn read(
         &self,
         state: &mut State,
@@ -325,7 +329,8 @@ fn request_write(state: &mut State, number: u64) {
     }
 }
 
-/// Succeeds if the fetch may acquire.
+/// Returns `Ok` once the state write `required_write` has succeeded, so that the fetch may acquire records. Otherwise
+/// the error says what the fetch waits for.
 fn confirm(
     state: &mut State,
     demand: &Demand<'_>,
@@ -343,7 +348,8 @@ fn confirm(
         request_write(state, number);
         NoRecords::Unconfirmed
     } else if is_requested && demand.is_expired {
-        // The pending state write may detect an offset reset, which may make records available.
+        // Wait for the pending state write although the fetch has expired. The write may detect an offset reset, which
+        // may make records available.
         NoRecords::AwaitingState
     } else {
         return Err(NoRecords::AwaitingRecords);
@@ -367,8 +373,8 @@ fn acquire_from_read(
     let (mut size, mut offered) = (ReadSize::default(), 0_usize);
     let walked = walk(&read.records.slices, |header, batch_range| {
         let (first, last) = (header.base_offset, header.last_offset());
-        // Clients expect transaction markers, and acknowledge them as gaps. None is delivered twice, so none reaches
-        // the delivery limit.
+        // Skip empty and aborted batches. Deliver a transaction marker, because clients expect it and acknowledge it as
+        // a gap, but only once, so that it never reaches the delivery limit.
         let is_skipped = header.records_count <= 0
             || match header.attributes.is_control() {
                 true => state.delivered_end.covers(first),

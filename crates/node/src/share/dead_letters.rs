@@ -34,7 +34,7 @@ const SHORT_RETRY_MS: u64 = 50;
 const SHORT_RETRIES_MAX: u32 = 200;
 /// The timeout of one attempt.
 const ATTEMPT_MAX_MS: u64 = 30_000;
-/// How long another broker waits for its replicas.
+/// The timeout in a Produce request for dead letters: how long the receiving leader waits for its replicas, in ms.
 const PRODUCE_TIMEOUT_MS: i32 = 8_000;
 /// A problem that lasts gets one log line in this many ms.
 const NOTICE_EVERY_MS: u64 = 60_000;
@@ -71,7 +71,7 @@ impl DeadLetters {
         self.problem.as_deref()
     }
 
-    /// When [`Entry::write_dead_letters`] has work.
+    /// The next time at which [`Entry::write_dead_letters`] must run, or `None` if it has no work.
     pub fn next_ms(
         &self,
         core: &SharePartition,

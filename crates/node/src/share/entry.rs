@@ -1,4 +1,4 @@
-//! One share partition on its leader: the core behind a lock, its writes and its timer.
+//! One share partition on its leader: the `SharePartition` state machine behind a lock, its state writes and its timer.
 //!
 //! Each change goes through [`Entry::change`], which then does the follow-up work. One write is in flight at a time,
 //! and the acknowledgements that arrive meanwhile share the next one.
@@ -30,12 +30,13 @@ const WRITE_RETRY_MS: u64 = 100;
 /// is delivered before it succeeds.
 pub(super) const FIRST_WRITE: u64 = 1;
 
-/// A share partition in one leader epoch. Callbacks hold the entry itself, so they never touch its successor.
+/// A share partition in one leader epoch. Callbacks hold a reference to the entry instead of its key, so a late
+/// callback cannot affect a newer entry for the same partition.
 pub(crate) struct Entry {
     pub key: ShareKey,
     pub log: Arc<Partition>,
     pub(super) epoch: LeaderEpoch,
-    /// Shared by the group's entries of this topic.
+    /// The record counts for metrics, shared by all of the group's share partitions in this topic.
     pub(super) totals: Arc<Mutex<Counts>>,
     pub(super) state: Mutex<State>,
     /// Whether a metadata image arrived while the state was locked, and has yet to be applied.
@@ -63,10 +64,11 @@ pub(super) struct State {
     is_ahead_of_log: bool,
 }
 
-/// The progress of the state writes, by the core's write numbers.
+/// The progress of the writes to the share coordinator. The `SharePartition` gives each write a sequence number.
 #[derive(Default)]
 pub(super) struct Writes {
-    /// The write that the latest new member has requested. It detects a reset or deleted state.
+    /// The number of the state write that was requested when the latest member began to fetch. That write detects
+    /// whether the share state was reset or deleted.
     pub for_new_member: u64,
     /// Whether the last write has failed.
     pub is_failing: bool,
@@ -84,7 +86,7 @@ impl Writes {
         }
     }
 
-    /// Wakes the requests that wait for this number or a lower one.
+    /// Wakes the requests that wait for the state write numbered `ended`, or for an earlier one.
     pub fn wake(&mut self, ended: u64, out: &mut Outbox) {
         self.listeners.retain(|(number, ticket)| {
             if *number <= ended {
@@ -174,7 +176,8 @@ impl Entry {
         })
     }
 
-    /// The outcome of a write. While there is none, `ticket` is woken when there may be one.
+    /// The outcome of the state write `number`. Returns `None` while it is pending; `ticket` is then woken when the
+    /// caller should check again.
     pub fn outcome_of_write(&self, number: u64, ticket: Ticket) -> Option<ErrorCode> {
         let mut state = self.state.lock();
         if state.core.as_ref().is_some_and(|core| core.is_written(number)) {
@@ -281,7 +284,7 @@ impl Entry {
         let mut has_work = state.dead_letters.retry_soon();
         if state.config != *config {
             state.config = config.clone();
-            // The isolation may have changed.
+            // Forget the cached end offset, because it depends on the isolation level, which may have changed.
             state.end = EndOffset(0);
             let limits = state.limits();
             if let Some(core) = &mut state.core {

@@ -16,7 +16,8 @@ const NOTICE_AFTER_MS: u64 = 10_000;
 
 pub(super) struct Load {
     phase: Phase,
-    /// The log end when the first fetch arrived. Records that are appended while the state is read must not be skipped.
+    /// The log end when the first fetch arrived. A group that starts at the latest offset starts here, so that it does
+    /// not skip records appended during the load.
     first_end: Option<EndOffset>,
     begun_ms: u64,
     has_failed: bool,
@@ -27,7 +28,8 @@ enum Phase {
     /// The first fetch at or after this time reads the state.
     Due(u64),
     Reading,
-    /// The state has no start offset. A fetch chooses one, because choosing may have to wait for the log.
+    /// The stored state has no start offset. The next fetch chooses one, because the choice may have to wait for the
+    /// log, and a fetch can be parked.
     WithoutStart(ShareState),
     Done,
 }
@@ -158,7 +160,8 @@ impl Entry {
         }
     }
 
-    /// `None` while an earlier leader may have shown a later end (KIP-207).
+    /// The end offset that the group may read up to. `None` while an earlier leader may have exposed a higher one
+    /// (KIP-207).
     fn visible_end(&self, state: &State, now: Now) -> Result<Option<EndOffset>, PartitionError> {
         self.log.with_log(self.epoch, now, |view| {
             let end = match state.config.is_read_committed {

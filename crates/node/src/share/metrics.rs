@@ -46,7 +46,7 @@ impl ShareNotice {
 pub struct ShareMetrics {
     /// The open sessions.
     pub sessions: usize,
-    /// The partitions in them.
+    /// The total number of partitions in the open sessions.
     pub session_partitions: usize,
     /// Sessions that were lost with their connection.
     pub evictions: u64,

@@ -44,7 +44,7 @@ use std::sync::Arc;
 /// The maximum number of share partitions that one broker serves at a time.
 const SHARE_PARTITIONS_MAX: usize = 100_000;
 
-/// The context in which a step runs.
+/// The node, the time and the outbox, which each operation on a share partition needs.
 pub(crate) struct Env<'a> {
     node: &'a Node,
     now: Now,
@@ -239,7 +239,7 @@ type LedPartition<'v> = (&'v Arc<Partition>, &'v PartitionImage);
 
 fn led_partition(me: BrokerId, view: &View, id: TopicPartition) -> Option<LedPartition<'_>> {
     let image = view.image.topic(id.topic)?.partition(id.partition)?;
-    // Stale metadata may still name this broker as the leader.
+    // Require `has_caught_up`, because stale metadata may still name this broker as the leader.
     let is_led = image.leader == Some(me) && view.has_caught_up && has_share_groups(&view.image);
     Some((view.partitions.get(&id).filter(|_| is_led)?, image))
 }

@@ -15,7 +15,8 @@ pub(super) struct Queue(VecDeque<Waiter>);
 
 struct Waiter {
     ticket: Ticket,
-    /// The position at which it last failed to acquire records.
+    /// The share partition's position when this fetch last failed to acquire records. The fetch is not woken again for
+    /// the same position.
     declined: Option<Position>,
     is_woken: bool,
 }

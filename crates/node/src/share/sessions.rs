@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// One session. It ends before its record locks are released, so a fetch that checks it under an entry's lock leaks no
-/// record locks.
+/// A member's share session. It is marked as ended before its record locks are released. So a fetch that checks the
+/// flag under the share partition's lock cannot acquire records that would never be released.
 #[derive(Clone, Default)]
 pub(crate) struct Session {
     has_ended: Arc<AtomicBool>,
@@ -56,7 +56,7 @@ impl OpenSessions {
         closed
     }
 
-    /// The sessions, and the partitions in them.
+    /// The number of sessions, and the total number of partitions in them.
     pub fn counts(&self) -> (usize, usize) {
         self.sessions.counts()
     }

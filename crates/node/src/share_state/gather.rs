@@ -42,7 +42,7 @@ fn submit<T: 'static>(
             Box::new(move |_, result, _, out| results.put(index, result, out));
         call.node.shares.persister.add(PendingOp::new(key, op, done, is_from_peer), call.out);
     }
-    // The persister enforces the deadlines.
+    // Wait without a deadline, because the persister times out each operation itself.
     results.wait(call, None, then)
 }
 
@@ -105,7 +105,7 @@ type Continuation<R, T> =
 
 struct AwaitResults<R, T> {
     results: Arc<Results<R>>,
-    /// Taken when it is called.
+    /// The callback for the results. `None` once it has been called.
     then: Option<Continuation<R, T>>,
 }
 

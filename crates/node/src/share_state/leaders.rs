@@ -69,7 +69,8 @@ fn when_open<T: 'static>(
     wait_for(call, pending, OPEN_WAIT_MAX_MS, then)
 }
 
-/// Calls `take` once with the index of each key, now or later. The caller must hold no lock.
+/// Queries the partition leaders for the progress of each key. Calls `take` once per key, now or later, with its index
+/// and result. The caller must hold no lock.
 pub(super) fn request_progress(
     node: &Node,
     keys: &[ShareKey],

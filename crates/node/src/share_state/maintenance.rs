@@ -50,7 +50,8 @@ type Lags = BTreeMap<ShareKey, (i64, Option<i64>)>;
 #[derive(Default)]
 pub(crate) struct StateMaintenance {
     times: Mutex<Times>,
-    /// By partition of the topic: all records before the offset are redundant.
+    /// For each partition of `__share_group_state`, the offset before which all records are redundant and may be
+    /// deleted.
     prunable: Mutex<BTreeMap<i32, Offset>>,
     lags: Arc<Mutex<Lags>>,
 }

@@ -47,8 +47,8 @@ const RESPONSE_BYTES_MAX: usize = 256 << 20;
 impl CoordinatorKind for ShareStates {
     const TOPIC: &'static str = SHARE_STATE_TOPIC;
     const RESPONSE_TIMER: Option<Timer> = Some(Timer::SharePersister);
-    /// An undecodable record may be the only snapshot of a share state. If it were skipped, its group would start over,
-    /// and pruning would delete the record.
+    /// Never skip an undecodable record, because it may be the only snapshot of a share state. Its group would start
+    /// over, and pruning would delete the record.
     const SKIPS_UNREADABLE: bool = false;
     const UNREADABLE_ERROR: ErrorCode = ErrorCode::CorruptMessage;
 

@@ -29,7 +29,8 @@ struct Inner {
     fresh: Vec<(ConnectionKey, PeerRequest, PeerCallback)>,
     /// The waiting requests, in order of their deadlines.
     queued: BTreeMap<ConnectionKey, VecDeque<(PeerRequest, Caller)>>,
-    /// `None` after a timeout. The connection stays busy until the shell reports the request's outcome.
+    /// The caller of each request in flight, or `None` once the request has timed out. The connection stays busy until
+    /// the shell reports the request's outcome.
     in_flight: InFlight<Option<Caller>>,
     timer: PollTimer,
 }
@@ -61,7 +62,7 @@ impl SharePeers {
         }
     }
 
-    /// Another broker has answered, or cannot be reached.
+    /// Handles another broker's response, or the failure to reach it.
     pub fn handle_response(
         &self,
         node: &Node,

@@ -14,7 +14,7 @@ use headwater_types::{BrokerId, ErrorCode, Now, PartitionIndex, Ticket, WorkerId
 use parking_lot::Mutex;
 use std::sync::Arc;
 
-/// The minimum time between two requests to create the topic, in ms.
+/// The minimum time between two requests to create `__share_group_state`, in ms.
 const CREATE_EVERY_MS: u64 = 1_000;
 
 /// The number of connections to each other broker. A group always uses the same one.
@@ -30,7 +30,7 @@ pub(crate) struct Persister(Mutex<Inner>);
 struct Inner {
     queue: Queue,
     timer: PollTimer,
-    /// When the topic's creation may be requested again.
+    /// When the creation of `__share_group_state` may be requested again.
     create_from_ms: u64,
     writes: Timed,
     failed_writes: u64,
@@ -55,7 +55,8 @@ struct Round<'a> {
 }
 
 impl Persister {
-    /// Only queues, so any lock may be held. `done` is called exactly once, later, with no lock held.
+    /// Queues an operation for its share coordinator. The caller may hold any lock. `done` is called exactly once,
+    /// later, with no lock held.
     ///
     /// The persister creates the topic, finds the coordinator, and retries for `share.coordinator.write.timeout.ms`.
     /// After that, or after an unexpected error, the result is COORDINATOR_NOT_AVAILABLE. The operation may still take
@@ -90,7 +91,7 @@ impl Persister {
         self.run_round(Round::new(node, now), out);
     }
 
-    /// Another broker has answered, or cannot be reached.
+    /// Handles a remote share coordinator's response, or the failure to reach it.
     pub fn handle_response(
         &self,
         node: &Node,
@@ -144,7 +145,7 @@ impl Persister {
     }
 }
 
-/// A request for a machine of this broker.
+/// A request for a share coordinator on this broker.
 type LocalRequest = (Arc<HostedMachine<ShareStates>>, Ticket, (ShareKey, StateOp));
 
 impl Inner {
@@ -190,7 +191,7 @@ impl Inner {
     fn handle_result(&mut self, id: u64, mut result: StateResult, round: &mut Round<'_>) {
         let Some(pending) = self.queue.get(id) else { return };
         if let (StateOp::Read(epoch), Ok(Some(state))) = (&pending.op, &mut result) {
-            // The ReadShareGroupState response does not include the leader epoch.
+            // Use the request's leader epoch, because the ReadShareGroupState response does not include one.
             state.leader_epoch = state.leader_epoch.max(*epoch);
         }
         if let Some(error) = result.as_ref().err().copied().filter(|_| !pending.is_from_peer) {
@@ -198,12 +199,12 @@ impl Inner {
                 ErrorCode::FencedLeaderEpoch
                 | ErrorCode::FencedStateEpoch
                 | ErrorCode::InvalidRequest => {}
-                // Final only if this broker does not know the partition either. Otherwise the coordinator's metadata
-                // lags.
+                // Fail if this broker does not know the partition either. Otherwise retry, because the coordinator's
+                // metadata lags.
                 ErrorCode::UnknownTopicOrPartition
                     if !round.view.has_partition(pending.key.partition) => {}
-                // A summary fails at once, so that an operator sees the cause. Other operations retry, because a new
-                // leader may be able to read the log.
+                // The coordinator cannot read its log. Fail a state summary at once, so that an operator sees the
+                // cause. Other operations retry, because a new leader may be able to read the log.
                 ErrorCode::CorruptMessage if matches!(pending.op, StateOp::Summary) => {}
                 ErrorCode::UnknownTopicOrPartition
                 | ErrorCode::CorruptMessage

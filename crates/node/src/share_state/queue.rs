@@ -49,7 +49,7 @@ impl PendingOp {
 /// the ids of finished operations.
 #[derive(Default)]
 pub(super) struct Queue {
-    /// By ascending id, so the first one has the earliest deadline.
+    /// All pending operations by id. Ids increase, so the first operation has the earliest deadline.
     pending: BTreeMap<u64, PendingOp>,
     next_id: u64,
     ready: Vec<u64>,
@@ -124,7 +124,8 @@ impl Queue {
             failed.extend(self.pending.pop_first().map(|(_, pending)| pending));
         }
         if !failed.is_empty() {
-            // A queue must not grow behind a request that is never answered.
+            // Remove the failed operations from the connection queues. Otherwise a queue would keep growing behind a
+            // request that gets no response.
             for queued in self.queued.values_mut() {
                 queued.retain(|id| self.pending.contains_key(id));
             }

@@ -14,8 +14,8 @@ const DELAY_MAX: Duration = Duration::from_millis(10);
 /// Only a commit up to this size delays the next one. A larger commit's time depends on its bytes, so two commits cost
 /// hardly more than one.
 const BYTES_MAX: usize = 256 * 1024;
-/// After delays have repeatedly timed out, about `2^BACKOFF_MAX` commits begin without delay before one is delayed
-/// again.
+/// The maximum exponent of the backoff. After repeated waits for more appends have timed out, about `2^BACKOFF_MAX`
+/// commits begin at once before one waits again.
 const BACKOFF_MAX: u32 = 8;
 
 /// The recent commits of one log directory.

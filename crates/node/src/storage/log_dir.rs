@@ -27,7 +27,8 @@ use std::time::Duration;
 #[doc(alias = "Folder")]
 pub struct BrokerLogDir {
     storage: LogDir,
-    /// Cached, because it is read under partition locks and must not wait for the log directory's lock.
+    /// A copy of the directory id, so that a thread that holds a partition's lock can read it without waiting for the
+    /// log directory's lock.
     id: DirectoryId,
     disk: Arc<dyn Disk>,
     /// Identifies this log directory in completions.
@@ -197,7 +198,8 @@ impl BrokerLogDir {
 
     /// Notifies the partitions of the result. Plans that must run again stay for the next sync.
     fn end_sync(&self, result: Result<(), DiskError>, out: &mut Outbox) {
-        // A sync that failed elsewhere meanwhile may have consumed the kernel's only report of the data loss.
+        // If the log directory has failed meanwhile, treat this sync as failed too. The kernel reports a write error
+        // only once, and another sync may have received it.
         let result = self.failure().map_or(result, |failure| Err(failure.clone()));
         let mut plans = std::mem::take(&mut self.sync.lock().plans);
         if result.as_ref().is_err_and(DiskError::is_not_found) {
@@ -207,7 +209,8 @@ impl BrokerLogDir {
                 for (partition, plan) in gone {
                     partition.complete_sync(plan, Ok(()), out);
                 }
-                // No file's sync has failed, so it is safe to retry.
+                // Retry the sync without the deleted partitions. That is safe, because a file was only missing and no
+                // fsync has failed.
                 self.sync.lock().plans = left;
                 return;
             }
@@ -221,7 +224,7 @@ impl BrokerLogDir {
         }
     }
 
-    /// The longest delay before the next sync. `waker` ends it early.
+    /// How long the next sync may wait for more appends, if at all. `waker` is woken as soon as enough have arrived.
     fn delay(&self, took: Option<Duration>, waker: Waker) -> Option<Duration> {
         let mut state = self.sync.lock();
         if !state.plans.is_empty() {

@@ -23,12 +23,12 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use thiserror::Error;
 
-/// How often a copy may be truncated or restarted without making progress. The replica's epochs may not match its
-/// records.
+/// How often the future replica may be truncated or restarted without progress before the move fails. This prevents an
+/// endless loop if the source replica's leader epochs do not match its records.
 const REWINDS_MAX: u32 = 16;
 /// The bytes that a move copies before it yields to another move.
 const STEP_BYTES: i64 = 8 << 20;
-/// An allowance that is never used up.
+/// The throttle's byte allowance for a move without a rate limit.
 const UNLIMITED: i64 = i64::MAX;
 
 /// Why a move failed.
@@ -229,7 +229,7 @@ impl Move {
         };
         let (count, longest) = &mut *self.rewinds.lock();
         match copy.apply_chunk(chunk, create, now) {
-            // The replica may have been truncated while its file was read.
+            // Retry after an invalid batch, because the source replica may have been truncated while its file was read.
             Err(MoveError::Batch(_)) if *count < REWINDS_MAX => *count += 1,
             followed => {
                 let log = followed?;
@@ -274,7 +274,7 @@ impl Moves {
     /// Registers a new move and starts it.
     pub fn begin(&self, new: &Arc<Move>, rate: Option<u64>, now: Now, out: &mut Outbox) {
         if rate.is_some() {
-            // The next tick allows the first bytes.
+            // A throttled move starts with no byte allowance, and gets its first at the next tick.
             new.allowance.store(0, Ordering::Release);
         }
         *self.now.lock() = now;
@@ -295,7 +295,7 @@ impl Moves {
                 Some(rate) => {
                     let share = rate.saturating_mul(passed_ms) / 1_000 / count;
                     let share = i64::try_from(share).unwrap_or(UNLIMITED);
-                    // Unused allowance does not accumulate, but any excess is paid back.
+                    // Drop any unused allowance, but deduct the bytes that were copied beyond the last one.
                     let before = one.allowance.load(Ordering::Acquire).min(0);
                     one.allowance.store(before.saturating_add(share), Ordering::Release);
                 }

@@ -75,7 +75,8 @@ impl LogDirs {
         let is_unassigned = |log_dir: &&Arc<BrokerLogDir>| log_dir.id() != assigned;
         let key = TopicPartition { topic: log.topic_id, partition: log.partition };
         let promising = self.all.iter().filter(|log_dir| log_dir.storage().expects_log(log));
-        // After an unfinished move, a log directory may expect a log whose files it lacks.
+        // Prefer a log directory that has the partition's files. After an unfinished move, another one may still expect
+        // the log without having them.
         let lacks_files = |log_dir: &BrokerLogDir| {
             let mut found = log_dir.storage().found().iter();
             !found.any(|one| one.partition == log.partition && one.topic == log.topic)

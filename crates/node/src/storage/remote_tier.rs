@@ -55,8 +55,9 @@ pub trait RemoteTier: Send + Sync {
         ticket: Option<Ticket>,
     ) -> RemoteLookup<Option<(Offset, i64, LeaderEpoch)>>;
 
-    /// The start of a new replica, at or after `leaders_start`, and the producer snapshot there. The follower retries
-    /// after each fetch response, and gets the result once.
+    /// Looks up the offset at which a new replica starts, at or after `leaders_start`, and the producer snapshot at
+    /// that offset. While the lookup is pending, the follower calls this again after each fetch response. The result is
+    /// returned only once.
     fn replica_start(
         &self,
         location: &RemoteLocation,
@@ -75,7 +76,8 @@ pub trait RemoteTier: Send + Sync {
         None
     }
 
-    /// An authorised request, copied out of its frame. The shell resumes the ticket with `Wake::Tier`.
+    /// Handles a tiered storage request that the node has authorized and copied out of its frame. The shell resumes the
+    /// ticket with `Wake::Tier`.
     fn request(&self, request: TierRequest, ticket: Ticket);
 }
 
@@ -109,7 +111,7 @@ impl TierSlot {
 }
 
 impl Node {
-    /// Only the first call counts. It must come before the listeners open.
+    /// Sets the tiered storage implementation. Call it before the listeners open. Later calls are ignored.
     #[doc(hidden)]
     pub fn set_remote_tier(&self, tier: Arc<dyn RemoteTier>) {
         self.storage.tier.remote.get_or_init(|| tier);

@@ -35,7 +35,7 @@ struct State {
     ticks: u64,
     /// When log directories were last reported to the controller, on the monotonic clock.
     directories_reported_ms: Option<u64>,
-    /// Lives as long as the task that discards logs.
+    /// Shows whether a task is discarding logs: that task holds the only strong reference.
     discarding: Weak<()>,
     has_listed_strays: bool,
     /// Logs of deleted topics that were found at startup. They are removed once the broker has registered.
@@ -94,7 +94,8 @@ impl Node {
                     None => {}
                 }
             }
-            // A fenced broker may not have reported the unsynced topics of its last run to the controller yet.
+            // Do not change the lists of unsynced topics while the broker is fenced. It may not have reported the lists
+            // from before its restart to the controller yet.
             view.image.broker(self.me()).filter(|me| is_registered && !me.fenced).map(|_| wanted)
         });
         if let Some(isr_check) = isr_check {
@@ -149,8 +150,8 @@ impl Node {
                 let is_news = |id: &_| image.was_deleted(*id) && !old.image.was_deleted(*id);
                 let Some(topic_id) = found.topic_id.filter(is_news) else { continue };
                 let (topic, partition) = (found.topic.clone(), found.partition);
-                // Keep a mirrored topic's log, because the mirror's recovery may have replaced the topic. The new copy
-                // sets the old log aside as a stray.
+                // Keep a mirrored topic's log, because the mirror may have deleted the topic only to copy it again. The
+                // new copy then sets the old log aside as a stray.
                 let is_kept = image.mirror_topic(&topic).is_some();
                 if old.partition(topic_id, partition.0).is_none() && !is_kept {
                     log_dir.storage().will_delete(topic_id, partition);
@@ -159,7 +160,8 @@ impl Node {
                 }
             }
         }
-        // Wait for current metadata, because a deleted topic may have been adopted again since.
+        // Delete the logs only once the metadata is current, because a deleted topic may have been imported again
+        // since, with the same id.
         if self.is_registered(image) {
             let deleted = left_over.drain(..).filter(|(_, log)| image.was_deleted(log.topic_id));
             for (log_dir, log) in deleted {

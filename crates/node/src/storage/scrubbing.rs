@@ -135,7 +135,7 @@ impl ScrubState {
     }
 }
 
-/// Lets the next job begin.
+/// Clears the scrubber's `running` flag when dropped, so that the next job can begin.
 struct RunGuard<'a>(&'a Scrubber);
 
 impl Drop for RunGuard<'_> {

@@ -20,7 +20,7 @@ use std::sync::Arc;
 pub(crate) struct UnsyncedTopics(Arc<Mutex<Lists>>);
 
 struct Lists {
-    /// Every working log directory lists these topics, even if a write fails.
+    /// The topics that are certain to be on every working log directory's list, even if rewriting a list fails.
     listed: BTreeSet<TopicId>,
     phase: Phase,
 }

@@ -99,7 +99,8 @@ impl BlockedPartitions {
         }
     }
 
-    /// Another broker has listed transactional ids.
+    /// Handles another broker's ListTransactions response, and logs the pending warnings whose transactional ids it
+    /// contains.
     pub fn handle_response(&self, response: &ListTransactionsResponse, events: &NodeEvents) {
         let listed = response.transaction_states.iter();
         let names =

@@ -70,9 +70,10 @@ pub(crate) fn write_marker(
 /// The markers that the coordinators on this broker have asked for.
 #[derive(Default)]
 pub(crate) struct MarkerQueue {
-    /// A coordinator adds to these under its own lock, so no other lock is taken under this one.
+    /// New jobs for the next poll. A coordinator adds them while it holds its own lock, so no other lock may be taken
+    /// while this lock is held.
     added: Mutex<Vec<Job>>,
-    /// Taken before the locks of coordinators and partitions.
+    /// The jobs in progress. Take this lock before any coordinator or partition lock.
     state: Mutex<State>,
     /// Whether a thread found `state` locked, so that the lock's holder must schedule another poll.
     needs_poll: AtomicBool,
@@ -82,7 +83,7 @@ pub(crate) struct MarkerQueue {
 
 #[derive(Default)]
 struct State {
-    /// By producer id, because a response identifies a marker by nothing else.
+    /// The jobs by producer id, because a WriteTxnMarkers response identifies a marker only by that id.
     jobs: BTreeMap<ProducerId, Job>,
     in_flight: InFlight<()>,
     /// When the next retry is scheduled.
@@ -93,7 +94,7 @@ struct State {
 struct Job {
     /// The coordinator's partition.
     coordinator: i32,
-    /// The leader epoch of that partition.
+    /// The leader epoch of the coordinator's `__transaction_state` partition.
     coordinator_epoch: LeaderEpoch,
     decision: Decision,
     /// The partitions whose marker is not committed yet.
@@ -102,7 +103,7 @@ struct Job {
     failing_since_ms: Option<u64>,
     /// Whether the broker has warned of this job's failures.
     is_reported: bool,
-    /// Whether a marker was given up because of its producer's epoch.
+    /// Whether a marker was abandoned because its partition kept rejecting the producer epoch as stale.
     is_stale: bool,
     /// Polls skip the job until this time, because all its markers wait for a retry.
     backoff_until_ms: u64,
@@ -171,7 +172,7 @@ impl MarkerQueue {
         let State { jobs, in_flight, retry_ms } = state;
         let added = std::mem::take(&mut *self.added.lock());
         jobs.extend(added.into_iter().map(|job| (job.decision.producer.id, job)));
-        // Read the view after taking the jobs, so that it has each topic that they name.
+        // Read the metadata view after taking the new jobs, so that the view includes every topic that those jobs name.
         let view = &node.view();
         let mut round =
             Round { node, view, now, out, in_flight, requests: BTreeMap::new(), retry_ms: None };
@@ -196,7 +197,7 @@ impl MarkerQueue {
         }
     }
 
-    /// Another broker has answered. `None` if it cannot be reached.
+    /// Handles another broker's WriteTxnMarkers response. `response` is `None` if that broker cannot be reached.
     pub fn handle_response(
         &self,
         node: &Node,
@@ -239,10 +240,9 @@ impl MarkerQueue {
 impl Job {
     /// Handles a failed attempt. Returns the partition's next stage, or `None` if it can never accept the marker.
     ///
-    /// A marker that is rejected for its epochs is retried too, because a replaced coordinator stops once the metadata
-    /// tells it so. If the producer's epoch stays stale, a log repair has removed this coordinator's newer records.
-    /// Then no attempt can succeed, so the marker is given up, or the transaction would block its transactional id
-    /// forever.
+    /// Epoch errors are retried too, because a replaced coordinator stops anyway once its metadata is updated. If the
+    /// producer epoch keeps being rejected, a log repair has removed this coordinator's newer records, and no attempt
+    /// can succeed. The marker is then abandoned, so that it does not block the transactional id forever.
     fn handle_failure(
         &mut self,
         node: &Node,
@@ -353,7 +353,7 @@ impl Round<'_> {
         !left.is_empty()
     }
 
-    /// Returns whether the partition needs nothing more.
+    /// Advances the marker for one partition. Returns `true` if the marker is committed or no longer needed.
     fn step(
         &mut self,
         key: &(Str, i32),
@@ -364,7 +364,7 @@ impl Round<'_> {
         let topic = self.view.image.topic_named(&key.0);
         let found = topic
             .and_then(|topic| Some((topic.id, topic.partition(PartitionIndex(key.1))?.leader)));
-        // A deleted partition blocks no transaction.
+        // A deleted partition needs no marker, so count it as done.
         let Some((topic, leader)) = found else { return Ok(true) };
         // A mirror's read-only copy needs no marker, because it has accepted none of the transaction's records.
         if read_only(&self.view.image, &key.0).is_some() {

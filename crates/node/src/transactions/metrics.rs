@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 pub struct TransactionMetrics {
     /// Transactional ids that it coordinates.
     pub ids: usize,
-    /// Their transactions that are not complete.
+    /// The number of incomplete transactions that this broker coordinates.
     pub open: usize,
     /// The age of the oldest open transaction, in ms.
     pub oldest_age_ms: i64,
@@ -21,7 +21,7 @@ pub struct TransactionMetrics {
     pub leaderless_markers: u64,
     /// Committed transactions, each from its decision until all markers are committed.
     pub commits: Timed,
-    /// Aborted transactions, timed in the same way.
+    /// Aborted transactions, each timed from the decision to abort until all markers are committed.
     pub aborts: Timed,
     /// Verification requests from this broker's partitions to coordinators.
     pub verifications: Timed,
@@ -88,7 +88,8 @@ impl Node {
                 for (_, known) in transactions.open() {
                     all.open += 1;
                     all.awaiting_log += usize::from(known.lacks_complete_record());
-                    // With `transaction.version` 2, an abort may end a transaction that never began.
+                    // Skip the age of a transaction without partitions. With `transaction.version` 2, an abort may end
+                    // a transaction that never began.
                     if !known.partitions.is_empty() {
                         let age_ms = now.wall_ms.saturating_sub(known.started_ms);
                         all.oldest_age_ms = all.oldest_age_ms.max(age_ms);

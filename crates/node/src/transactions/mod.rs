@@ -8,7 +8,8 @@
 //! | [`verification`]: does this partition belong to the transaction, or add it | a leader | the coordinator | AddPartitionsToTxn |
 //! | [`markers`]: end the transaction in this partition | the coordinator | a leader | WriteTxnMarkers |
 //!
-//! Within one broker they are messages too: no partition's lock is held while another partition is called.
+//! These messages are also used when the coordinator and the leader are on the same broker, so that no partition's lock
+//! is held while another partition is called.
 
 mod blocked;
 mod markers;

@@ -47,7 +47,7 @@ pub(super) fn send_each(
     call: &mut Call<'_>,
     requests: Vec<(i32, Request)>,
 ) -> Option<Vec<Response>> {
-    // Another broker may coordinate by now.
+    // Close the connection if this broker's metadata is stuck, because another broker may be the coordinator by now.
     if call.node.is_metadata_stuck() {
         return None;
     }
@@ -80,7 +80,7 @@ type Finish<T> = Box<dyn FnOnce(&mut Call<'_>, Vec<Response>) -> HandlerResult<T
 struct AwaitCoordinators<T> {
     responses: Vec<Response>,
     count: usize,
-    /// Taken when it is called.
+    /// The callback for the responses. `None` once it has been called.
     finish: Option<Finish<T>>,
 }
 

@@ -23,15 +23,16 @@ use std::sync::atomic::Ordering::Relaxed;
 /// How long a write waits for another broker's answer, in ms. Then the producer retries.
 const WAIT_MAX_MS: u64 = 3_000;
 
-/// The maximum number of queued verifications per broker. Each connection has at most one, but a client may keep
-/// reconnecting.
+/// The maximum number of verifications queued for one broker. Each client connection has at most one, but a client that
+/// keeps reconnecting could queue any number.
 const QUEUED_MAX: usize = 100_000;
 
 /// The maximum number of verifications in one request.
 const REQUEST_TRANSACTIONS_MAX: usize = 1_000;
 
-/// Asks the coordinator of `id`, unless `partitions` is empty. With `transaction.version` 2 the request also adds
-/// the partitions. Later requests of the connection wait meanwhile, so that sequence numbers stay in order.
+/// Asks the coordinator of `id` whether `partitions` belong to the transaction, unless there are none. With
+/// `transaction.version` 2 the coordinator also adds them. Later requests of the connection wait meanwhile, so that
+/// sequence numbers stay in order.
 ///
 /// The errors are those of the newest AddPartitionsToTxn, except that a coordinator that cannot respond now always
 /// gives COORDINATOR_NOT_AVAILABLE.
@@ -139,7 +140,7 @@ fn translate_error(error: ErrorCode) -> ErrorCode {
             ErrorCode::CoordinatorNotAvailable
         }
         ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
-        // It is this broker that lacks the permission, not the producer.
+        // Do not pass the authorization error to the producer, because it is this broker that lacks the permission.
         ErrorCode::ClusterAuthorizationFailed => ErrorCode::InvalidTxnState,
         other => other,
     }
@@ -208,7 +209,8 @@ impl Verifications {
         has_room
     }
 
-    /// Another broker has answered. `None` if it cannot be reached.
+    /// Handles a remote coordinator's AddPartitionsToTxn response. `response` is `None` if that broker cannot be
+    /// reached.
     pub fn handle_response(
         &self,
         id: RequestId,

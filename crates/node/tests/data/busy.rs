@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
-/// Longer than a test takes. A wait that lasts this long is a deadlock.
+/// The timeout for waiting on another thread. It is longer than any test takes, so reaching it means a deadlock.
 const IN_VAIN: Duration = Duration::from_secs(10);
 
 /// Blocks a thread other than the test's own, once, at a chosen disk operation.

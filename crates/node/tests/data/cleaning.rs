@@ -251,7 +251,8 @@ fn a_compaction_request_covers_only_records_that_are_cleanable_soon() {
     clean(&mut broker);
     let left = count_retained(&mut broker, 120);
     assert!((60..90).contains(&left), "{left}");
-    // The rest is old enough now, but the request has ended, because other logs may be waiting for a cleaner.
+    // The newer records are old enough now, but stay uncompacted. The compaction request has expired, so that it does
+    // not keep a cleaner from other logs.
     broker.advance_time(LAG_MS);
     clean(&mut broker);
     assert_eq!(count_retained(&mut broker, 120), left);
@@ -283,7 +284,8 @@ fn concurrent_cleaners_each_choose_a_different_log() {
 fn a_failed_directory_sync_in_a_compaction_fails_the_log_directory() {
     let mut broker = filled(vec![]);
     broker.tick();
-    // The log directory's own sync is in flight meanwhile, and succeeds.
+    // Keep a produce's sync in flight while the compaction's directory sync fails. The produce's own sync then
+    // succeeds.
     broker.hold_disk(true);
     let batch = keyed(&broker, &[(Some("k"), "v")]);
     broker.send(9, &produce_request(-1, vec![(0, batch)]));
@@ -443,7 +445,8 @@ fn retention_is_deferred_during_compaction_and_applied_by_the_cleaner() {
         assert!(broker.apply_retention().is_empty());
         assert_eq!(log_start(broker), Some(0));
     });
-    // Compactions may follow each other so closely that housekeeping never runs between them.
+    // The cleaner must apply retention itself, because compactions may follow each other so closely that housekeeping
+    // never runs between them.
     clean(&mut broker);
     assert!(
         broker
@@ -560,7 +563,7 @@ fn a_quarantined_log_does_not_stop_the_others() {
 fn corrupt_batch(broker: &Broker) -> Records {
     let bytes = keyed(broker, &[(Some("0"), "0")]).into_memory().expect("in memory");
     let mut bytes = bytes.to_vec();
-    // The length of the first record.
+    // Corrupt the length field of the first record.
     bytes[61] = 0x7e;
     let checksum = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, &bytes[21..]);
     let checksum = u32::try_from(checksum).expect("32 bits");

@@ -38,7 +38,7 @@ fn a_delay_ends_with_the_expected_append_and_syncs_continue_after_it_times_out()
         let (disk, task) = node.next_commit(token, &mut Outbox::new())?;
         Some(Completion { token, result: disk.run(&task) })
     };
-    // The journal submits tasks of its own, such as after its first write.
+    // Skip completions without a token. They belong to the journal's own tasks, such as the one after its first write.
     let submitted = || std::iter::from_fn(|| disk.run_submitted()).find(|it| it.token != NO_TOKEN);
     let is_committed = |end| partition.is_committed(EndOffset(end)).unwrap();
 

@@ -60,7 +60,8 @@ fn only_the_damaged_records_become_unavailable() {
     empty_the_journal(&mut broker);
     damage(&broker, batch_bytes);
     broker.kill_and_restart();
-    // Consumers report CORRUPT_MESSAGE to their application, but silently retry KAFKA_STORAGE_ERROR.
+    // The error must be CORRUPT_MESSAGE, which consumers report to their application. They would silently retry
+    // KAFKA_STORAGE_ERROR.
     let corrupt = ErrorCode::CorruptMessage.code();
     assert_eq!(fetched(&mut broker, 0, 0), (0, 3, 9));
     for offset in [3, 4, 5] {

@@ -303,7 +303,8 @@ fn a_damaged_leader_hands_over_and_copies_its_log_anew() {
     assert_eq!((ends(&broker).0, partition(&broker).status().is_damaged), (3, false));
 }
 
-/// Damage may destroy a producer's last batch, or a marker.
+/// A damaged leader cannot trust its producer state, because the damage may have destroyed a producer's last batch or a
+/// transaction marker.
 #[test]
 fn a_damaged_leader_leaves_sequences_and_transactions_to_its_successor() {
     let mut broker = damaged_leader();
@@ -319,10 +320,12 @@ fn a_damaged_leader_leaves_sequences_and_transactions_to_its_successor() {
     }
 }
 
-/// Damage may destroy leader epochs, and then an intact log seems to diverge.
+/// Damage may destroy leader epochs in the leader's log. An intact follower or consumer would then wrongly appear to
+/// have diverged.
 #[test]
 fn a_leader_that_may_have_lost_an_epoch_makes_no_follower_or_consumer_truncate() {
-    // The second batch is damaged. It may have begun epoch 1 only if no intact batch of epoch 0 follows.
+    // The second batch is damaged. With two batches, the leader cannot rule out that it began epoch 1. With three, the
+    // intact third batch of epoch 0 shows that it did not.
     for (batches, cut) in [(2, -1), (3, 3)] {
         let mut broker = damaged_leader_of(batches);
         for replicas in [&[ME, LEADER][..], &[ME, LEADER, BrokerId(3)], &[ME, LEADER]] {
@@ -360,7 +363,8 @@ fn a_leader_that_may_have_lost_an_epoch_makes_no_follower_or_consumer_truncate()
     }
 }
 
-/// Otherwise a leader that was restored from a machine snapshot would soon remove the complete replicas from the ISR.
+/// Without the handover, a leader that was restored from a machine snapshot would soon remove the replicas that have
+/// all committed records from the ISR.
 #[test]
 fn a_leader_that_lacks_committed_records_hands_over_to_a_replica_in_sync() {
     for (is_in_sync, is_damaged, expected) in
@@ -614,7 +618,7 @@ fn a_follower_with_an_impossible_epoch_copies_its_log_again() {
     const EPOCH: u64 = 13;
     let mut broker = follower();
     copy(&mut broker, 0..1);
-    // After this start the journal no longer holds the batch.
+    // Restart first to empty the journal. Otherwise the next startup would repair the damaged batch from it.
     broker.kill_and_restart();
     assert!(broker.disk.flip_bit(Path::new("/logs-0/t-0/00000000000000000000.log"), EPOCH * 8));
     broker.kill_and_restart();

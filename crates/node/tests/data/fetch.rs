@@ -215,7 +215,7 @@ fn a_partition_named_very_often_is_answered_once() {
     let often: Vec<_> = std::iter::repeat_n((0, 0), 100_000).collect();
     let request = FetchRequest { max_wait_ms: 0, ..fetch_request(&often) };
     assert_eq!(partitions(&broker.request(V, &request)).len(), 1);
-    // If such a fetch waits, it is woken and removed like any other.
+    // A parked fetch that names a partition twice is woken and unregistered like any other.
     broker.send(V, &fetch_request(&[(0, 0), (0, 0)]));
     broker.advance_time(500);
     assert!(broker.response::<FetchRequest>(V).is_some());

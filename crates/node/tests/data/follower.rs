@@ -75,7 +75,7 @@ pub(super) fn records(records: Records, high_watermark: i64) -> PartitionData {
     }
 }
 
-/// The leader has nothing new.
+/// A partition's fetch response without new records.
 pub(super) fn empty_response() -> PartitionData {
     PartitionData { high_watermark: 0, log_start_offset: 0, ..PartitionData::default() }
 }
@@ -107,7 +107,7 @@ fn a_follower_appends_what_the_leader_sends() {
         ),
         (1, 0)
     );
-    // The leader delays the second fetch, but still learns of the sync.
+    // The second fetch is still parked at the leader, so the follower reports its completed sync in a separate request.
     let report = take(&mut broker, PeerConnection::Reports);
     assert_eq!(
         (fetch_of(&report).max_wait_ms, requested_partition(&report).partition_max_bytes),
@@ -370,7 +370,8 @@ fn an_in_sync_follower_truncates_no_committed_record() {
     }
 }
 
-/// Otherwise the leader would discard its log, which may be the only good one.
+/// If a damaged follower reported that its leader lacks records, the leader would discard its own log, which may be the
+/// only good copy.
 #[test]
 fn a_damaged_follower_does_not_claim_that_its_leader_lacks_records() {
     let mut broker = follower_with(super::nearest::BY_RACK.to_vec(), &[]);

@@ -124,7 +124,7 @@ fn records_are_committed_once_all_followers_have_synced_them() {
     fetched(&mut broker, 2, all(1));
     fetched(&mut broker, 3, FollowerPosition { durable_end: 0, ..all(1) });
     assert_eq!(response_to(&mut broker, producer), None, "broker 3 has not synced it");
-    // A position report, which reads no records.
+    // Broker 3 reports its sync with a zero-byte fetch, which reads no records.
     let report = FetchRequest { max_wait_ms: 0, max_bytes: 0, ..fetch(&broker, 3, all(1)) };
     let response = broker.request(V, &report);
     assert_eq!(partitions(&response)[0].high_watermark, 1);
@@ -536,7 +536,8 @@ fn the_report_of_a_follower_in_another_epoch_does_not_count() {
     let mut broker = leader(&[]);
     let producer = send_record(&mut broker, "a");
     fetched(&mut broker, 3, all(1));
-    // In a later epoch broker 2 may have this offset from another leader (KIP-320).
+    // A fetch in another leader epoch must not advance the high watermark, because broker 2 may have a different
+    // leader's record at this offset (KIP-320).
     for epoch in [1, -1] {
         let mut request = FetchRequest { max_wait_ms: 0, ..fetch(&broker, 2, all(1)) };
         request.topics[0].partitions[0].current_leader_epoch = epoch;

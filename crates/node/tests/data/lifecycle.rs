@@ -154,7 +154,7 @@ fn there_is_no_clean_shutdown_marker_after_a_failed_sync() {
     broker.fail_syncs(true);
     produce_to(&mut broker, "t");
     assert_eq!(produced(&mut broker), Some(ErrorCode::KafkaStorageError));
-    // A later successful sync proves nothing.
+    // The stop is unclean even if syncs work again, because the failed sync may have lost data.
     broker.fail_syncs(false);
     broker.node.close().expect_err("not clean");
     assert!(names(&broker, CLEAN_STOP).is_empty());
@@ -216,7 +216,7 @@ fn the_largest_timestamp_is_not_returned_before_it_is_committed() {
             ..ListOffsetsRequest::default()
         };
         broker.send(7, &request);
-        // Longer than the request waits for a sync.
+        // Advance past the time for which ListOffsets waits for a sync.
         broker.advance_time(10_000);
         broker.response::<ListOffsetsRequest>(7).expect("an answer").topics[0].partitions[0].offset
     };
@@ -283,7 +283,7 @@ fn a_full_log_directory_and_its_recovery_are_each_reported_once() {
     assert!(problem.contains("t-0"), "{problem}");
 
     fill(&mut broker, false);
-    // One successful append proves nothing, because it may have used the last free space.
+    // One successful append does not end the disk-full state, because it may have used the last free space.
     produce(&mut broker, "t", 0, 1);
     assert!(broker.node.take_events().is_empty());
     broker.advance_time(10_000);

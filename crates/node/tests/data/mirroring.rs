@@ -32,7 +32,7 @@ use headwater_types::{
 use std::sync::Arc;
 
 const ID: TopicId = Uuid([77; 16]);
-/// The copy's first leader epoch.
+/// The first leader epoch of the mirrored topic in this cluster.
 const EPOCH: i32 = 100;
 const TIME_MS: i64 = 1_700_000_000_000;
 
@@ -74,7 +74,8 @@ fn mirroring(configs: &[(&str, &str)]) -> Broker {
     broker
 }
 
-/// A topic of this cluster that a reverse mirror has taken over. Broker 2 follows, and the log has had an epoch of its own.
+/// A broker whose own topic has since become a mirror of another cluster (a reverse mirror). Broker 2 follows, and the
+/// log has had a local leader epoch.
 fn replicated() -> Broker {
     let mut broker = Broker::start();
     broker.register(BrokerId(2), vec![Uuid([200; 16])]);
@@ -422,7 +423,7 @@ fn a_local_producer_with_a_colliding_id_can_write_but_source_retries_are_dedupli
     }
 }
 
-/// Fails a copy that has records, and asks for its recovery.
+/// A broker whose mirrored partition has records, has failed, and is to be recovered by copying it again.
 fn recovering() -> Broker {
     let mut broker = mirroring(&[]);
     assert_eq!(copy(&mut broker, answer(&[plain(0, 3, "ab")])), Ok(2));

@@ -499,7 +499,7 @@ fn choices(pending: usize) -> Vec<Vec<Fate>> {
         };
         choices.push(but(Fate::Lost, Fate::Kept));
         choices.push(but(Fate::Kept, Fate::Lost));
-        // Keep all effects up to this one.
+        // Keep the disk effects up to index `one`, and lose the later ones.
         choices
             .push((0..pending).map(|at| if at <= one { Fate::Kept } else { Fate::Lost }).collect());
     }
@@ -658,7 +658,7 @@ fn a_replica_without_a_readable_topic_id_stays_in_its_log_directory() {
     let mut broker = broker();
     let to = (log_dir_index(&broker) + 1) % 3;
     append_numbers(&mut broker, 0..3);
-    // The metadata does not learn of the move.
+    // Move the replica without a tick afterwards, so that the metadata still names the old log directory.
     assert_eq!(request_move(&mut broker, to), ErrorCode::None);
     let id = format!("/logs-{to}/t-0/partition.metadata");
     broker.disk.open(Path::new(&id), OpenMode::Truncate).expect("emptied");
@@ -705,7 +705,7 @@ fn files_without_a_topic_id_do_not_block_a_move() {
 fn a_replica_with_a_changed_topic_id_does_not_start_empty_in_another_log_directory() {
     let mut broker = broker();
     let to = (log_dir_index(&broker) + 1) % 3;
-    // The metadata does not learn of the move.
+    // Move the replica without a tick afterwards, so that the metadata still names the old log directory.
     assert_eq!(request_move(&mut broker, to), ErrorCode::None);
     append_numbers(&mut broker, 0..3);
     let id = format!("/logs-{to}/t-0/partition.metadata");

@@ -208,7 +208,8 @@ fn retention_opens_logs_that_no_request_has_used() {
 #[test]
 fn opening_a_log_is_retried_after_the_disk_was_full() {
     let mut broker = killed();
-    // Recovery truncates a torn tail, and must write to make that durable.
+    // Add a torn tail, so that opening the log needs disk space: recovery truncates the tail, and must write to make
+    // that durable.
     let log = Path::new("/logs-0/t-0/00000000000000000000.log");
     let file = broker.disk.open(log, OpenMode::ReadWrite).expect("there");
     file.write_at(&[&[9; 10]], file.length().expect("known")).expect("written");

@@ -85,7 +85,7 @@ fn a_producer_that_is_woken_too_early_goes_on_waiting() {
     let mut broker = broker_with_topic(&[]);
     broker.hold_disk(true);
     broker.send(9, &produce_request(-1, vec![(0, batch(&broker, &["a"], None))]));
-    // This broker leads again before the request resumes, and the record is not synced yet.
+    // Lose and regain the leadership in one step. That wakes the produce request while its record is still unsynced.
     broker.commands_at_once(&[Command::FenceBroker(ME), Command::UnfenceBroker(ME)]);
     assert!(broker.response::<ProduceRequest>(9).is_none());
     broker.hold_disk(false);

@@ -164,7 +164,8 @@ fn an_id_passes_as_soon_as_it_is_registered() {
     let mut broker = validating(&[]);
     broker.send(V, &request(&[TWO]));
     let early = lookup(&broker).expect("a question");
-    // This producer has registered the schema after the lookup began.
+    // A second producer registers the schema after the first lookup began, so that lookup's negative result must not
+    // apply to it.
     let other = broker.connect();
     broker.send_on(other, V, &request(&[TWO]));
     broker.complete_lookup(early, Some(false));
@@ -227,7 +228,8 @@ fn a_deleted_id_stops_passing_after_a_minute() {
 #[test]
 fn payloads_that_look_like_many_ids_cost_few_lookups() {
     let mut broker = validating(&[]);
-    // Eight lookups are pending at a time, so the first result makes room for a ninth.
+    // At most eight schema lookups are pending at a time. The first result lets a ninth start, so 1,000 unknown ids
+    // cost at most nine lookups.
     for (count, lookups_max) in [(1_000, 9), (1_001, 0)] {
         let ids: Vec<_> = (0..count).map(|id: u64| (id << 24).to_be_bytes()).collect();
         broker.send(V, &request(&ids.iter().map(|id| Some(&id[..])).collect::<Vec<_>>()));

@@ -37,7 +37,8 @@ fn a_leader_throttles_only_listed_replicas_that_catch_up() {
 
 #[test]
 fn a_follower_throttles_itself_only_while_it_catches_up() {
-    // The first fetch was sent while the replica was in sync.
+    // The `1 +` stands for the first fetch, which is not throttled because it was sent while the replica was still in
+    // sync.
     for (is_in_sync, expected) in [(false, 1 + 10), (true, 50)] {
         let settings = vec![("follower.replication.throttled.rate", RATE)];
         let mut broker =

@@ -47,7 +47,8 @@ fn an_id_that_has_lost_its_newest_records_undoes_no_commit_and_works_again() {
     }
     broker.node.close().expect("a clean stop");
     broker.disk.open(&path, OpenMode::ReadWrite).and_then(|file| file.set_length(kept)).unwrap();
-    // Without the journal and the checkpoints nothing reveals the loss, as after a repair.
+    // Remove the journal and the checkpoints, so that the broker cannot detect the truncation. A log repair leaves the
+    // same state.
     for (file, _) in broker.disk.files() {
         let is_of_log =
             file.parent() == path.parent() && file.extension().is_some_and(|is| is == "snapshot");

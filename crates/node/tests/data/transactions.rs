@@ -307,7 +307,8 @@ fn an_open_transaction_outlives_a_kill_and_ends_with_its_timeout() {
         if commits {
             assert_eq!(end(&mut broker, 5, producer, true).0, OK);
         }
-        // The markers wait for logs that are not open yet.
+        // Advance the time once more at the end, because the transaction markers are retried only after their logs have
+        // opened.
         for ms in [15_000, 100] {
             broker.advance_time(ms);
         }
@@ -502,7 +503,8 @@ fn decompression_during_the_verification_does_not_count_against_the_request() {
     broker.send(10, &request);
     let ask = broker.asks.remove(0);
 
-    // The broker runs on this thread. A failed decompression counts as its whole limit, and takes no time.
+    // Use up the request limit on this thread's decompression counter, which the broker shares. A failed decompression
+    // is a fast way to do that, because it is charged its whole limit.
     let before = decompressed_bytes();
     assert!(decompress(Codec::Gzip, b"not gzip", REQUEST_LIMIT_BYTES).is_err());
     assert_eq!(decompressed_bytes() - before, REQUEST_LIMIT_BYTES as u64);

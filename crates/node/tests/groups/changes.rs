@@ -114,7 +114,8 @@ fn a_coordinator_of_an_earlier_epoch_appends_nothing() {
             applier.apply_image(image, &delta, &mut out);
             out
         });
-        // The partitions have their new epoch before the view changes. Then the thread waits for the group's lock.
+        // Wait for the new metadata view. By then the partitions have their new leader epoch, and the thread that
+        // applies the image goes on to wait for the group's lock.
         while node.view().image.position() != position && !thread.is_finished() {
             std::thread::yield_now();
         }

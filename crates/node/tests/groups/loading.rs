@@ -184,7 +184,7 @@ fn a_commit_fails_on_a_full_disk_and_succeeds_once_there_is_space() {
 fn groups_without_records_follow_their_partition_to_another_log_directory() {
     let settings = vec![("offsets.topic.num.partitions", "1")];
     let mut broker = coordinator_with(Options { settings, folders: 2, ..Options::default() });
-    // The partition is already in one of the two log directories.
+    // Request a move to each log directory in turn, because the partition may start in either one.
     for (path, other_topic) in [("/logs-0", "one"), ("/logs-1", "two")] {
         let offsets = AlterReplicaLogDirTopic {
             name: "__consumer_offsets".into(),
@@ -196,7 +196,7 @@ fn groups_without_records_follow_their_partition_to_another_log_directory() {
         let moved =
             broker.request(2, &AlterReplicaLogDirsRequest { dirs: vec![to], ..Default::default() });
         assert_eq!(code(moved.results[0].partitions[0].error_code), ErrorCode::None);
-        // Creating a topic notifies the groups.
+        // Create a topic, so that the group coordinator handles a metadata change after the move.
         create(&mut broker, other_topic, 1);
         assert_eq!(committed(&mut broker, "g", "t"), Ok(-1));
     }

@@ -77,7 +77,7 @@ fn forgetting(topic: &str) -> DeleteShareGroupOffsetsRequest {
     DeleteShareGroupOffsetsRequest { group_id: "g".into(), topics, ..Default::default() }
 }
 
-/// Lets the persister's retries run, for example while the state topic is loaded.
+/// Sends a request, and lets the retries to the share coordinator run, for example while its topic is still loading.
 fn request_with_retries<R: headwater_protocol::Request + 'static>(
     broker: &mut Broker,
     version: i16,

@@ -83,7 +83,8 @@ fn internal_topics_wait_for_the_mutation_quota() {
     let entity = QuotaEntity { user: Some("".into()), ..Default::default() };
     let changes = vec![QuotaChange { entity, values: vec![(QuotaKey::Mutation, Some(0.1))] }];
     broker.command(Extension::AlterQuotas { changes, validate_only: false }.into());
-    // The burst of 1.1 partitions admits one topic with two partitions.
+    // The mutation quota's burst allowance is 1.1 partitions. The first topic, with two partitions, is admitted and
+    // uses it up.
     broker.request(0, &joining("first", 0));
     assert!(broker.image.topic_id("first").is_some());
     let mut second = joining("second", 0);

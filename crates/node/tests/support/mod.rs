@@ -92,9 +92,9 @@ pub struct Broker {
     ids_drawn: u8,
     /// Whether the disk's submitted tasks are paused.
     disk_held: bool,
-    /// The queued jobs, while jobs are paused.
+    /// The background jobs that wait while `hold_jobs` has paused them. `None` if jobs run at once.
     jobs_held: Option<Vec<Task>>,
-    /// The queued tasks, while tasks are paused.
+    /// The I/O tasks that wait while `hold_tasks` has paused them. `None` if tasks run at once.
     tasks_held: Option<Vec<Task>>,
     /// The timers that the node has scheduled, by due time.
     appointments: BTreeSet<(u64, Timer)>,
@@ -194,7 +194,7 @@ impl Broker {
         }));
     }
 
-    /// Restarts the broker on a disk that a crash or a stop has left.
+    /// Restarts the broker on `disk`, which holds the files as they were after a crash or a shutdown.
     pub fn restart(&mut self, disk: MemoryDisk) {
         self.node = Arc::new(Node::new(NodeStart {
             me: ME,
@@ -209,7 +209,7 @@ impl Broker {
         self.appointments.clear();
         self.waiting_frames.clear();
         self.connection = self.connect();
-        // The image still has the same incarnation, as if the broker had registered again.
+        // Give the new node the incarnation id that the metadata image already has, so that it counts as registered.
         start::registration(&self.node, Vec::new(), incarnation(ME));
         let whole = delta(&Image::default(), &self.image);
         self.node.apply_image(Arc::new(self.image.clone()), &whole, &mut self.out);
@@ -297,7 +297,7 @@ impl Broker {
         self.handle(self.connection, frame.freeze())
     }
 
-    /// Submits a request now, or queues it until it may begin.
+    /// Passes a request to the node, or queues it if it must wait for earlier requests on its connection.
     fn handle(&mut self, connection: ConnectionId, frame: Bytes) -> Result<(), FrameError> {
         let is_behind = self.waiting_frames.iter().any(|(other, _)| *other == connection);
         if is_behind || !self.may_begin(connection, &frame) {
@@ -331,7 +331,7 @@ impl Broker {
         true
     }
 
-    /// Another connection.
+    /// Opens another client connection to the broker.
     pub fn connect(&mut self) -> ConnectionId {
         self.worker.connect(|id| RequestContext { connection: id, ..RequestContext::for_tests() })
     }
@@ -555,7 +555,7 @@ impl Broker {
         self.settle();
     }
 
-    /// Another broker answers a request, or cannot be reached.
+    /// Delivers another broker's response to the request `to`. An `Err` means that the broker could not be reached.
     pub fn peer_responds(&mut self, to: &OutboundRequest, response: Result<PeerResponse, String>) {
         self.node.handle_peer_response(to.id, response, self.now, &mut self.out);
         self.settle();
@@ -580,7 +580,7 @@ impl Broker {
         self.settle();
     }
 
-    /// Applies retention everywhere.
+    /// Applies retention to all partitions, and returns the errors.
     pub fn apply_retention(&mut self) -> Vec<PartitionError> {
         let failed = self.node.apply_retention(self.now, &mut self.out);
         self.settle();

@@ -27,7 +27,8 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-/// The versions of InitProducerId that can raise an epoch without fencing a successor (KIP-360, Kafka 2.5).
+/// The versions of InitProducerId with which a producer can bump its own epoch without fencing a newer producer that
+/// has the same transactional id (KIP-360, Kafka 2.5).
 const INIT_VERSIONS: RangeInclusive<i16> = 3..=i16::MAX;
 
 /// The versions of AddPartitionsToTxn for clients.
@@ -63,7 +64,8 @@ pub struct Coordinator<B> {
     needs_new_epoch: bool,
     /// Whether the last request was sent more than once, or got no answer.
     was_repeated: bool,
-    /// Whether an earlier call may have committed the open transaction.
+    /// Whether an earlier `commit` call ended with an unknown outcome, so that the open transaction may already be
+    /// committed.
     is_in_doubt: bool,
 }
 
@@ -96,12 +98,13 @@ impl<B: Brokers> Coordinator<B> {
     /// Returns the producer id, epoch and transaction protocol for the next transaction.
     ///
     /// # Errors
-    /// After a timeout the caller may repeat the call. Otherwise the producer cannot go on.
+    /// After a timeout the caller may retry. Any other error is fatal for the producer.
     pub async fn prepare(
         &mut self,
     ) -> Result<(ProducerIdAndEpoch, TransactionProtocol), AdminError> {
         if self.brokers.now_ms() >= self.version_due_ms {
-            // If the refresh fails, a running producer keeps its protocol and retries before its next transaction.
+            // If refreshing `transaction.version` fails, a producer that has already started keeps its transaction
+            // protocol. It tries again before its next transaction.
             let has_started = self.identity.id != ProducerId::NONE;
             self.choose_protocol().await.or_else(|error| has_started.then_some(()).ok_or(error))?;
         }
@@ -150,7 +153,7 @@ impl<B: Brokers> Coordinator<B> {
     /// Adds partitions to the transaction. Only transaction protocol V1 needs this.
     ///
     /// # Errors
-    /// The transaction has to be aborted.
+    /// The request failed. The caller must abort the transaction.
     pub async fn add_partitions(&mut self, partitions: &[PartitionKey]) -> Result<(), AdminError> {
         let topics = by_topic(partitions.iter().map(|key| (key, key.partition)));
         let topics = topics.map(|(name, partitions)| AddPartitionsToTxnTopic {
@@ -178,7 +181,7 @@ impl<B: Brokers> Coordinator<B> {
     /// Adds a group's offsets to the transaction.
     ///
     /// # Errors
-    /// The transaction has to be aborted.
+    /// A request failed. The caller must abort the transaction.
     pub async fn commit_offsets(
         &mut self,
         member: &GroupMember,
@@ -243,8 +246,8 @@ impl<B: Brokers> Coordinator<B> {
     /// Commits the transaction. All its batches must be acknowledged.
     ///
     /// # Errors
-    /// After [`ProduceError::Abortable`] the caller has to abort. After a timeout it may repeat the call. Otherwise the
-    /// producer cannot go on.
+    /// After [`ProduceError::Abortable`] the caller must abort. After a timeout it may retry. Any other error is fatal
+    /// for the producer.
     pub async fn commit(&mut self) -> Result<(), ProduceError> {
         let outcome = self.end(true).await.map_err(|cause| match cause.error_code() {
             // The coordinator has aborted the transaction itself.
@@ -261,7 +264,7 @@ impl<B: Brokers> Coordinator<B> {
     /// Aborts the transaction. None of its batches may be in flight.
     ///
     /// # Errors
-    /// After a timeout the caller may repeat the call. Otherwise the producer cannot go on.
+    /// After a timeout the caller may retry. Any other error is fatal for the producer.
     pub async fn abort(&mut self) -> Result<(), AdminError> {
         self.needs_new_epoch |= self.protocol == TransactionProtocol::First;
         match self.end(false).await {

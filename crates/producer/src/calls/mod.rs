@@ -15,7 +15,7 @@ use headwater_protocol::messages::produce::ProduceRequest;
 use headwater_types::{ErrorCode, ProducerEpoch, ProducerId};
 use std::time::Duration;
 
-// Former names, which released programs use.
+// Former names, kept for compatibility with existing programs.
 pub use self::request_producer_id as identify;
 
 /// A Produce request that has been sent and awaits its outcome.
@@ -27,7 +27,7 @@ pub struct Sent<L: Link> {
 }
 
 enum PendingResponse<L: Link> {
-    /// The broker answers.
+    /// With acks=1 or acks=all, the pending Produce response.
     Expected(L::Pending<ProduceRequest>),
     /// With acks=0 there is no response. Holds the ApiVersions request sent after it, if any, whose response shows that
     /// the broker has read the Produce.

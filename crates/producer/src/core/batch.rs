@@ -20,7 +20,7 @@ pub(super) enum Content {
     Records(BatchBuilder),
     /// Encoded for an earlier attempt, and kept for the retry.
     Sealed(ValidBatch),
-    /// It could not be built.
+    /// Encoding the batch failed with this error.
     Broken(BatchError),
     /// Moved into a request that is in flight.
     InFlight,
@@ -30,7 +30,8 @@ pub(super) enum Content {
 #[derive(Debug)]
 pub(super) struct Batch<T> {
     pub key: BatchKey,
-    /// The token that receives the outcome. `None` if the outcome was reported before the response arrived.
+    /// Identifies the callers that wait for this batch's outcome. `None` if the outcome was already reported, e.g.
+    /// because the batch expired while in flight.
     pub token: Option<T>,
     /// The number of records. It is 0 only right after the batch is opened.
     pub records: u32,
@@ -50,7 +51,8 @@ pub(super) struct Batch<T> {
     pub last_error: Option<Arc<ProduceError>>,
     /// Whether the broker may have written the batch in an attempt whose outcome is unknown.
     pub is_in_doubt: bool,
-    /// The records with an explicit partition, indexed as in [`Batch::range`].
+    /// The records whose partition the application chose explicitly, as ranges of the indexes that [`Batch::range`]
+    /// uses.
     pub pinned: Vec<Range<u32>>,
 }
 
@@ -169,12 +171,13 @@ impl<T> Batch<T> {
             }
             part.closed = true;
             part.pinned.clone_from(&self.pinned);
-            // The batch was never written, so its records keep their sequence numbers, and so do all later batches.
+            // Each half keeps its records' sequence numbers, because the rejected batch was never written. Later
+            // batches then need no new numbers either.
             part.stamp = self.stamp.map(|stamp| ProducerStamp {
                 base_sequence: increment_sequence(stamp.base_sequence, from),
                 ..stamp
             });
-            // Treat the part as a retry, so that later batches cannot overtake it.
+            // Treat each half of the split batch as a retry, so that later batches cannot overtake it.
             part.attempts = self.attempts;
             Some(part)
         };

@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 /// The maximum number of pooled buffers: twice what a producer uses with the default `buffer.memory` and 1 MiB batches.
 const BUFFERS_MAX: usize = 64;
 
-/// How long memory is kept while nothing is sent.
+/// How long an idle producer keeps its pooled buffers, in ms.
 const KEPT_MS: u64 = 1_000;
 
 /// A reused buffer may be at most this many times larger than requested.

@@ -10,11 +10,11 @@ use std::time::Duration;
 /// When a broker acknowledges a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Acks {
-    /// Never. Records get no offset, and are lost if the broker does not accept them.
+    /// The broker sends no acknowledgement. Records get no offset, and are lost if the broker does not accept them.
     None,
-    /// When the leader has written it.
+    /// The leader acknowledges a batch once it has written it.
     Leader,
-    /// When every in-sync replica has it.
+    /// The leader acknowledges a batch once every in-sync replica has it.
     #[default]
     All,
 }
@@ -229,7 +229,8 @@ impl ProducerConfig {
         Ok(())
     }
 
-    /// Brokers remember the last five batches of an idempotent producer.
+    /// Rejects more than five requests in flight with idempotence, because brokers detect duplicates only among a
+    /// producer's last five batches.
     pub(super) fn check_in_flight(&self) -> Result<(), ConfigError> {
         if self.idempotence && self.in_flight_max > IDEMPOTENT_IN_FLIGHT_MAX {
             return Err(ConfigError::Conflict {

@@ -17,7 +17,8 @@ use headwater_types::{BrokerId, TopicId};
 /// The last version of Produce that names topics; later ones have their ids.
 const LAST_VERSION_WITH_NAMES: i16 = 12;
 
-/// The last version of Produce that does not add its partitions to a transaction.
+/// The last Produce version of transaction protocol V1. From the next version on, the broker adds the partitions to the
+/// transaction implicitly.
 const LAST_VERSION_OF_TRANSACTION_V1: i16 = 11;
 
 /// Batches for one broker. Always return it through [`Producer::handle_response`](super::Producer::handle_response), even after a
@@ -27,14 +28,14 @@ pub struct Dispatch {
     pub(super) broker: BrokerId,
     pub(super) acks: Acks,
     pub(super) timeout_ms: u64,
-    /// Sorted by topic, so that the request lists each topic once.
+    /// The batches to send, sorted by topic so that the request lists each topic once.
     pub(super) batches: Vec<OutgoingBatch>,
     pub(super) sealed: Sealed,
     /// The transactional id, if the batches belong to a transaction.
     pub(super) transaction: Option<(Str, TransactionProtocol)>,
 }
 
-/// Statistics of a sealed request.
+/// Statistics of a Produce request, collected when its batches are encoded (sealed).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sealed {
     /// The number of batches.
@@ -71,7 +72,7 @@ impl Dispatch {
         self.broker
     }
 
-    /// Whether the broker answers: not with acks=0.
+    /// Whether the broker sends a response, which it does unless acks=0.
     pub fn is_answered(&self) -> bool {
         self.acks != Acks::None
     }

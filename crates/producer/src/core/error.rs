@@ -31,7 +31,7 @@ pub enum ProduceError {
     /// whole or not at all.
     #[error("not written, for another record of its batch was refused: {0}")]
     RefusedWithOthers(Refusal),
-    /// No broker gave an answer that can be used.
+    /// The Produce request could not be sent, or got no valid response.
     #[error("{topic}-{partition}: {cause}")]
     Call {
         /// The topic's name.
@@ -130,7 +130,7 @@ pub enum ProduceError {
     /// The transaction cannot be committed. Abort it; the producer goes on with the next one.
     #[error("the transaction is aborted: {cause}")]
     Abortable {
-        /// The first failure in it.
+        /// The first error that occurred in the transaction.
         cause: Arc<ProduceError>,
     },
     /// The program has aborted the record's transaction before a broker acknowledged the record.
@@ -140,7 +140,7 @@ pub enum ProduceError {
     /// producer has fenced it. To continue, create a new one.
     #[error("the transactional producer has ended: {cause}")]
     Fenced {
-        /// The failure of its last request.
+        /// The error of the producer's last request to the coordinator.
         cause: AdminError,
     },
     /// The coordinator has not confirmed a commit, so the transaction may or may not be committed. The producer starts
@@ -151,8 +151,8 @@ pub enum ProduceError {
         /// The failure of the last attempt.
         cause: AdminError,
     },
-    /// A coordinator has refused partitions or offsets of a transaction, or has not answered. It is the cause of an
-    /// [`ProduceError::Abortable`].
+    /// A coordinator rejected a request to add partitions or offsets to the transaction, or did not respond. This
+    /// appears as the cause of an [`ProduceError::Abortable`].
     #[error("{0}")]
     Coordinator(AdminError),
     /// The producer is closed, or was closed before the record was acknowledged.

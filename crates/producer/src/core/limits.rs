@@ -1,10 +1,10 @@
-//! Every bound of the producer's core that is not a setting, in one place.
+//! The fixed limits of the producer's core, which no setting can change.
 
 /// Bytes that a record may take in a batch besides its key, value and headers: its length (5),
 /// attributes (1), timestamp (10) and offset (5). Java's client counts the same.
 pub(super) const RECORD_FRAME_BYTES_MAX: usize = 21;
 
-/// Bytes that a new batch reserves when its partition has not had one yet.
+/// The initial buffer capacity of a partition's first batch.
 pub(super) const FIRST_BATCH_BYTES: usize = 1_024;
 
 /// The limit on in-flight requests per connection with idempotence. Brokers detect duplicates only among this many of a

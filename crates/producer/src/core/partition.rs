@@ -56,11 +56,12 @@ pub(super) struct Partition<T> {
     pub leader: Option<BrokerId>,
     /// Oldest first; only the last one may be open.
     pub batches: VecDeque<Batch<T>>,
-    /// The broker whose ready queue holds this partition.
+    /// The broker in whose queue of sendable partitions this partition waits, if any.
     pub queued_at: Option<BrokerId>,
     /// The time of this partition's entry in the producer's `timers`.
     pub timer_ms: Option<u64>,
-    /// Whether its broker is slow, so that the partitioner prefers other partitions.
+    /// Whether the oldest batch has waited longer than the availability timeout. The partitioner then prefers other
+    /// partitions for keyless records.
     pub lags: bool,
     /// No batch is sent before this time.
     pub resume_ms: u64,
@@ -71,7 +72,7 @@ pub(super) struct Partition<T> {
     pub sequence_reset: Option<SequenceReset>,
     /// Whether the broker has accepted a batch since the sequence started at 0.
     pub established: bool,
-    /// Whether its batches wait until the coordinator has added it to the transaction.
+    /// Whether sending is blocked until the coordinator has added this partition to the transaction.
     pub awaits_coordinator: bool,
     /// The number of batches in flight.
     in_flight: usize,
@@ -235,7 +236,7 @@ impl<T> Partition<T> {
         due_ms.saturating_add(settings.availability_timeout_ms)
     }
 
-    /// Updates `lags`.
+    /// Sets `lags` to whether the oldest batch has waited for its broker beyond the availability timeout.
     pub fn update_lag(&mut self, now_ms: u64, settings: &PartitionSettings) {
         self.lags = self.lags_from_ms(settings) <= now_ms;
     }
@@ -247,7 +248,8 @@ impl<T> Partition<T> {
         let waiting = self.batches.iter().find(|batch| !batch.is_in_flight());
         let due = waiting.and_then(|batch| {
             let due = batch.linger_deadline_ms(settings).max(self.resume_ms);
-            // A batch that is already due is blocked by something else, so it needs no timer.
+            // Set no timer for a batch whose linger and backoff have already ended. It waits for an event instead, such
+            // as a response or new metadata.
             (due > now_ms).then_some(due)
         });
         let lags_from = self.lags_from_ms(settings);

@@ -61,7 +61,7 @@ pub(super) fn partition_for_key(key: &[u8], partitions: usize) -> usize {
 pub(super) struct StickyPartition {
     /// The partition; `None` before the first record.
     pub partition: Option<usize>,
-    /// Bytes that went there since it was chosen.
+    /// The bytes added to the partition since it became the sticky partition.
     pub bytes: usize,
 }
 

@@ -1,4 +1,4 @@
-//! The producer's state and its steps.
+//! The producer's state machine.
 //!
 //! A partition that must act at a certain time has a timer in `timers`. One with a sendable batch is in its leader's
 //! ready queue, which is served round-robin. So the cost of a step depends on the number of events, not on the number
@@ -50,7 +50,7 @@ impl ProducerIdAndEpoch {
 /// The inputs that [`Producer::push`] needs when a record opens a new batch.
 #[derive(Debug)]
 pub struct Opening<T> {
-    /// The token that receives the batch's outcome.
+    /// Identifies the callers that wait for the batch. The producer returns it with the batch's outcome.
     pub token: T,
     /// The time, on the clock of [`Producer::poll`].
     pub now_ms: u64,
@@ -59,7 +59,7 @@ pub struct Opening<T> {
 /// A record that the producer has accepted.
 #[derive(Debug)]
 pub struct Accepted<T> {
-    /// The token of its batch.
+    /// The token with which the producer will report the outcome of the record's batch.
     pub token: T,
     /// The record's index within its batch.
     pub index: u32,
@@ -97,7 +97,7 @@ pub enum Action<T> {
     Hint(LeaderHint),
     /// Report the outcome of some records.
     Settle {
-        /// The token of their batch.
+        /// The token that the caller supplied when the records' batch was opened.
         token: T,
         /// The indexes of the records within their original batch.
         records: Range<u32>,
@@ -284,7 +284,8 @@ impl<T: Clone> Producer<T> {
         });
         match taken {
             Ok(bytes) => self.used_bytes += bytes,
-            // Not expected: a record is smaller than a request, which is below the size limit of a batch.
+            // This should not happen: the record was checked against `max.request.size`, which is below the size limit
+            // of a batch.
             Err(cause) => {
                 let (topic, partition) = (record.topic.to_owned(), index_of(slot));
                 return Err(Refused::Error(ProduceError::Batch { topic, partition, cause }));
@@ -474,8 +475,8 @@ impl<T: Clone> Producer<T> {
                     other => other.disposition() == headwater_client::core::Disposition::Retriable,
                 };
                 if !again {
-                    // Fail only the queued records. Later ones trigger a new request, because permissions may be
-                    // granted meanwhile.
+                    // Fail the queued records, but keep the producer open. Later records trigger a new request for a
+                    // producer id, because a missing permission may be granted by then.
                     self.fail_all(&error);
                 }
                 self.last_error = Some(Arc::new(error));

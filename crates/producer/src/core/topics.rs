@@ -24,7 +24,7 @@ pub(super) const IN_USE: u64 = u64::MAX;
 #[derive(Debug)]
 pub(super) struct Topic<T> {
     pub name: Str,
-    /// Zero if the brokers send no topic id.
+    /// The topic id, or zero if the brokers send none.
     pub id: TopicId,
     /// Indexed by partition. Partitions that no longer exist stay while they have queued batches.
     pub partitions: Vec<Partition<T>>,
@@ -32,7 +32,8 @@ pub(super) struct Topic<T> {
     pub count: usize,
     /// The partition count when the metadata last described the topic.
     last_count: usize,
-    /// An unknown partition that a record named, and the number of metadata responses at that time.
+    /// A partition that a record was sent to but the metadata lacks, and the count of metadata responses at that time.
+    /// The record fails only if a later response lacks the partition too.
     missing: Option<(i32, u64)>,
     /// The topic's error code in the last metadata response, if any.
     pub error_code: Option<i16>,
@@ -144,8 +145,8 @@ impl<T> Topics<T> {
             let described = cluster.topic(&topic.name);
             let is_recreated = described
                 .is_some_and(|new| new.id != topic.id && !new.id.is_zero() && !topic.id.is_zero());
-            // A recreated topic counts as missing while batches for the old one are in flight, so that none is
-            // overtaken.
+            // Treat a recreated topic as missing while batches for the old topic are in flight, so that newer batches
+            // cannot overtake them.
             let mut batches = topic.partitions.iter().flat_map(|partition| &partition.batches);
             let must_wait = is_recreated && batches.any(Batch::is_in_flight);
             topic.error_code = cluster.topic_error(&topic.name);
@@ -174,7 +175,7 @@ impl<T> Topics<T> {
                     i32::try_from(index).ok().and_then(|index| described.partitions.get(&index));
                 let leader = described.and_then(|described| described.leader);
                 if leader.is_some() && leader != partition.leader {
-                    // The backoff applied only to the old leader.
+                    // Cancel the retry backoff, because it applied only to the old leader.
                     partition.resume_ms = 0;
                 }
                 partition.leader = leader;

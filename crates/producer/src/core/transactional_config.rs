@@ -31,7 +31,7 @@ pub struct TransactionalConfig {
 }
 
 impl TransactionalConfig {
-    /// With Kafka's default timeout of one minute.
+    /// Creates a config with Kafka's default transaction timeout of one minute.
     pub fn new(producer: ProducerConfig, transactional_id: impl Into<String>) -> Self {
         Self {
             producer,

@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 pub(super) enum Attempt {
     /// The batch was sent, which counts against `retries`.
     Sent,
-    /// The batch was not sent. This does not count, because a broker restart must not use up the retries.
+    /// The batch was not sent. This does not count against `retries`, because a broker restart must not use them up.
     NotSent,
 }
 
@@ -216,8 +216,8 @@ pub(super) fn without_response(
     }
 }
 
-/// Whether a retry may succeed. It also may if the broker is currently unknown, or if the broker's response broke the
-/// connection.
+/// Whether the producer should retry after this error. That includes all routing errors and all connection errors, even
+/// those caused by a bad response.
 pub(super) fn is_retriable(error: &CallError) -> bool {
     match error {
         CallError::Unroutable(_) | CallError::Connection { .. } => true,

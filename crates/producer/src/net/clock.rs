@@ -5,7 +5,8 @@ use headwater_client::environment;
 
 const NS_PER_MS: u32 = 1_000_000;
 
-/// A safe upper bound on one tick of the CPU's counter: none runs as slowly as 500 MHz.
+/// An upper bound on the duration of one tick of the CPU's timestamp counter, in ns. All such counters run faster than
+/// 500 MHz.
 const TICK_NS_MAX: u32 = 2;
 
 /// Returns the time in milliseconds since 1970, and caches it while that millisecond lasts.

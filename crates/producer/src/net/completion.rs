@@ -10,7 +10,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use tracing::Span;
 
-/// One per batch, so that a record costs a reference count instead of an allocation.
+/// The outcome of a batch, and the tasks that wait for it. All records of the batch share it, so that each costs a
+/// reference count instead of an allocation.
 #[derive(Default)]
 pub(super) struct Completion {
     state: Mutex<State>,
@@ -18,7 +19,8 @@ pub(super) struct Completion {
 
 #[derive(Default)]
 struct State {
-    /// Usually one entry; several if the batch was split or the broker rejected individual records.
+    /// The outcome for each range of records. Usually one entry; several if the batch was split or the broker rejected
+    /// individual records.
     outcomes: Vec<(Range<u32>, Result<Written, ProduceError>)>,
     /// The waiting tasks, each with the index of its record.
     waiting: Vec<(u32, Waker)>,

@@ -26,7 +26,7 @@ pub(super) enum Command {
     Abort,
 }
 
-/// The number of the open transaction, or the error that ended the producer.
+/// The serial number of the open transaction, counted from 1, or the fatal error that stopped the producer.
 pub(super) type Progress = Result<u64, ProduceError>;
 
 /// The latest timeout error of the request that the task is retrying.
@@ -37,7 +37,8 @@ pub(super) fn abortable(cause: AdminError) -> ProduceError {
     ProduceError::Abortable { cause: Arc::new(ProduceError::Coordinator(cause)) }
 }
 
-/// Runs until the producer is dropped or cannot go on.
+/// The task that sends a producer's requests to the coordinators. It runs until the producer is dropped or hits a fatal
+/// error.
 pub(super) async fn serve(
     shared: Arc<Shared>,
     coordinator: Coordinator<Client>,
@@ -92,7 +93,8 @@ impl Task {
         Ok(())
     }
 
-    /// Reports a timeout as an outage. Returns whether the request is to be repeated.
+    /// If `cause` is a timeout, notifies waiting callers that the coordinator is unavailable. Returns `true` if the
+    /// request should be retried.
     fn report_if_timeout(&self, cause: &AdminError) -> bool {
         is_timeout(cause) && self.outage.send(Some(cause.clone())).is_ok()
     }
@@ -111,7 +113,7 @@ impl Task {
                 self.add_partitions_until(commands.recv()).await.ok_or(ProduceError::Closed)?;
             let outcome = match work {
                 Command::CommitOffsets(member, offsets) => {
-                    // The caller may have stopped waiting.
+                    // Ignore a failure to reply, because the caller may have stopped waiting.
                     drop(reply.send(self.commit_offsets(&member, &offsets).await));
                     continue;
                 }

@@ -10,7 +10,8 @@ use tokio::sync::Notify;
 #[derive(Default)]
 pub(super) struct WaitQueue {
     waiting: VecDeque<Arc<Notify>>,
-    /// The bytes in use when the first sender was rejected. It may retry once usage drops below this.
+    /// The buffer usage in bytes when the first waiting sender's record did not fit. That sender may retry once usage
+    /// drops below this.
     pub full_bytes: usize,
 }
 

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 type InFlightRequest = (Dispatch, Sent<Connection>, Instant);
 
-/// Sends until the producer has ended.
+/// Sends one broker's Produce requests and handles their responses, until the producer shuts down.
 pub(super) async fn serve(shared: Arc<Shared>, mut dispatches: mpsc::UnboundedReceiver<Dispatch>) {
     let (sent, mut waiting) = mpsc::unbounded_channel::<InFlightRequest>();
     let sending = async {

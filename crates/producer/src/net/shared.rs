@@ -60,7 +60,8 @@ struct State {
     /// The time at which the timer task wakes next.
     timer_ms: u64,
     queue: WaitQueue,
-    /// The serial numbers of the interceptor notifications in progress.
+    /// The serial numbers of the `on_acknowledgement` interceptor calls in progress. A flush waits for those that have
+    /// already started.
     notifying: BTreeSet<u64>,
     next_notification: u64,
 }
@@ -68,9 +69,9 @@ struct State {
 /// The owner of the runtime's threads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ThreadOwner {
-    /// The application, which also runs other work on them.
+    /// The application owns the threads, and also runs other work on them.
     Application,
-    /// The producer, so an interceptor may block one.
+    /// The producer owns the threads, so an interceptor may block one.
     Producer,
 }
 
@@ -186,8 +187,8 @@ impl Shared {
     /// notified.
     pub async fn wait_for_outcomes(&self, end: u64) {
         self.wait_until(|state| state.core.is_settled(end)).await;
-        // Wait only for the interceptor notifications that have already started, which include those for these batches.
-        // Under load, a later one is always in progress.
+        // Wait only for the interceptor callbacks that have already started, which include those for the flushed
+        // batches. Waiting for all callbacks might never end, because under load new ones keep starting.
         let tellings = self.state.lock().next_notification;
         self.wait_until(|state| state.notifying.first().is_none_or(|&first| first >= tellings))
             .await;
@@ -260,8 +261,8 @@ impl Shared {
         }
         let has_room = state.core.used_bytes() < state.queue.full_bytes || state.core.is_closed();
         let first = if has_room { state.queue.first() } else { None };
-        // An abort waits for the in-flight requests of batches that have already failed. Their responses produce no
-        // `Settle` action, so always notify the waiters while the transaction is failed.
+        // Always wake waiting callers while the transaction is failed. An abort waits for the responses to batches that
+        // were already reported as failed, and those responses produce no `Settle` action that would wake it.
         settled |= state.core.transaction_failure().is_some();
         let has_unadded = state.core.has_partitions_to_add();
         drop(guard);
@@ -306,7 +307,8 @@ impl Shared {
 
     /// Runs application code. On the producer's own runtime, that code may block or use another runtime.
     pub fn run_callback(&self, call: impl FnOnce()) {
-        // A producer handle may also be used from another runtime, where `block_in_place` could panic.
+        // Check that this thread belongs to the producer's own runtime. The producer may also be called from another
+        // runtime, where `block_in_place` could panic.
         let is_within = || Handle::try_current().is_ok_and(|now| now.id() == self.runtime.id());
         if self.threads == ThreadOwner::Producer && is_within() {
             tokio::task::block_in_place(call);

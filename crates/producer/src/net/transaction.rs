@@ -142,7 +142,7 @@ impl TransactionalProducer {
         producer: Producer,
         config: TransactionalConfig,
     ) -> Result<Self, ConfigError> {
-        // Requests to a coordinator must not wait behind batches.
+        // Use separate connections, so that requests to a coordinator do not wait behind Produce requests.
         let client = producer.client().with_own_connections();
         let coordinator = Coordinator::start(client, &config).await;
         let coordinator = coordinator.map_err(|cause| ConfigError::NotStarted(Box::new(cause)))?;
@@ -175,7 +175,8 @@ impl TransactionalProducer {
     pub fn begin(&mut self) -> Transaction<'_> {
         // Abort the previous transaction if it was leaked, because its `Drop` did not run.
         self.abort_open();
-        // Open no transaction while the last commit is in doubt, because resending its records could duplicate them.
+        // Do not open a transaction while the outcome of the last commit is unknown. The application might resend that
+        // commit's records and duplicate them.
         self.is_open = !self.is_in_doubt();
         let turn = if self.is_open { OnceLock::new() } else { self.last_commit.clone().into() };
         Transaction { producer: self, previous_ended: turn }
@@ -328,8 +329,8 @@ impl Transaction<'_> {
         self.producer.producer.send(record).await
     }
 
-    /// Commits a consumer's offsets with the transaction. Each is the offset of the next record to read. An offset that
-    /// equals the consumer's position at the time it returned `member` is stored with its leader epoch.
+    /// Commits a consumer's offsets with the transaction. Each is the offset of the next record to read. `member` holds
+    /// a snapshot of the consumer's positions; an offset that matches one is stored with that position's leader epoch.
     ///
     /// If the future is dropped, the offsets are added all the same.
     ///

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// Long enough for a loaded machine. No passing test waits for it to expire.
+/// The test timeout, long enough for a loaded machine. No passing test waits for it to expire.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 pub async fn broker() -> Broker {

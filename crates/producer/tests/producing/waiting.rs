@@ -120,7 +120,8 @@ async fn a_flush_waits_for_no_later_records() {
     let talkative = Arc::new(BlockingInterceptor::new());
     let config = ProducerConfig {
         linger: Duration::ZERO,
-        // The last record waits this long. The others must not time out, even on a busy machine.
+        // The test waits for the last record to hit this timeout. It is long enough that the earlier records do not
+        // time out, even on a busy machine.
         request_timeout: PATIENCE / 6,
         delivery_timeout: PATIENCE / 6,
         interceptors: vec![Arc::<BlockingInterceptor>::clone(&talkative)],

@@ -148,7 +148,7 @@ fn a_follower_that_lags_too_long_leaves_the_isr() {
 #[test]
 fn a_follower_of_a_busy_leader_keeps_up_though_it_is_always_behind() {
     let mut leader = leader(Durability::Fsync, &[ME, OTHER]);
-    // It fetches each second, and has what the leader had five seconds before.
+    // The follower fetches every second, and is always five seconds behind the leader.
     for second in 0..100 {
         leader.appended(EndOffset(10 + 10 * second));
         let now_ms = u64::try_from(second).expect("no second is negative") * 1_000;
@@ -279,7 +279,7 @@ fn an_out_of_order_fetch_does_not_move_the_follower_position_back() {
 #[test]
 fn producers_do_not_wait_for_a_follower_that_is_far_behind() {
     let mut leader = leader(Durability::Fsync, &[ME]);
-    // It has what the leader had five seconds before, which is enough to stay in sync.
+    // The follower stays five seconds behind the leader. That is close enough to stay in the ISR, but not to join it.
     for second in 0..20 {
         let end = 10 + 10 * second;
         leader.appended(EndOffset(end));

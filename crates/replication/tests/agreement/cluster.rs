@@ -228,8 +228,8 @@ impl Cluster {
         for replica in 0..REPLICAS {
             self.run(&[Action::Learn(replica)]);
         }
-        // Each fetch truncates at least one epoch. Three more fetches get the records, report them, and get the high
-        // watermark.
+        // Run enough rounds of fetches to converge: one per epoch that may need truncating, plus three to get the
+        // records, report them and learn the high watermark.
         let epochs_max = self.replicas.iter().map(|one| one.log.epochs.len()).max();
         for _ in 0..epochs_max.unwrap_or(0) + 3 {
             for replica in 0..REPLICAS {
@@ -449,7 +449,7 @@ impl Cluster {
             assert!(high_watermark <= self.committed.len(), "more than is committed");
         }
         for id in &self.in_sync {
-            // Any ISR member may be elected.
+            // Every ISR member must hold all committed records, because any of them may be elected.
             let own = self.replicas[index_of(*id)].log.records.get(..self.committed.len());
             assert_eq!(own, Some(&self.committed[..]), "replica {id} lost committed records");
         }

@@ -53,7 +53,7 @@ fn one_committed() -> Cluster {
     let mut cluster = Cluster::new(Durability::Replicated);
     cluster.run(&[Elect(0), Learn(0), Learn(1), Learn(2), Append(0)]);
     cluster.exchange(1).exchange(2);
-    // The next fetches report that both have it.
+    // The followers fetch again, which shows the leader that both have the record.
     cluster.run(&[Fetch(1), Deliver(0), Fetch(2), Deliver(1)]);
     assert_eq!(cluster.high_watermarks(), [1, 0, 0]);
     cluster.lose_all();

@@ -32,8 +32,9 @@ pub struct Refusal {
 }
 
 impl SharePartition {
-    /// Applies all acknowledgements or none. Requests a write and returns its number; the response must wait for that
-    /// write. Offsets before the start are ignored. Overdue locks expire first, even if the call fails.
+    /// Applies all acknowledgements or none. Requests a state write to the share coordinator and returns its number;
+    /// the response must wait for that write. Offsets before the start offset are ignored. Overdue locks expire first,
+    /// even if the call fails.
     ///
     /// # Errors
     /// `INVALID_REQUEST` for malformed or unordered batches and for offsets beyond all acquired ones.

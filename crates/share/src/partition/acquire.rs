@@ -17,7 +17,7 @@ pub struct LogBatch {
     pub is_skipped: bool,
 }
 
-/// A fetch, as far as it concerns one partition.
+/// The parameters of a ShareFetch for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AcquireRequest<'a> {
     /// The owner of the new locks.
@@ -26,7 +26,7 @@ pub struct AcquireRequest<'a> {
     pub max_records: usize,
     /// A range of new records ends at the first batch boundary after this many records, unless `is_strict` is set.
     pub batch_size: usize,
-    /// Whether `max_records` holds inside a batch too (KIP-1206).
+    /// Whether `max_records` is a strict limit, even if that splits a batch (KIP-1206).
     pub is_strict: bool,
     /// Whether the response has no records yet. Records that are near or at their delivery limit are delivered in
     /// smaller sets, and such a set must be alone in its response.
@@ -47,7 +47,7 @@ pub struct Acquired {
 /// The result of [`SharePartition::acquire`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Acquisition {
-    /// In ascending order.
+    /// The acquired offset ranges, in ascending order.
     pub ranges: Vec<Acquired>,
     /// The total number of offsets in the ranges.
     pub records: usize,
@@ -69,8 +69,8 @@ impl Capacity {
 }
 
 impl SharePartition {
-    /// The first offset that could be acquired. There is none while the window is full and has nothing available, or
-    /// after a failed write.
+    /// The first offset that a fetch could acquire. Returns `None` if the last state write failed, or if the in-flight
+    /// window is full and has no available record.
     pub fn next_offset(&self) -> Option<Offset> {
         if self.writes.has_failed {
             return None;
@@ -84,8 +84,8 @@ impl SharePartition {
     /// Locks the lowest available records in the consecutive `batches` of a read at `from`. The first batch may begin
     /// earlier.
     ///
-    /// Available offsets that are in no batch, or in a skipped one, are archived up to the first record that the fetch
-    /// does not take. Without batches nothing changes.
+    /// It also archives available offsets that are missing from `batches` or belong to a skipped batch, but only up to
+    /// the first record that it does not acquire. If `batches` is empty, nothing changes.
     pub fn acquire(
         &mut self,
         request: &AcquireRequest<'_>,
@@ -157,8 +157,8 @@ impl SharePartition {
             Capacity { window: signed(self.limits.record_locks), runs: signed(RUNS_MAX) };
         for run in self.runs.iter() {
             capacity.window -= if run.state == State::Skipped { 0 } else { run.size() };
-            // Count each offset of an unfinished range, because acknowledgements can split the range into single
-            // offsets.
+            // An unfinished range counts toward `RUNS_MAX` once per offset, because acknowledgements can split it into
+            // single offsets.
             capacity.runs -= if run.is_done() { 1 } else { run.size() };
         }
         capacity
@@ -181,14 +181,14 @@ struct DeliveryCap {
     records_max: i64,
 }
 
-/// An acquisition while it is being chosen.
+/// The offsets that one fetch will lock or archive, collected before any state changes.
 struct Plan<'a> {
     runs: &'a Runs,
     request: &'a AcquireRequest<'a>,
     delivery_limit: i16,
     capacity: Capacity,
-    /// The planned action for each offset range, in ascending order. They leave no gap among the offsets that are not
-    /// tracked yet.
+    /// The planned action for each offset range, in ascending order. Beyond the end of `runs`, the ranges are
+    /// contiguous.
     steps: Vec<(Range<i64>, Step)>,
     records: i64,
     cap: Option<DeliveryCap>,
@@ -262,8 +262,8 @@ impl Plan<'_> {
         is_released: bool,
     ) -> Option<DeliveryCap> {
         let limit = i32::from(self.delivery_limit);
-        // With a delivery limit of 2, Kafka does not deliver the final attempt record by record. That is harmless if
-        // the member has explicitly released each record.
+        // The final delivery attempt normally has a single record. With a delivery limit of 2, Kafka skips that rule.
+        // Skip it here too, but only for records that a member explicitly released, where that is harmless.
         let is_exempt = limit == 2 && count == 1 && is_released;
         if i32::from(count) + 1 >= limit && !is_exempt {
             return Some(DeliveryCap { count, records_max: 1 });

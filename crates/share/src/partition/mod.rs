@@ -55,7 +55,7 @@ pub struct Undeliverable {
 }
 
 impl Undeliverable {
-    /// The first `size` records of a run.
+    /// Describes the first `size` records of the offset range `run` as undeliverable.
     fn of(run: &Run, size: i64, cause: Cause) -> Self {
         let (first, last) = (Offset(run.offsets.start), Offset(run.offsets.start + size - 1));
         Self { first, last, delivery_count: run.count, cause }
@@ -79,7 +79,7 @@ pub struct Counts {
     pub renewed: u64,
     /// Locks that ran out.
     pub expired: u64,
-    /// Given up by the broker without a dead letter.
+    /// Records that the broker stopped delivering without writing them to a dead letter topic.
     pub dropped: u64,
     /// Dead letters that were written.
     pub dead_letters: u64,
@@ -115,7 +115,8 @@ pub struct SharePartition {
 }
 
 impl SharePartition {
-    /// Continues from a stored state, whose start the caller has chosen. Writes carry `epoch`.
+    /// Restores a share partition from its stored state, in which the caller has already set the start offset. State
+    /// writes will carry the leader epoch `epoch`.
     pub fn load(state: ShareState, epoch: LeaderEpoch, limits: Limits) -> Self {
         let mut runs = Runs::new(state.start.0.max(0));
         for batch in state.batches {
@@ -165,7 +166,8 @@ impl SharePartition {
         Offset(self.runs.start())
     }
 
-    /// Archives the available records before the log's start. Locked ones follow when their lock ends.
+    /// Archives the available records before the new log start offset. Locked records before it are archived when their
+    /// lock ends.
     pub fn log_start_moved(&mut self, log_start: Offset) {
         if log_start.0 > self.log_start {
             self.log_start = log_start.0;
@@ -198,7 +200,7 @@ impl SharePartition {
         self.writes.is_due |= self.runs.compact();
     }
 
-    /// The number of the next write that will start. The first is 1.
+    /// The sequence number of the next state write to the share coordinator. The first is 1.
     pub fn next_write_number(&self) -> u64 {
         self.writes.started + 1
     }
@@ -208,7 +210,7 @@ impl SharePartition {
         self.writes.written >= number
     }
 
-    /// Asks for a write, even if nothing has changed.
+    /// Schedules a state write to the share coordinator, even if nothing has changed.
     pub fn request_write(&mut self) {
         self.writes.is_due = true;
     }
@@ -240,7 +242,8 @@ impl SharePartition {
         Some((self.writes.started, write))
     }
 
-    /// The write in flight has ended. After a failure the next one is due, and nothing is acquired until one succeeds.
+    /// Records the result of the state write in flight. After a failure another write is due, and no records are
+    /// acquired until one succeeds.
     pub fn complete_write(&mut self, is_ok: bool) {
         if !std::mem::take(&mut self.writes.is_in_flight) {
             return;
@@ -253,10 +256,10 @@ impl SharePartition {
         }
     }
 
-    /// The first records that need a dead letter. It changes nothing.
+    /// Returns up to `records_max` records that must be written to the dead letter topic. It changes no state.
     ///
-    /// A record appears only once its state is written. Until then another leader could deliver it again, and a member
-    /// could accept it.
+    /// A record is returned only after the share coordinator has stored its `Archiving` state. Until then another
+    /// leader could deliver it again, and a member could accept it.
     pub fn dead_letters(&self, records_max: usize) -> Vec<Undeliverable> {
         let mut left = signed(records_max);
         let mut letters = Vec::new();
@@ -325,7 +328,7 @@ impl SharePartition {
         }
     }
 
-    /// Whether it can be dropped and loaded again without a loss.
+    /// Whether this share partition can be evicted from memory and reloaded from the coordinator without losing state.
     pub fn is_idle(&self) -> bool {
         !self.writes.is_due
             && !self.writes.is_in_flight

@@ -35,7 +35,7 @@ pub(super) struct Lock {
 
 #[derive(Clone, Debug)]
 pub(super) struct Run {
-    /// Never empty.
+    /// The consecutive offsets that share this state and delivery count. The range is never empty.
     pub offsets: Range<i64>,
     /// The delivery count, including a delivery in flight.
     pub count: i16,
@@ -47,7 +47,7 @@ impl Run {
         self.offsets.end - self.offsets.start
     }
 
-    /// The size, for a counter.
+    /// The number of offsets, as a `u64` for metrics.
     pub fn records(&self) -> u64 {
         self.size().unsigned_abs()
     }
@@ -71,8 +71,8 @@ impl Run {
         }
     }
 
-    /// Ends the lock. At the delivery limit the records become `Archiving`, and `write` is the number of the write that
-    /// will store that.
+    /// Releases the lock. Records at the delivery limit become `Archiving` instead of available; `write` is the number
+    /// of the share coordinator write that will store that state.
     pub fn unlock(&mut self, is_released: bool, limit: i16, write: u64) {
         if let Some(delivery_size) = self.lock().map(|lock| lock.delivery_size) {
             self.state = if self.count < limit {
@@ -129,7 +129,8 @@ impl Runs {
         self.push(end, 0, State::Available { delivery_size: 0, is_released: false });
     }
 
-    /// Splits the runs at the borders of ascending ranges, and changes each run inside a range. It takes one pass.
+    /// Calls `change` on each run (offsets with the same state) that lies inside one of the ascending `ranges`. A run
+    /// that crosses a range boundary is split first. It takes one pass.
     pub fn change<T: Copy>(
         &mut self,
         ranges: impl IntoIterator<Item = (Range<i64>, T)>,

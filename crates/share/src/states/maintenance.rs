@@ -11,7 +11,7 @@ use std::ops::Bound;
 /// The size limit of the records that one step of background work writes. A step always writes at least one record.
 const TURN_BYTES_MAX: usize = 256 << 10;
 
-/// A rewrite of all keys, in their order.
+/// The progress of rewriting every share partition's snapshot in key order, so that older log records can be pruned.
 #[derive(Debug)]
 pub(super) struct Checkpoint {
     /// The log's end before the rewrite began.
@@ -43,7 +43,8 @@ impl ShareStates {
         });
         let (records, has_more) = one_turn(rest);
         let (end, last) = (checkpoint.end, records.last().map(|record| record.key.clone()));
-        // A rewrite does not count as a change. Otherwise an idle coordinator would write at each checkpoint.
+        // Restore `has_changed` after emitting the rewritten snapshots. If they counted as changes, an idle coordinator
+        // would rewrite everything at each checkpoint.
         let has_changed = self.has_changed;
         for record in records {
             turn.emit(self, record);

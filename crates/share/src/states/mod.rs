@@ -38,12 +38,12 @@ pub trait StateClusterView {
 pub enum StateNotification {
     /// Some topics were deleted.
     TopicsDeleted,
-    /// The log's end offset at some earlier time. If anything has changed since the last checkpoint, all keys are
-    /// rewritten.
+    /// Starts a checkpoint at this offset, which is an earlier log end offset. If any state has changed since the last
+    /// checkpoint, all snapshots are rewritten, so that the log before the offset can be pruned.
     Checkpoint(Offset),
 }
 
-/// An effect of the machine.
+/// An event that the share coordinator reports to its broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StateEvent {
     /// All records before this offset are redundant.
@@ -102,8 +102,8 @@ impl ShareStates {
         if !turn.world.has_partition(key.partition) {
             return Err(ErrorCode::UnknownTopicOrPartition);
         }
-        // Write even an unchanged state, because only its commit proves that no newer coordinator has fenced the
-        // leader.
+        // Append a snapshot even if the state is unchanged. Only committing it proves that no newer coordinator has
+        // fenced the partition leader that sent the request.
         if let Some(state) = new {
             let epoch = self.snapshots.get(&key).map_or(0, |old| old.epoch.wrapping_add(1));
             let now_ms = turn.now.wall_ms;
@@ -131,12 +131,14 @@ fn initialize(
     let is_newer = order == Some(Ordering::Greater);
     match stored {
         _ if start.0 < -1 => Err(ErrorCode::InvalidRequest),
-        // Replace a state left by a reset that arrived after a deletion. Keep a state that a leader has read, because
-        // the group's log may have lost its record of it.
+        // The group expects no state, so replace one that no leader has read: a delayed reset created it after a
+        // deletion. A state that a leader has read is not replaced, because the group's log may have lost its record of
+        // it.
         Some(stored) if is_first && is_newer && stored.leader_epoch == LeaderEpoch::NONE => {
             Ok(Some(initial_state(state_epoch, start)))
         }
-        // Keep the existing state, but store a newer fence, because members may use the state from now on.
+        // A start of -1 keeps the existing state. Still write it again if the fencing token is newer, so that a delayed
+        // request cannot change a state that members may now use.
         Some(stored) if start.0 == -1 => Ok(is_newer.then(|| stored.clone())),
         // A newer fence wins regardless of the state epoch, because the stored epoch may be that of a deleted group.
         Some(_) if is_newer => Ok(Some(initial_state(state_epoch, start))),
@@ -252,7 +254,8 @@ impl Machine for ShareStates {
         _world: &Self::World,
         reverted: &[StateRecord],
     ) -> Replies<StateResult> {
-        // Abandon the checkpoint, because after the rollback some keys may have their only record before it.
+        // Abandon the checkpoint in progress. The rollback may have undone rewritten snapshots, so pruning the log
+        // could delete a key's only record.
         self.checkpoint = None;
         if reverted.iter().any(|record| record.snapshot.is_none()) {
             self.cleanup_ms = Some(now.monotonic_ms.saturating_add(CLEANUP_RETRY_MS));

@@ -27,19 +27,20 @@ pub struct StateRecord {
     pub(super) key: ShareKey,
     /// `None` deletes the state.
     pub(super) snapshot: Option<Snapshot>,
-    /// An update is merged into the state, and has no state epoch or times of its own.
+    /// Whether this is a ShareUpdate rather than a ShareSnapshot record. An update is merged into the stored state, and
+    /// has no state epoch or timestamps of its own.
     pub(super) is_update: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Snapshot {
     pub state: ShareState,
-    /// Counts the snapshots of the key.
+    /// The snapshot epoch, which increases with each snapshot of this share partition.
     pub epoch: i32,
     /// When the state last changed, by the wall clock.
     pub created_ms: i64,
     pub written_ms: i64,
-    /// The greatest fence of an initialisation.
+    /// The greatest fencing token that an initialisation request has carried.
     pub fence: Option<Fence>,
 }
 
@@ -65,7 +66,7 @@ impl StateRecord {
         RECORD_BYTES + self.key.group.len() + batches * BATCH_BYTES
     }
 
-    /// The result shares no memory with the arguments.
+    /// Decodes a log record. The result shares no memory with the arguments.
     pub(super) fn decode(key: Bytes, value: Option<Bytes>) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(key);
         let kind = reader.i16()?;
@@ -161,7 +162,7 @@ fn decode<M: Message>(bytes: Bytes) -> Result<M, DecodeError> {
     M::decode(&mut reader, version)
 }
 
-/// `prefix` is the kind of a key, or the version of a value.
+/// Encodes `message` after `prefix`, which is the record type for a key and the version for a value.
 fn encode<M: Message>(prefix: i16, message: &M) -> Result<Bytes, EncodeError> {
     let mut writer = Writer::new();
     writer.i16(prefix);

@@ -42,7 +42,7 @@ const fn skipped(first: i64, last: i64) -> LogBatch {
     LogBatch { first: Offset(first), last: Offset(last), is_skipped: true }
 }
 
-/// Topic 9 is not known yet.
+/// A fake view of the cluster's topics, in which topic 9 is not known yet.
 #[derive(Default)]
 struct Topics {
     deleted: Option<u8>,

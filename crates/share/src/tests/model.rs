@@ -119,9 +119,9 @@ struct Model {
     writes: Vec<(u64, StateWrite)>,
     is_writing: bool,
     has_failed: bool,
-    /// The newest write of this leader that has arrived, with its number.
+    /// The number and content of the current leader's newest state write that has reached the coordinator.
     durable: (u64, Image),
-    /// Accepted offsets, with the write that confirms each.
+    /// Accepted offsets, each with the number of the state write that makes the acceptance durable.
     accepted: Vec<(u64, usize)>,
     confirmed: BTreeSet<usize>,
     /// The offsets that a member has handled, or that were written as dead letters or logged as dropped.
@@ -174,7 +174,7 @@ impl Model {
         (0..END).filter(holds).collect()
     }
 
-    /// The state of a record whose lock ends without an outcome.
+    /// The next state of the record at offset `at` if its lock ends without an accept or a reject.
     fn unlocked(&self, at: usize) -> Cell {
         if self.cells[at].1 < self.limits.delivery_count { AVAILABLE } else { ARCHIVING }
     }
@@ -364,7 +364,7 @@ impl Model {
         let open = self.cells.iter().filter(|(cell, _)| [AVAILABLE, ARCHIVING].contains(cell));
         assert_eq!(state.lag(END as i64), Some(open.count() as i64));
         self.leader = SharePartition::load(state, self.epoch, self.limits);
-        // The new leader hears of the log's start only after the load.
+        // Use a log start offset of 0, because the new leader learns the real one only after it has loaded the state.
         self.give_up(0);
         (self.durable.0, self.is_writing, self.has_failed) = (0, false, false);
         self.accepted.clear();

@@ -52,7 +52,7 @@ fn state(epochs: (i32, i32), start: i64, done: i32, batches: &[StateBatch]) -> S
     }
 }
 
-/// `key(1, 2)` has state epoch 3, leader epoch 4 and start 5.
+/// Creates a coordinator in which `key(1, 2)` has state epoch 3, leader epoch 4 and start offset 5.
 fn with_a_leader() -> Coordinator {
     let mut coordinator = Coordinator::new();
     assert_eq!(coordinator.request(key(1, 2), initialize(3, 5)), Ok(None));
@@ -76,7 +76,8 @@ fn key_bytes(kind: u8) -> Bytes {
     hex(&format!("000{kind} 0001 67 {} 00000002", "01".repeat(16)))
 }
 
-/// Leader epoch 6, start 7, and the offsets 8 and 9 with this state and count 2.
+/// A ShareUpdate record with leader epoch 6 and start offset 7, in which offsets 8 and 9 have `delivery_state` and
+/// delivery count 2.
 fn update(delivery_state: u8) -> LogRecord {
     let batch = format!("0000000000000008 0000000000000009 0{delivery_state} 0002 00");
     let value = hex(&format!("0000 00000002 00000006 0000000000000007 02 {batch} 00"));

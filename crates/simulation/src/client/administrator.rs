@@ -182,7 +182,8 @@ impl Administrator {
             ("file.delete.delay.ms", context.random.between(0, 5_000).to_string()),
         ];
         if TopicKind::of(name).is_some_and(TopicKind::keeps_its_front) {
-            // A user may have set a short retention for all topics.
+            // Turn retention off for this topic, because it must keep its oldest records even if the user configured a
+            // short default retention.
             configs.extend(["retention.ms", "retention.bytes"].map(|name| (name, "-1".to_owned())));
         }
         if TopicKind::of(name) == Some(TopicKind::Aging) {
@@ -278,7 +279,8 @@ impl Administrator {
         self.needs_metadata = false;
         for topic in &response.topics {
             let Some(name) = &topic.name else { continue };
-            // This broker may have older metadata than the one that confirmed the deletion.
+            // Tolerate a deleted topic in a stale response: this broker may have older metadata than the broker that
+            // confirmed the deletion.
             let is_old =
                 context.oracle.is_cluster() && !is_in_newest_metadata(topic.topic_id, context);
             if context.oracle.is_deleted(topic.topic_id) && !is_old {
@@ -358,7 +360,8 @@ impl Administrator {
                 let Some(response) = context.read::<DeleteRecordsResponse>(answer) else { return };
                 let partition = response.topics.first().and_then(|topic| topic.partitions.first());
                 let code = partition.map_or(-1, |partition| partition.error_code);
-                // The partition may have been damaged, moved or trimmed by retention meanwhile.
+                // Allow these errors, because the partition may have been damaged, moved or trimmed by retention since
+                // the offset was chosen.
                 let may = [ErrorCode::KafkaStorageError, ErrorCode::OffsetOutOfRange];
                 check_error_code(ErrorCode::from_code(code), &may, "DeleteRecords", context);
                 if let Some(partition) = partition.filter(|partition| partition.error_code == 0) {
@@ -375,7 +378,7 @@ impl Administrator {
                     return;
                 };
                 let code = response.results.first().map_or(-1, |topic| topic.error_code);
-                // The previous attempt may have succeeded.
+                // Allow `InvalidPartitions`, because an earlier attempt may already have added the partitions.
                 let may = [ErrorCode::InvalidPartitions];
                 check_error_code(ErrorCode::from_code(code), &may, "CreatePartitions", context);
             }
@@ -463,7 +466,7 @@ pub(super) fn check_error_code(
         ErrorCode::NotController,
         ErrorCode::ThrottlingQuotaExceeded,
     ];
-    // This broker may not know yet of a change that another broker has confirmed.
+    // In a cluster, also allow these errors: the broker may not know yet of a change that another broker has confirmed.
     let soon = [
         ErrorCode::NotLeaderOrFollower,
         ErrorCode::UnknownTopicOrPartition,
@@ -507,7 +510,7 @@ fn delete_records(key: Key, below: i64, context: &mut WorkloadContext<'_>) -> bo
     let partition = context.oracle.partitions().find(|partition| partition.key == key).cloned();
     let Some(partition) = partition else { return false };
     context.route_to_leader(&partition);
-    // From now on the records may be gone, regardless of the response.
+    // Notify the oracle before sending, because the records may be deleted even if the request fails.
     context.oracle.trimmed(key, below);
     let request = DeleteRecordsRequest {
         topics: vec![DeleteRecordsTopic {

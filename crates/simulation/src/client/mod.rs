@@ -34,7 +34,7 @@ use crate::oracle::Oracle;
 use bytes::Bytes;
 use headwater_client::core::ConnectionError;
 
-// Former names, which released programs use.
+// Aliases under the former names, kept for backward compatibility.
 pub use self::NetworkAction as Wish;
 pub use self::RawClient as Single;
 pub use self::WorkloadContext as Desk;

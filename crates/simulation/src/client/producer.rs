@@ -61,8 +61,8 @@ pub struct Producer {
     /// The target and operation of each in-flight request.
     requests: BTreeMap<u64, (u64, OperationId)>,
     next_token: u64,
-    /// Partitions abandoned under the current producer id. If sequences restarted there, the broker would take new
-    /// batches for duplicates.
+    /// Partitions that the producer stopped writing to under its current producer id. It must not pick them again: its
+    /// sequence numbers would restart, and the broker would take new batches for duplicates.
     abandoned: BTreeSet<Key>,
     winding_down: bool,
     next_batch_at: Micros,
@@ -154,8 +154,8 @@ impl Producer {
         let known: Vec<u64> = self.targets.keys().copied().collect();
         let Some(index) = context.random.pick(&known).copied() else { return };
         let Some(target) = self.targets.get_mut(&index) else { return };
-        // Even with `acks=all`, records may be lost in a topic whose files get damaged: those written after undetected
-        // damage become unreadable once it is detected.
+        // `weak` means that an acknowledged record may be lost. That also holds with `acks=all` in a topic whose files
+        // get damaged: records written after undetected damage become unreadable once it is detected.
         let weak = self.plan.acks != -1 || target.partition.kind == TopicKind::Victim;
         // Stay within five batches of the oldest unacknowledged one, because a broker deduplicates only the last five.
         // The oldest may time out while later ones succeed.
@@ -375,10 +375,12 @@ impl Producer {
                 | ErrorCode::UnknownProducerId
                 | ErrorCode::InvalidProducerEpoch,
             ) if front => {
-                // A deposed leader may not know that the topic is deleted, and lacks its successor's batches.
+                // Tolerate the error for a deleted topic. A deposed leader may not know of the deletion, and lacks the
+                // batches that its successor accepted.
                 let is_stale =
                     context.oracle.is_cluster() && context.oracle.is_gone(target.partition.id);
-                // A user's settings may allow an unclean election in any topic.
+                // Tolerate the error if the partition may have lost batches. This can affect any topic, because the
+                // user's settings may allow unclean elections.
                 let may_have_lost = target.partition.kind == TopicKind::Victim
                     || context.oracle.is_rotten(target.partition.key);
                 if !may_have_lost && !is_stale {
@@ -391,7 +393,7 @@ impl Producer {
                 self.give_up(index, context);
             }
             Some(ErrorCode::KafkaStorageError) if target.partition.kind == TopicKind::Victim => {
-                // The partition may be permanently damaged.
+                // Stop writing to the partition, because it may be permanently damaged.
                 self.give_up(index, context);
             }
             Some(error)
@@ -399,7 +401,8 @@ impl Producer {
                     && context.oracle.is_cluster()
                     && context.oracle.is_flipped(target.partition.key) =>
             {
-                // No follower can replicate from a damaged leader, so the ISR may stay too small forever.
+                // Stop writing to the partition: no follower can replicate from a leader with a damaged log, so the ISR
+                // may stay too small forever.
                 self.give_up(index, context);
             }
             Some(error) if is_retriable(error) => {

@@ -1,4 +1,5 @@
-//! A producer that takes an id and writes nothing. A broker that has just started needs a new block of ids for it.
+//! A client that requests a producer id and writes nothing. This makes a broker that has just started allocate a new
+//! block of producer ids.
 
 use super::workload::{Role, Workload, WorkloadContext};
 use crate::invariants::Observation;

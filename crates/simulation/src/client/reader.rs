@@ -74,7 +74,8 @@ struct FetchState {
     position: i64,
     /// The high watermark in the last response.
     high_watermark: i64,
-    /// The minimum offset that the reader must reach. A new leader's high watermark may lag for a short time.
+    /// The minimum offset that the reader must reach. It is separate from `high_watermark`, because a new leader's high
+    /// watermark may lag for a short time.
     floor: i64,
     out_of_range: bool,
     /// Whether the reader has given up on the partition after an error.
@@ -140,7 +141,8 @@ impl Reader {
             );
         }
         if added {
-            // Partitions added later also start at the beginning, but the others keep their positions.
+            // Record the new assignment in the history. Newly added partitions start at the beginning, and those
+            // already being read keep their positions.
             let start = if first { Start::Beginning } else { Start::Kept };
             let keys: Vec<Key> = self.partitions.keys().copied().collect();
             context.oracle.history().assign(self.plan.process, keys, start);
@@ -253,7 +255,8 @@ impl Reader {
         let Some(partition) = topic.partitions.first().filter(|one| one.error_code == 0) else {
             return;
         };
-        // Skip topics that are recreated, because a name does not identify the incarnation.
+        // Skip topics that get deleted and recreated, because the topic name in the response does not distinguish the
+        // old topic from the new one.
         let of_name = |state: &&FetchState| {
             state.partition.topic == *topic.name
                 && state.partition.index == partition.partition_index
@@ -348,12 +351,13 @@ impl Reader {
             Some(ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage)
                 if kind == TopicKind::Victim =>
             {
-                // The damaged records have no other copy.
+                // The final reader gives up on this partition, because the damaged records have no other copy.
                 state.is_abandoned |= self.plan.is_final;
                 return;
             }
             Some(ErrorCode::NotLeaderOrFollower) if context.oracle.is_flipped(key) => {
-                // One copy was damaged, and the other may be lost with its disk.
+                // The final reader gives up if the partition has no leader: one replica was damaged, and the other may
+                // have been lost with its disk.
                 let leader = context.oracle.leader(state.partition.id, state.partition.index);
                 state.is_abandoned |= self.plan.is_final && leader.is_none();
                 return;

@@ -26,7 +26,7 @@ pub(super) fn content(value: u64) -> Vec<u8> {
     bytes
 }
 
-/// The value that has exactly this content.
+/// The inverse of `content`: returns the value that these bytes encode, or `None` if any byte is wrong.
 pub(super) fn value_of(bytes: &[u8]) -> Option<u64> {
     let value = u64::from_be_bytes(*bytes.first_chunk()?);
     (content(value) == bytes).then_some(value)

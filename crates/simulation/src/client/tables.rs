@@ -22,8 +22,8 @@ const TABLES: [&str; 2] = ["table-clean", UNCLEAN_TABLE];
 /// Time between two batches, in ms.
 const EVERY_MS: u64 = 250;
 const BATCH_RECORDS: usize = 4;
-/// The size of the sliding window of keys that are written. Each batch drops the oldest key from it, so no later record
-/// overwrites and hides a wrong value of that key.
+/// The writer picks keys from a sliding window of this size. Each batch drops the oldest key from the window for good,
+/// so that later writes cannot hide a wrong value of that key on a replica.
 const LIVE_KEYS: u64 = 20;
 
 /// A client that sets and deletes keys in compacted topics.

@@ -20,7 +20,7 @@ pub enum Role {
     Changes,
     /// The client keeps reading new records, and never finishes.
     Follows,
-    /// It reads everything once, at the end.
+    /// The client reads all partitions once, at the end of the simulation.
     ReadsAll,
 }
 

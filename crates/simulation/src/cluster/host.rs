@@ -126,7 +126,8 @@ impl Host {
         let is_over = is_calm && programs_left == 0 && checks_left == 0;
         let may_start = match kind {
             Kind::Check => is_calm && programs_left == 0,
-            // A separate check reports a cluster that never starts.
+            // Programs and services wait until the cluster has started. No timeout is needed here, because the
+            // simulation reports a cluster that never starts.
             Kind::Program | Kind::Service => self.has_cluster_begun,
         };
         match &mut self.state {

@@ -71,7 +71,8 @@ type Setup = dyn Fn(&mut Scenario) + Send + Sync;
 pub struct Cluster {
     brokers: usize,
     seeds: Range<u64>,
-    /// The value of [`SEED_VARIABLE`], unless `Cluster::replay` overrides it.
+    /// The seed to replay, as `SEED` or `SEED:HASH`. It comes from [`SEED_VARIABLE`], unless `Cluster::replay`
+    /// overrides it.
     replay: Option<String>,
     settings: Vec<(String, String)>,
     faults: Faults,

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep_until};
 
 pub(super) struct Process {
     pub system: System,
-    /// `None` only while the process is dropped.
+    /// The process's tasks and their runtime. `None` only while the process is being dropped.
     tasks: Option<(LocalSet, Runtime)>,
     main: JoinHandle<ProgramResult>,
     /// The start of the process on the simulation's clock, in ms, and on tokio's.
@@ -66,7 +66,8 @@ impl Process {
 }
 
 impl Drop for Process {
-    /// Destructors run as they would in the program, but their network actions are discarded.
+    /// Drops the program's tasks inside the simulated environment. Their destructors run normally, but any network
+    /// actions that they request are discarded.
     fn drop(&mut self) {
         let _entered = environment::enter(Arc::new(self.system.clone()));
         if let Some((local, runtime)) = self.tasks.take() {

@@ -28,7 +28,8 @@ pub(super) struct Program {
     pub start: Box<dyn Fn(String) -> ProgramFuture>,
 }
 
-/// See the methods of [`Scenario`].
+/// The role of a program, which decides when it starts and whether it restarts. See the methods of the same names on
+/// [`Scenario`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Program,

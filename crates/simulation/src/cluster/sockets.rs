@@ -30,7 +30,7 @@ struct State {
     now: Micros,
     seeds: Random,
     machines: usize,
-    /// Connections that have no pipe yet, in request order.
+    /// The callers whose requested connections have no `PipeId` yet, in request order.
     requested: VecDeque<oneshot::Sender<Socket>>,
     opening: BTreeMap<PipeId, oneshot::Sender<Socket>>,
     open: BTreeMap<PipeId, Inbox>,

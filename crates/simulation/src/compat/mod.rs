@@ -1,4 +1,5 @@
-//! Converts the node's connection keys to the released form in `Line` and `ScheduledTask`.
+//! Converts the node's internal connection keys to the backward-compatible public type that `Line` and `ScheduledTask`
+//! use.
 
 mod names;
 use headwater_node::PeerConnection;
@@ -8,9 +9,9 @@ use headwater_types::BrokerId;
 /// The public form of a connection key: a broker and a kind of connection. Several internal connections may share one.
 pub type Lane = (BrokerId, PeerConnection);
 
-/// Converts an internal connection key to a public `Lane`. Kinds that the public API lacks map to
-/// `PeerConnection::Markers`. Each connection still has its own pipe, request and deadline, because a `Lane` only
-/// selects which connections the process checks.
+/// Converts an internal connection key to a public `Lane`. Kinds that the public API lacks all map to
+/// `PeerConnection::Markers`. Sharing a `Lane` is safe: it only selects which connections the process checks, and each
+/// keeps its own pipe, request and deadline.
 pub fn lane_of((broker, connection): ConnectionKey) -> Lane {
     (broker, PeerConnection::from_internal(connection).unwrap_or(PeerConnection::Markers))
 }

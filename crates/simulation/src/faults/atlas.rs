@@ -39,8 +39,8 @@ pub struct Corruption {
 
 /// The extensions of files that can be rebuilt from the log.
 const REBUILDABLE: [&str; 5] = [".index", ".timeindex", ".txnindex", ".txncrc", ".snapshot"];
-/// Checkpoints that are only an optimisation. The recovery point is not among them, because one that is too high
-/// indicates missing records.
+/// Checkpoint files that may be damaged, because they are only an optimisation. The recovery point checkpoint is
+/// excluded, because a broker takes a value that is too high as a sign of missing records.
 const OPTIONAL_CHECKPOINTS: [&str; 1] = ["replication-offset-checkpoint"];
 
 /// Flips bits, but only in rebuildable files and in topics whose readers expect losses.
@@ -152,14 +152,15 @@ pub(crate) fn is_journal(file: &Path) -> bool {
     file.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b".headwater-journal"))
 }
 
-/// A bit of a segment that the checksum of its batch does not cover. The lowest byte of the leader epoch is spared, because a
-/// broker does not notice a batch that moves into a neighbouring epoch.
+/// Picks a random bit of a batch header that the checksum does not cover. It never picks the lowest byte of the leader
+/// epoch, because a broker cannot detect a change to a nearby epoch.
 fn header_bit(disk: &MemoryDisk, path: &Path, random: &mut Random) -> Option<u64> {
     let starts: Vec<u64> = batches(disk, path).map(|(_, bytes)| bytes.start).collect();
     Some(random.pick(&starts)? * 8 + random.below((UNCOVERED_BYTES - 1) * 8))
 }
 
-/// A bit of a segment's last batch: in its epoch without the lowest byte, or under its checksum.
+/// Picks a random bit of a segment's last batch: either in the upper three bytes of its leader epoch, or in the bytes
+/// that its checksum covers.
 fn tail_bit(disk: &MemoryDisk, path: &Path, random: &mut Random) -> Option<u64> {
     let (_, last) = batches(disk, path).last()?;
     let covered = last.start + UNCOVERED_BYTES;
@@ -229,7 +230,8 @@ fn misdirect(disk: &MemoryDisk, path: &Path, meant: u64, hit: u64) {
     let read = file.read_at(&mut sector, meant * SECTOR_BYTES);
     let written = read.and_then(|_| file.write_at(&[&sector], hit * SECTOR_BYTES));
     let zeros = vec![0; SECTOR_BYTES as usize];
-    // The machine is off, so no fault affects these writes, and they are all on disk when it restarts.
+    // Ignore errors: the machine is powered off, so no injected fault affects these writes. They are all on disk when
+    // it restarts.
     let _ = written.and_then(|()| file.write_at(&[&zeros], meant * SECTOR_BYTES));
     let _ = file.sync();
 }

@@ -14,11 +14,12 @@ use crate::agenda::{Micros, SECOND};
 use crate::machine::SLOW_COMMANDS_TIME;
 use crate::network::Side;
 
-// Former names, which released programs use.
+// Aliases under the former names, kept for backward compatibility.
 pub use self::Corruption as Rotten;
 pub use self::PLANNED_CRASH_TIMEOUT as DOOM_TIME;
 
-/// How long a crash that is planned for a disk operation waits for that operation.
+/// A crash can be scheduled for a future disk operation. This is the longest time that the simulation waits for that
+/// operation.
 #[doc(alias = "DOOM_TIME")]
 pub const PLANNED_CRASH_TIMEOUT: Micros = 2 * SECOND;
 /// How long it takes to replace a machine.
@@ -80,14 +81,14 @@ pub enum FaultKind {
     },
     /// Syncs are slow.
     SlowDisk {
-        /// How long that lasts.
+        /// How long the disk stays slow.
         time: Micros,
     },
     /// The disk is nearly full.
     FullDisk {
         /// The remaining free space, in bytes.
         room: u64,
-        /// How long that lasts.
+        /// How long the disk stays nearly full.
         time: Micros,
     },
     /// A sync fails, and the data that it covered is lost. The machine is replaced some time later.
@@ -101,7 +102,7 @@ pub enum FaultKind {
     },
     /// The machine loses power, and bits on its disk have changed when it comes back.
     Rot {
-        /// How many bits.
+        /// The number of bits to flip.
         bits: u64,
         /// The seed that decides which bits flip, and which unsynced data survives.
         seed: u64,
@@ -110,7 +111,7 @@ pub enum FaultKind {
     Cut {
         /// The client's index, modulo the number of clients.
         client: usize,
-        /// In which direction.
+        /// The direction in which traffic is blocked.
         to: Side,
         /// The duration of the fault.
         time: Micros,
@@ -119,7 +120,7 @@ pub enum FaultKind {
     Clog {
         /// The client's index, modulo the number of clients.
         client: usize,
-        /// In which direction.
+        /// The direction in which traffic is delayed.
         to: Side,
         /// The duration of the fault.
         time: Micros,
@@ -218,7 +219,7 @@ pub enum FaultKind {
     /// The machine loses power, and comes back with flipped bits in its log directories. Other machines have good
     /// copies, so no client may lose anything.
     Decay {
-        /// How many bits.
+        /// The number of bits to flip.
         bits: u64,
         /// The seed that decides which bits flip, and which unsynced data survives.
         seed: u64,
@@ -281,7 +282,8 @@ impl Fault {
             {
                 return None;
             }
-            // A quorum of two voters cannot survive the loss of one.
+            // Do not remove a voter if disks may be lost, because a remaining quorum of two voters cannot survive the
+            // loss of one.
             FaultKind::Demote { .. } if hazard == Hazard::LostDisks => return None,
             // Always corrupt the same machine, because damage can stay unnoticed for long, and the other replicas must
             // stay intact.
@@ -306,7 +308,8 @@ impl FaultKind {
     /// How long the fault lasts until the broker is running and reachable again, in microseconds.
     pub fn lasts(&self) -> Micros {
         match *self {
-            // A crash that is planned for a disk operation may have to wait for that operation.
+            // Add the timeout, because a crash that is scheduled for a future disk operation may happen that much
+            // later.
             Self::Kill { down, .. } | Self::PowerCut { down, .. } => down + PLANNED_CRASH_TIMEOUT,
             Self::Stop { down }
             | Self::Blackout { down, .. }

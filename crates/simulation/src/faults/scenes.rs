@@ -44,7 +44,8 @@ pub fn scenes(
         let down = builder.random.between(10 * MS, 500 * MS);
         builder.add(at, machine, FaultKind::SlowJoin { time, down });
     }
-    // Schedule the voter change early, because the second phase of a run waits until all voters are back.
+    // Schedule the voter change in the first half of the fault period, because the simulation's next phase waits until
+    // all removed voters have been added back.
     if let Some((at, machine)) = builder.draw(REMOVE_AND_ADD_VOTER_PER_MILLE, from, until / 2) {
         builder.remove_and_add_voter(at, machine);
     }
@@ -89,7 +90,8 @@ impl SceneBuilder {
         self.add(at, machine, FaultKind::Demote { time: 0 });
     }
 
-    /// A follower returns with a slow disk. Its leader has restarted with an old high watermark, and cannot raise it alone.
+    /// Schedules faults in which a follower comes back with a slow disk just as its leader restarts. The leader then
+    /// has a stale high watermark, and cannot advance it alone.
     fn stale_leader(&mut self, at: Micros, machine: usize) {
         let back = at + 3 * SECOND;
         self.add(at, machine, FaultKind::Stop { down: back - at });
@@ -106,7 +108,8 @@ impl SceneBuilder {
     /// Reassignments wait for a broker that is down. Then an old replica stops too, and the operator cancels them.
     fn stuck_reassignment(&mut self, at: Micros, machine: usize) {
         self.add(at, machine, FaultKind::Stop { down: 8 * SECOND });
-        // Each reassignment moves only some of the partitions.
+        // Request several reassignments, because each moves only some of the partitions. The last one also schedules
+        // their cancellation.
         for cancel_after in [None, None, None, None, None, Some(5 * SECOND)] {
             let seed = self.random.draw();
             self.add(at + SECOND, machine, FaultKind::Reassign { seed, cancel_after });

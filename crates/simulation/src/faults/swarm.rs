@@ -167,7 +167,7 @@ fn make(kind: Kind, random: &mut Random) -> FaultKind {
         Kind::Link => FaultKind::Link { other: client, time },
         Kind::Island => FaultKind::Island { time },
         Kind::Blackout => FaultKind::Blackout { down, seed },
-        // The split often outlasts a broker's session.
+        // Double the duration, so that the network partition often outlasts a broker's session timeout.
         Kind::Split => FaultKind::Split { further: client, time: 2 * time },
         Kind::Roll => FaultKind::Roll { down, gap: time / 2 },
         Kind::Emptied => FaultKind::Emptied { keeps_metadata: random.per_mille(500), down },
@@ -193,7 +193,7 @@ mod tests {
         let count = |wanted: fn(&FaultKind) -> bool| {
             faults.iter().filter(|fault| wanted(&fault.kind)).count()
         };
-        // Two hours in all.
+        // The 40 seeds of three minutes each add up to two hours of faults.
         assert!(count(|kind| matches!(kind, FaultKind::Kill { .. })) >= 120);
         assert!(count(|kind| matches!(kind, FaultKind::PowerCut { .. })) >= 40);
         assert!(faults.iter().all(|fault| fault.at < HOUR / 20));

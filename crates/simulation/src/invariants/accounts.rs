@@ -83,7 +83,8 @@ impl Invariant for NoOrphans {
             };
             let state = topic.partition(headwater_types::PartitionIndex(index));
             let is_index = file.extension().is_some_and(|ending| ending == "index");
-            // Compaction gives the indexes their final names before it renames their segment.
+            // Accept a `.log.swap` file as an index's segment, because compaction gives the indexes their final names
+            // before it renames the segment.
             let segments = ["log", "log.swap"].map(|ending| file.with_extension(ending));
             state.is_some_and(|state| {
                 !state.replicas.contains(&broker) && !keeps_old_replicas(state)

@@ -41,7 +41,8 @@ impl Invariant for VerifiedFiles {
 
     fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
         let Observation::Found { broker, finding } = *observation else { return None };
-        // A power cut may tear a snapshot. Then its checksum fails, and a broker does without it.
+        // Tolerate a producer snapshot that a power cut left partly written. Its checksum fails, so the broker ignores
+        // it.
         let is_torn = finding.file.extension().is_some_and(|is| is == "snapshot")
             && !finding.problem.contains("offset");
         // `NoOrphans` checks for stray and leftover files.
@@ -50,7 +51,8 @@ impl Invariant for VerifiedFiles {
     }
 }
 
-/// An offset index is only a hint. If one of its bits flips, each offset leads to the same batch as before.
+/// Checks that a flipped bit in an offset index changes no read result. The index is only a hint, so each offset must
+/// lead to the same batch as before.
 #[derive(Debug)]
 pub struct SameLookups;
 

@@ -22,11 +22,12 @@ pub struct EnoughCopies {
 /// The required numbers of copies for a partition. None exceeds its replication factor.
 #[derive(Debug)]
 struct RequiredCopies {
-    /// The minimum in the newest metadata.
+    /// The required number of copies according to `min.insync.replicas` in the newest metadata.
     latest: usize,
-    /// The minimum for the last committed record.
+    /// The required number of copies that applies to the last committed record.
     current: usize,
-    /// An end offset, and the minimum that applies once a record beyond it is committed.
+    /// A requirement that is not in effect yet: an end offset, and the number of copies required once a record beyond
+    /// it is committed.
     pending: Option<(EndOffset, usize)>,
 }
 
@@ -61,7 +62,8 @@ impl EnoughCopies {
         {
             required.pending = Some((ends.clone().fold(*committed, Ord::max), required.latest));
         }
-        // A disk that could not be read may hold the records.
+        // Subtract only the replicas known to lack committed records, because a disk that could not be read may still
+        // hold them.
         let short = ends.filter(|end| end < committed).count();
         let (copies, due) =
             (partition.state.replicas.len().saturating_sub(short), required.current);

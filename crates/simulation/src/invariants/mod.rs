@@ -68,7 +68,7 @@ use topic_ids::TopicIds;
 use transactions::{IndexedAborts, OneOutcome, PreparedMarkers, SameEndings, StableOffsets};
 use unsynced::UnsyncedIsListed;
 
-// Former names, which released programs use.
+// Aliases under the former names, kept for backward compatibility.
 pub use self::Observation as Sight;
 pub use self::PartitionView as Known;
 pub use self::ResourceUsage as Account;
@@ -181,7 +181,7 @@ pub enum Observation<'a> {
         broker: BrokerId,
         /// The log.
         log: LedLog,
-        /// Whether the broker's disk lists the topic as unsynced.
+        /// Whether the topic is in the broker's on-disk list of topics that may have unsynced committed records.
         is_listed: bool,
     },
     /// The replicas that a leader waits for before it commits.
@@ -257,7 +257,8 @@ pub enum Observation<'a> {
         /// The index of the last entry that would survive a power cut.
         last_index: u64,
     },
-    /// The disk of a running controller, read each time that the replicas are compared.
+    /// The Raft state on a running controller's disk. The simulation reads it whenever it compares the replicas of
+    /// partitions.
     Voter {
         /// Which node.
         node: BrokerId,
@@ -268,7 +269,7 @@ pub enum Observation<'a> {
     Copies(&'a StoredReplicas<'a>),
     /// A coordinator has accepted a member's commit for a partition.
     OffsetCommitted {
-        /// A description of another member that definitely owned the partition meanwhile.
+        /// Describes the conflict, if another member definitely owned the partition while the commit was in flight.
         rival: Option<&'a str>,
     },
     /// A coordinator returned a group's committed offset.
@@ -370,7 +371,7 @@ impl<'a> PartitionView<'a> {
         self.state.isr.contains(&broker) || self.state.elr.contains(&broker)
     }
 
-    /// The `min.insync.replicas` that the topic has set, or else the cluster.
+    /// The topic's `min.insync.replicas`, or else the cluster-wide default.
     fn min_isr(&self, image: &Image) -> Option<usize> {
         let name = "min.insync.replicas";
         let inherited = || image.configs(&ConfigResource::all_brokers())?.get(name);

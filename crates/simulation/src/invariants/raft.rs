@@ -48,7 +48,7 @@ fn breaks_promise(message: &RaftMessage, durable: HardState, last_index: u64) ->
 /// A voter gives one vote in a term.
 #[derive(Debug, Default)]
 pub struct OneVote {
-    /// By voter and term.
+    /// The candidate that received each vote, keyed by voter and term.
     votes: BTreeMap<(u64, u64), u64>,
 }
 
@@ -69,7 +69,7 @@ impl Invariant for OneVote {
 /// One controller leads in a term.
 #[derive(Debug, Default)]
 pub struct OneController {
-    /// By term.
+    /// The Raft id of each term's leader.
     leaders: BTreeMap<u64, u64>,
 }
 
@@ -232,8 +232,8 @@ impl Invariant for KeptPromises {
     }
 }
 
-/// A leader changes the members only when its first entry and its last change are committed. Otherwise two changes
-/// could be in flight, and their majorities need not overlap.
+/// A Raft leader changes the quorum's membership only after the first entry of its term and its previous membership
+/// change are committed. Otherwise two changes could be in flight, and their majorities need not overlap.
 #[derive(Debug, Default)]
 pub struct OneChange {
     /// The term and index of each leader's first entry, and of each of its membership changes.
@@ -280,7 +280,8 @@ impl Invariant for NewIdentity {
                 }
                 None
             }
-            // The new quorum has another name, so its members cannot be taken for the old ones.
+            // Forget the old Raft ids. A recovered quorum has a new identity, so its members cannot be mistaken for the
+            // old ones.
             Observation::QuorumRecovered => {
                 self.is_lost.clear();
                 None

@@ -101,7 +101,8 @@ impl Invariant for SameRecords {
             return None;
         }
         stored.replicas.iter().find_map(|&(broker, replica)| {
-            // A follower outside the in-sync set may know of committed records that it has not synced yet.
+            // Check only up to the log end on disk, because a follower outside the ISR may know of committed records
+            // that it has not synced yet.
             let until = stored.committed_on(broker, replica).min(replica.end);
             let mut held = all.range(replica.start.0..until.0.max(replica.start.0));
             let (offset, (other, _)) =

@@ -16,7 +16,8 @@ fn markers<'a>(stored: &'a StoredReplicas<'_>) -> impl Iterator<Item = (TxnMarke
 
 /// A transaction has one outcome in all partitions and offsets (invariant I9).
 ///
-/// In transaction protocol V1 an epoch has many transactions, and only the bank workload's `Ledger` can tell them apart.
+/// This checks only transaction protocol V2. In V1 a producer epoch has many transactions, and only the bank workload's
+/// `Ledger` can tell them apart.
 #[derive(Debug, Default)]
 pub struct OneOutcome {
     commits: BTreeMap<(ProducerId, ProducerEpoch), bool>,
@@ -121,7 +122,8 @@ impl Invariant for IndexedAborts {
             let aborts = |at: &i64| matches!(replica.markers.get(at), Some(((_, _, false), _)));
             let ended = replica.transactions.values().flatten().copied();
             let in_log: BTreeSet<i64> = ended.filter(aborts).collect();
-            // The records of a transaction may be deleted before its marker.
+            // Ignore index entries of transactions whose records are gone from the log, because the records may be
+            // deleted before their abort marker.
             let held = replica
                 .aborted
                 .iter()
@@ -165,7 +167,8 @@ impl Invariant for PreparedMarkers {
                     let committed = stored.committed_on(*broker, replica);
                     self.decisions
                         .extend(replica.decisions.range(..committed.0).map(|(_, one)| one));
-                    // A broker that has not opened the log knows no high watermark.
+                    // The replica is complete if it holds every record from offset 0 and all are known to be committed.
+                    // That may be unknown: a broker that has not opened the log has no high watermark.
                     is_whole |= committed == replica.end
                         && replica.end == stored.committed
                         && i64::try_from(replica.records.len()) == Ok(replica.end.0);

@@ -19,7 +19,7 @@ pub struct ServerConnection {
     outgoing: VecDeque<Reply>,
     /// Whether the socket is full. A retry is scheduled in that case.
     blocked: bool,
-    /// Whether another broker has opened it.
+    /// Whether the peer that opened this connection is another broker.
     pub(super) is_of_broker: bool,
 }
 

@@ -15,7 +15,7 @@ use std::sync::Arc;
 pub enum Waiter {
     /// The result is not needed.
     Nobody,
-    /// A request.
+    /// The parked request with this ticket.
     Request(Ticket),
     /// This broker's partition leaders, which requested ISR changes.
     AlterPartition,

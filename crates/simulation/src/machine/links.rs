@@ -22,7 +22,7 @@ const WAITING_MAX: usize = 1_024;
 /// All connections of one controller.
 #[derive(Debug, Default)]
 pub struct Links {
-    /// By Raft id.
+    /// The outbound connections, keyed by the other controller's Raft id.
     peers: BTreeMap<u64, Link>,
     /// The inbound connections, each with its partly received message.
     accepted: BTreeMap<PipeId, BytesMut>,
@@ -37,7 +37,7 @@ struct Link {
     received: BytesMut,
     backoff: Micros,
     started_at: Micros,
-    /// Whether anything was ever sent.
+    /// Whether a message was ever queued for this peer. The connection is not opened before that.
     is_used: bool,
 }
 

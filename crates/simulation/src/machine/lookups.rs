@@ -28,15 +28,15 @@ impl Machine {
         })?
     }
 
-    /// Whether the broker would forget this damage if it were killed now, and treat the log as healthy until it reads
-    /// that offset again.
+    /// Whether a kill right now would make the broker forget this detected log damage. After its restart it would treat
+    /// the log as healthy until it reads the damaged offset again.
     pub(crate) fn would_forget(&self, damage: &Damage, now: Micros) -> bool {
         let forgets = |log: &Log| {
             log.damage().is_none()
                 && look_up(log, damage.offset).is_none()
                 && log.damage().is_some()
         };
-        // The broker cannot record the damage on a full or failing disk.
+        // Skip the check on a full or failing disk, because the broker cannot persist its record of the damage there.
         self.is_disk_healthy()
             && self.planned_crash.is_none()
             && self.with_log_of(self.disk.crash(|_| Fate::Kept), &damage.file, now, forgets)

@@ -33,9 +33,9 @@ use probe::Probe;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-/// A tick of Raft's clock, as in the shell.
+/// The interval between Raft ticks, as in the real controller.
 pub const CONTROLLER_TICK: Micros = 100 * MS;
-/// How often a write is tried again while the disk is full, as in the shell.
+/// The interval between retries of a write while the disk is full, as in the real server.
 const FULL_RETRY: Micros = 500 * MS;
 /// How long a command waits for an active controller, as in the shell.
 const LEADER_WAIT: Micros = 10 * SECOND;
@@ -47,7 +47,7 @@ const REQUEST_TIMEOUT: Micros = 2 * SECOND;
 const APPLY_TIME_MAX: Micros = 5 * SECOND;
 /// The heartbeat interval while the broker is not active, as in the shell.
 const INACTIVE_HEARTBEAT_INTERVAL: Micros = 100 * MS;
-/// How long a broker that stops waits until others have taken over, as in the shell.
+/// How long a stopping broker waits for other brokers to take over its partition leaderships, as in the real server.
 const CONTROLLED_SHUTDOWN_TIMEOUT: Micros = 3 * SECOND;
 /// How long an active controller that stops waits until another one is active, as in the shell.
 const ELECTION_TIME_MAX: Micros = SECOND;
@@ -760,7 +760,8 @@ fn no_leader() -> CommandError {
     CommandError::new(ErrorCode::NotController, "There is no active controller at present.")
 }
 
-/// The key of the link to a member: the Raft id of its node's first metadata directory.
+/// Maps a controller's Raft id to the key of its connection. The key is the node's original Raft id, so it stays the
+/// same when the node gets a new metadata directory.
 fn link_of(raft_id: u64) -> u64 {
     raft_id_of(VoterStatus { raft_id, log_end: EndOffset(0) }.node())
 }

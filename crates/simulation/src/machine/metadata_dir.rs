@@ -12,16 +12,18 @@ use headwater_types::Uuid;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// The two slots of `raft-state`, as `docs/contributing/metadata-log.md` describes them.
+/// The size of each of the two slots in the `raft-state` file, and the distance between them, in bytes. See
+/// `docs/contributing/metadata-log.md`.
 const SLOT_BYTES: u64 = 44;
 const SLOT_DISTANCE: u64 = 4_096;
 
 /// Damage to a metadata directory, classified by how the next startup must react.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MetadataDamage {
-    /// The node must refuse to start.
+    /// A committed log entry is damaged. The node must refuse to start.
     Entry,
-    /// The node may refuse to start, unless it has an older snapshot with a longer log.
+    /// The newest snapshot is damaged. The node may refuse to start, unless it has an older snapshot and the log
+    /// entries that follow it.
     Snapshot,
 }
 

@@ -46,7 +46,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-// Former names, which released programs use.
+// Aliases under the former names, kept for backward compatibility.
 pub use self::BackgroundTask as Errand;
 pub use self::ScheduledTask as Todo;
 pub use self::StepEffects as Reaction;
@@ -241,8 +241,8 @@ pub struct Machine {
     random: Random,
     /// The error of the last failed start.
     start_error: Option<String>,
-    /// The number of a sync that has failed or will fail. After that the page cache may hold more than the disk. So
-    /// however the broker ends, the machine restarts with only the disk's contents.
+    /// The sequence number of a sync that has failed or will fail. After the failure the page cache may hold data that
+    /// the disk lacks. So the machine restarts with only the disk's contents, no matter how the broker ends.
     failing_sync: Option<u64>,
     /// The number of syncs that failed before `failing_sync`.
     failed_syncs: u64,
@@ -372,8 +372,8 @@ impl Machine {
         !self.decayed_files.is_empty()
     }
 
-    /// Whether `decay` has damaged the journal or a checkpoint of a log directory. These also refer to logs that have
-    /// no files.
+    /// Whether `decay` has damaged the journal or a checkpoint file of this log directory. Such damage can also affect
+    /// logs that have no files of their own.
     pub(crate) fn has_decayed_log_dir(&self, dir: &Path) -> bool {
         self.decayed_files.iter().any(|file| file.parent() == Some(dir))
     }
@@ -456,8 +456,8 @@ impl Machine {
         Some(self.paused_until).filter(|until| *until > now)
     }
 
-    /// Ends the machine's faults, but not their effects. A pause runs to its end, because the machine's timers are
-    /// postponed until then. Otherwise the broker would answer requests while its clock stands still.
+    /// Stops injecting faults, without undoing the damage already done. A pause is not ended early, because the
+    /// machine's timers are already postponed to its end: the broker would handle requests while no timer fires.
     pub fn heal(&mut self) {
         self.slow_until = 0;
         self.capacity = None;
@@ -667,7 +667,8 @@ impl Machine {
                 if let Some(process) = process
                     && let Err(error) = process.stop(todos.collect(), &self.clock, now, &mut step)
                 {
-                    // If a log cannot be opened, its log directory gets no clean shutdown marker.
+                    // A failed stop is expected if the error names a deliberately damaged file: a log that cannot be
+                    // opened keeps its log directory from getting a clean shutdown marker.
                     let is_named =
                         |file: &PathBuf| error.contains(&format!("{} is damaged", file.display()));
                     if self.is_disk_healthy()
@@ -688,7 +689,8 @@ impl Machine {
                         _ => self.replace_disk(self.disk.kill()),
                     }
                 } else if self.has_failing_sync() {
-                    // After a failed sync the disk may show a clean shutdown marker, which must not be trusted.
+                    // Treat the stop as a power cut, because a clean shutdown marker written after a failed sync must
+                    // not be trusted.
                     self.replace_disk(power::cut(&self.disk, self.random.clone().draw()));
                 } else {
                     self.replace_disk(self.disk.kill());
@@ -720,7 +722,8 @@ impl Machine {
         if !self.is_disk_healthy() {
             return;
         }
-        // Retention deletes nothing from a deliberately damaged log, and reports that as a failure.
+        // Ignore failures that name a deliberately damaged log. Retention deletes nothing from such a log, and reports
+        // that as a failure.
         let is_damaged = |failure: &str| {
             let is_named =
                 |one: &Damage| failure.contains(&format!("/{}-{}", one.topic, one.partition));

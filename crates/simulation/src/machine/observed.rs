@@ -36,7 +36,7 @@ pub struct AnsweredFetch {
 }
 
 impl AnsweredFetch {
-    /// The end of the follower's log, if the follower knows a newer epoch by now.
+    /// The follower's log end offset, if its metadata now has a newer leader epoch than this fetch. Otherwise `None`.
     pub(super) fn end_if_stale(&self, follower: &Node) -> Option<EndOffset> {
         let (view, TopicPartition { topic, partition }) = (follower.view(), self.partition);
         view.image
@@ -91,7 +91,8 @@ pub struct LedLog {
 }
 
 impl Machine {
-    /// The log of a replica, if this broker leads it and its disk works. The log must be open, or this would open it.
+    /// The state of a replica's log, if this broker leads the partition and its disk works. Call it only for an open
+    /// log, because it would open a closed one as a side effect.
     pub fn led_log(&self, replica: &Partition, now: Micros) -> Option<LedLog> {
         let seen = replica.with_log(LeaderEpoch::NONE, self.clock.now(now), |view| {
             view.log.failure().is_none().then(|| LedLog {
@@ -109,7 +110,8 @@ impl Machine {
     pub fn lists_unsynced(&self, topic: TopicId) -> bool {
         let disk: Arc<dyn Disk> = Arc::new(self.disk.crash(|_| Fate::Lost));
         self.config.server.log_dirs.iter().any(|path| {
-            // A replica in a log directory that cannot be opened is never elected.
+            // Treat the topic as listed if the log directory cannot be opened, because its replicas are then never
+            // elected either.
             let Ok(folder) = self.open_copy(&disk, path) else { return true };
             folder.unsynced_at_open().is_none_or(|list| list.contains(&topic))
         })

@@ -433,8 +433,9 @@ impl Process {
                 Ok(sent) => {
                     step.outputs.extend(sent.into_iter().map(|bytes| Output::Send(pipe, bytes)));
                 }
-                // A follower fetches uncommitted records. A deposed leader may truncate them before they are written to
-                // the socket, and the shell then closes the connection.
+                // A short file is expected in a response to a follower, because followers fetch uncommitted records. A
+                // deposed leader may truncate those before it writes them to the socket. Close the connection, as the
+                // real broker does.
                 Err(error)
                     if connection.is_of_broker
                         && error.kind() == std::io::ErrorKind::UnexpectedEof =>
@@ -720,7 +721,8 @@ impl Process {
             let own = member.links().pipes().into_iter().chain(self.peers.pipes());
             step.outputs.extend(own.map(Output::Close));
         }
-        // As in the shell, an abandoned startup must not make the previous crash look like a clean shutdown.
+        // If the broker never joined the cluster, close with `close_refused`, as the real broker does. Otherwise the
+        // abandoned startup would make an earlier crash look like a clean shutdown.
         let logs = if has_joined { self.node.close() } else { self.node.close_refused() };
         logs.map_err(|error| error.to_string())?;
         closed

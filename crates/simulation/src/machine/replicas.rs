@@ -90,8 +90,8 @@ impl Machine {
         LogDir::open(Arc::clone(copy), path, options)
     }
 
-    /// The partition directories whose topic id was torn by a power cut, unless the broker hosts a partition of that
-    /// name. The broker reports and keeps them.
+    /// The partition directories that have no readable topic id, because a power cut interrupted its write, and that
+    /// match no partition on this broker. The broker reports such directories but does not delete them.
     pub(crate) fn strays_without_topic_id(&self) -> Vec<PathBuf> {
         let Some(node) = self.node() else { return Vec::new() };
         let view = node.view();
@@ -211,8 +211,8 @@ fn read(topic: String, reading: Reading, log: &Log) -> Result<Replica, String> {
                     replica.sequences.push((producer, header.base_sequence..end));
                 }
                 let epoch = u64::from(batch.header().leader_epoch.0.unsigned_abs());
-                // The checksum covers the batch's bytes cheaply. Omit it for compacted topics, because compaction
-                // changes it.
+                // Include the batch's CRC in each record's digest, which is cheaper than hashing the values. Omit it
+                // for compacted topics, because compaction changes it.
                 let of_batch = epoch << 32 | if is_compacted { 0 } else { u64::from(header.crc) };
                 let held = batch.records(RECORDS_BYTES_MAX).map_err(|error| error.to_string())?;
                 for record in held.views() {

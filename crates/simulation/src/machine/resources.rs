@@ -7,9 +7,11 @@ use headwater_node::IN_FLIGHT_MAX;
 /// The bytes by which a journal file may exceed its configured size, because it always accepts one whole commit after
 /// its initial `opening` bytes.
 const JOURNAL_EXCESS_BYTES: u64 = 1 << 20;
-/// The maximum factor by which a journal file grows while the other file needs many syncs.
+/// The journal alternates between two files. This is the maximum factor by which the active one may grow while the
+/// other waits for many syncs before it can be reused.
 const JOURNAL_GROWTH_MAX: u64 = 8;
-/// A journal file does not grow if the other one needs at most this many syncs.
+/// The active journal file does not grow if at most this many syncs are needed before the other journal file can be
+/// reused.
 const JOURNAL_SYNCS_FEW: u64 = 128;
 
 /// The number of open files allowed per replica. The journal keeps files open until it has synced them.
@@ -23,7 +25,8 @@ const FILES_OF_BROKER: u64 = 64;
 const TASKS_PER_REPLICA: u64 = 20;
 const TASKS_OF_BROKER: u64 = 1_000;
 
-/// A machine's peak usage across all restarts, because a journal file keeps its length.
+/// A machine's peak numbers of open files and replicas, which bound the journal's size. They are kept across restarts,
+/// because a journal file that has grown keeps its length.
 #[derive(Debug, Default)]
 pub(super) struct Peaks {
     open_files: u64,

@@ -96,7 +96,8 @@ impl Oracle {
         let epoch_in = |(_, image): &(_, Arc<Image>)| {
             Some(image.topic(topic)?.partition(partition)?.leader_epoch)
         };
-        // The topic may be deleted by now.
+        // Skip the check if the leader's metadata no longer has the partition, because the topic may have been deleted
+        // since the fetch.
         let Some(latest) = newest_first.peek().copied().and_then(epoch_in) else { return };
         let before = newest_first.find(|(at, _)| *at < fetch.asked_at);
         let earliest = before.and_then(epoch_in).unwrap_or(LeaderEpoch::NONE);
@@ -128,8 +129,9 @@ impl Oracle {
         }
     }
 
-    /// Records that the quorum was recovered with old metadata. Coordinators' timers may have written records since
-    /// then, and those may be lost as in an unclean election.
+    /// Records that the quorum was recovered from stale metadata. Coordinators may have written to their internal
+    /// topics after that metadata, driven by timers. Those records may be lost, so the topics are treated as after an
+    /// unclean election.
     pub(crate) fn record_recovery(&mut self) {
         self.observe(&Observation::QuorumRecovered);
         let all = self.image.iter().flat_map(|image| PartitionView::all(image));
@@ -145,9 +147,9 @@ impl Oracle {
         self.record_disruption(until);
     }
 
-    /// Whether a response is late, given that its machine belongs to a majority that has recovered. The unavailable
-    /// minority excuses no delay, except that an earlier request on the connection may wait for the minority until its
-    /// `timeout`.
+    /// Whether a response from a machine in the healthy majority is late while the other machines are unavailable. The
+    /// majority must have been healthy for longer than `timeout`, because an earlier request on the same connection may
+    /// wait that long for an unavailable machine.
     pub(crate) fn is_late_in_majority(
         &self,
         machine: MachineId,

@@ -33,7 +33,8 @@ impl ClusterPlan {
         let session_ms = random.between(2_000, 9_000);
         let hazard = match random.below(10) {
             0..2 => Hazard::Kills,
-            // The other hazards need a majority of machines that have lost nothing.
+            // With fewer than three machines, skip the hazards that destroy data on one machine, because they need an
+            // intact majority.
             _ if machines < 3 => Hazard::PowerCuts,
             2..5 => Hazard::PowerCuts,
             5..7 => Hazard::LostDisks,
@@ -83,7 +84,8 @@ impl ClusterPlan {
             ),
         ];
         if self.hazard.copies_min() > 1 {
-            // Otherwise the offsets topic would commit on one replica once a reassignment has reduced it to two.
+            // Set `min.insync.replicas` cluster-wide. Otherwise the offsets topic could commit records on a single
+            // replica once a reassignment has reduced it to two replicas.
             settings.push(("min.insync.replicas", self.hazard.copies_min().to_string()));
         }
         let rack = id.0.checked_rem(self.racks);

@@ -31,8 +31,8 @@ pub(super) fn draw(
             *random.pick(&[Assignor::Range, Assignor::RoundRobin]).unwrap_or(&Assignor::Range),
         );
     }
-    // All members share one value, because a rebalance waits for the member with the longest interval, and the others
-    // wait for their responses meanwhile.
+    // Give all members the same `max.poll.interval.ms`. A rebalance waits for the member with the longest interval, and
+    // the other members get no response until then.
     let poll_interval_max_ms = random.between(3_000, 10_000);
     for number in 0..random.between(1, 4) {
         let mixed = if number % 2 == 0 { GroupProtocol::Classic } else { GroupProtocol::Consumer };

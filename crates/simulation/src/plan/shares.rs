@@ -12,7 +12,8 @@ const SETTINGS: [(&str, &str); 8] = [
     ("group.share.heartbeat.interval.ms", "700"),
     ("share.coordinator.state.topic.num.partitions", "2"),
     ("share.coordinator.state.topic.prune.interval.ms", "5000"),
-    // A request may wait for several writes in turn, and must be answered before its client gives up.
+    // Keep the write timeout short, because a request may wait for several share state writes in a row, and must get
+    // its response before the client times out.
     ("share.coordinator.write.timeout.ms", "1500"),
 ];
 

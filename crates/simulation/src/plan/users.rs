@@ -20,7 +20,8 @@ impl Plan {
     ) -> Result<Self, ServerConfigError> {
         let durability = settings.iter().rfind(|(name, _)| name == "durability");
         let hazard = match durability {
-            // A power cut would lose acknowledged records by design.
+            // With `durability=replicated`, inject no power cuts, because they would lose acknowledged records by
+            // design.
             Some((_, value)) if is_replicated(value) => Hazard::Kills,
             _ => Hazard::PowerCuts,
         };

@@ -10,7 +10,7 @@ use crate::oracle::Oracle;
 use crate::random::Random;
 use headwater_metadata::command::PartitionAlteration;
 
-/// The name of a count in the report.
+/// The label under which the report counts flipped bits.
 const FLIPPED_BITS: &str = "flipped bits";
 
 /// A [`FaultKind::SlowJoin`] that still waits for a follower to join an ISR.
@@ -209,7 +209,8 @@ impl Simulation {
         self.oracle.count_many(FLIPPED_BITS, corruption.files.len() as u64);
         self.trace.log(now, || format!("bits changed in {:?}", corruption.files));
         self.verification.flipped.extend(corruption.files.iter().map(|(file, _)| file.clone()));
-        // An unclean election may make the damaged copy the only one.
+        // Allow record loss in damaged partitions whose topic permits unclean elections, because such an election may
+        // make the damaged replica the only copy.
         for damage in
             corruption.lost.iter().filter(|one| Oracle::allows_unclean_elections(&one.topic))
         {

@@ -213,7 +213,8 @@ impl Simulation {
                 self.queue.at(now, Event::Timer(id, timer));
             }
         }
-        // A request to a machine that was gone waits until it times out.
+        // Tolerate delays for a while longer, because a request that was sent to an unavailable machine still has to
+        // time out.
         self.oracle.record_disruption(now + self.grace_period);
         for id in 0..self.clients.len() {
             if let Some(client) = self.clients.get_mut(id) {
@@ -308,7 +309,8 @@ impl Simulation {
         }
     }
 
-    /// Describes a leaked parked request or an orphaned file. While clients work, one may exist briefly.
+    /// Describes a parked request that no client waits for, or an orphaned file, if there is one. Either may exist
+    /// briefly while clients are still working.
     fn find_leak(&mut self) -> Option<String> {
         let mut present =
             self.machines.iter_mut().filter(|one| !self.away.contains(&one.config().id));

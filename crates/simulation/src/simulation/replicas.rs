@@ -100,7 +100,8 @@ impl Simulation {
                 let (topic, index, start) = (partition.topic, partition.id.partition, ends.log_start);
                 format!("REPLICA {topic}-{index} holds {start}..{log_end}, committed to {high_watermark}")
             });
-            // A log must not lose records silently, unless the files that record its end are damaged too.
+            // A log that a fault damaged may lack committed records only if the broker has marked it as damaged, or if
+            // the files that record its end offset were damaged too.
             let may_be_short = self.has_decayed(broker, &partition)
                 && (status.is_damaged
                     || self
@@ -174,9 +175,10 @@ impl Simulation {
         self.oracle.observe(&Observation::Leading { partition, broker, log });
         let counted = &replica.maximal_isr();
         self.oracle.observe(&Observation::Counts { partition, epoch: log.epoch, counted });
-        // Skip an ISR of one, whose replica is elected in any case. Reading the list of unsynced topics is slow, so do
-        // it only after `durability` was raised. Skip unclean elections too, which may choose a follower that has not
-        // synced its copy yet, and may lose those records.
+        // If committed records are not synced, check that the disk lists the topic as unsynced. Reading that list is
+        // slow, so check only topics whose `durability` was raised to `fsync`. Skip an ISR of one, whose replica is
+        // elected in any case. Also skip partitions after an unclean election, which may choose a follower with
+        // unsynced records and may lose them.
         if log.durable_end < log.high_watermark
             && !self.oracle.was_unclean(partition.id)
             && partition.state.isr.len() > 1
@@ -211,9 +213,9 @@ impl Simulation {
         machine.is_some_and(|machine| machine.has_decayed(partition.topic, partition.id.partition))
     }
 
-    /// Checks a broker's decision to discard a log and replicate it again. While another machine has bit rot, a healthy
-    /// log may be the only good copy. Under other hazards, and after a quorum recovery, a leader may really lack
-    /// records.
+    /// Reports a violation if a broker discards a healthy log as damaged, because it may be the only good copy while
+    /// another machine has bit rot. The check is skipped under other hazards and after a quorum recovery, where a
+    /// leader may really lack records.
     pub(super) fn check_repair(&mut self, id: MachineId, replica: &headwater_node::Replica) {
         if self.hazard() == Hazard::Decay
             && self.phase == Phase::Faults
@@ -308,7 +310,8 @@ impl Simulation {
                 let has_decayed = self.has_decayed(*broker, &partition);
                 match disk.get(&id) {
                     _ if has_decayed && !conditions.is_at_rest => {}
-                    // The broker has not read the damaged part yet.
+                    // Skip a deliberately damaged replica that cannot be read. Its broker has not read the damaged part
+                    // yet, and so has not repaired it.
                     Some(Err(_)) if has_decayed => {}
                     Some(Ok(replica)) => replicas.push((*broker, replica)),
                     Some(Err(problem)) => {
@@ -329,8 +332,8 @@ impl Simulation {
             if !was_unclean && let Some(problem) = self.oracle.program_records().check(stored) {
                 self.oracle.violated(KeptRecords::RULE, problem);
             }
-            // Skip this check if a fault may have destroyed a copy, or if the topic allows losses, because a cancelled
-            // reassignment may then drop copies.
+            // Check the number of copies only if no fault may have destroyed one. Also skip topics that allow unclean
+            // elections, because a cancelled reassignment may drop their copies.
             if self.impaired.is_none()
                 && !self.machines.iter().any(Machine::decays)
                 && !self.oracle.enables_unclean_elections(&image, id.topic)

@@ -1,4 +1,4 @@
-//! Adds a share group to a run. Other runs have none, so their seeds keep their schedules.
+//! Adds a share group workload to a simulation run. It is opt-in, so that existing seeds still produce the same runs.
 
 use super::Simulation;
 use crate::client::jobs::{Jobs, JobsPlan, Monitor, Submitter, Worker};

@@ -18,8 +18,8 @@ pub(super) struct Verification {
 }
 
 impl Simulation {
-    /// Chooses the logs that are open now and were never damaged. A clean stop does not repair an unopened log after an
-    /// earlier crash.
+    /// Chooses the logs to verify after the next clean stop: those that are open now and were never damaged. Unopened
+    /// logs are left out, because a clean stop does not repair what an earlier crash left in them.
     pub(super) fn plan_verification(&mut self) {
         for (id, machine) in self.machine_ids().zip(&self.machines) {
             let Some(node) = machine.node().filter(|_| !machine.decays()) else { continue };
@@ -27,7 +27,8 @@ impl Simulation {
             let sound = PartitionView::all(&view.image).filter_map(|partition| {
                 let replica = view.partitions.get(&partition.id)?;
                 let name = format!("{}-{}", partition.topic, partition.id.partition);
-                // Match the partition in any log directory, because a move copies the damage.
+                // Match damaged files by partition name in any log directory, because moving a replica between log
+                // directories copies the damage.
                 let mut damaged = self.verification.flipped.iter().filter_map(|file| file.parent());
                 (replica.status().ends.is_some() && !damaged.any(|one| one.ends_with(&name)))
                     .then(|| replica.log_dir().path().join(name))

@@ -97,7 +97,7 @@ impl Cluster {
         }
     }
 
-    /// Returns whether there is more to do.
+    /// Runs one step of the current leader's uploader. Returns whether there is more to do.
     fn step(&mut self, store: &MemoryStore) -> bool {
         let (mut leader, epoch) = (self.leader.take().unwrap(), self.epoch);
         let replica = epoch as usize % 3;
@@ -126,8 +126,7 @@ impl Cluster {
         let result = leader.step(&hooked);
         drop(hooked);
 
-        // Even a deposed leader deletes the local data that its step allows. One of the two followers deletes the same
-        // data.
+        // Apply the step's local deletion to the leader's log, even if it was deposed, and to one of the two followers.
         for (number, log) in self.logs.iter_mut().enumerate() {
             log.local.has_uploads |= leader.log.local.has_uploads;
             if number != (replica + 2) % 3 {
@@ -154,7 +153,7 @@ impl Cluster {
     }
 
     fn step_deposed(&mut self, store: &MemoryStore) {
-        // A leader that has made no step has no log.
+        // Drop deposed leaders that are fenced, and those that never ran a step and so have no log.
         self.deposed.retain_mut(|leader| {
             let result = (leader.log.local.end.0 > 0).then(|| leader.step(store));
             result
@@ -204,7 +203,7 @@ fn run(seed: u64, fault: (usize, Fault)) -> usize {
         }
     }
     let (calls, end) = (cluster.calls, cluster.end());
-    // A last term without faults uploads everything, and leaves no orphan.
+    // Finally elect a leader that runs without faults. It must upload everything and leave no orphaned object.
     (cluster.fault.0, cluster.leader) = (0, None);
     cluster.logs.iter_mut().for_each(Log::roll);
     cluster.produce();

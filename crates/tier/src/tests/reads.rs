@@ -37,7 +37,7 @@ fn a_large_segment_is_read_in_chunks() {
     let numbers = times.map(|(time, from)| index.chunk_at_time(time, Offset(from)));
     assert_eq!(numbers, [Some(0), Some(1), Some(2), None]);
 
-    // Each chunk of a request has its own result.
+    // When one request reads several chunks, each chunk succeeds or fails separately.
     let (segment, first_bytes) = (&manifest.segments[0], index.chunk_bytes(0));
     let key = test_location().key(segment, "log");
     let results = |numbers, object: &[u8]| -> Vec<Result<i64, ErrorKind>> {

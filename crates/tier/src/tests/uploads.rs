@@ -293,7 +293,8 @@ fn the_start_moves_during_an_upload() {
     for (start, end_meanwhile, left) in
         [(4, 10, vec![(0, 10), (10, 20)]), (14, 14, vec![(10, 20)]), (20, 20, vec![])]
     {
-        // The three objects are written, and then read back.
+        // Move the start offset at each of the six transfers in turn: a segment's three objects are written, and then
+        // read back.
         for piece in 1..=6 {
             let (store, mut leader) = (new_store(), Leader::first(&[10]));
             leader.settle(&store);

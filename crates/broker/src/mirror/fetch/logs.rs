@@ -17,7 +17,7 @@ pub(super) struct NodeLogs {
     view: Arc<View>,
     out: Outbox,
     has_appended: bool,
-    /// The lag and its smoothed rate at the last report.
+    /// Each partition's lag, and the smoothed rate at which it shrinks, as of the last call to `report`.
     trends: BTreeMap<TopicPartition, (i64, Option<f64>)>,
 }
 

@@ -1,7 +1,7 @@
 //! Fetches the records of one mirror's partitions that this broker leads.
 //!
-//! This is the shell: connections, time and commands. `fetcher` decides. Each leader at the source has a connection of its
-//! own, with one request in flight.
+//! This module is the shell: it owns the connections, the timers and the controller commands, while `fetcher` decides
+//! what to send. Each leader at the source has its own connection, with one request in flight.
 
 mod fetcher;
 mod logs;
@@ -30,14 +30,15 @@ use tokio::task::JoinSet;
 const REFRESH_EVERY_MS: u64 = 5_000;
 /// The longest backoff between two refreshes while a partition has no leader.
 const REFRESH_BACKOFF_MS_MAX: u64 = 1_000;
-/// While a problem lasts, a client of this age is replaced, so that secrets are read again.
+/// While fetching keeps failing, the client for the source is rebuilt once it reaches this age, so that it reads its
+/// secrets again.
 const CLIENT_AGE_MS_MAX: u64 = 5_000;
 /// How often the progress of all partitions is reported.
 const REPORT_EVERY_MS: u64 = 1_000;
 /// The backoff after a failed controller command.
 const CHANGE_BACKOFF_MS: u64 = 1_000;
-/// The pause after a response with few records. Each fetch costs a sync, and a busy source responds to each one at
-/// once.
+/// The pause before the next fetch after a small response. It batches records, because each fetch costs a disk sync and
+/// a busy source answers every fetch at once.
 const LINGER_MS: u64 = 20;
 /// The size limit for `LINGER_MS` to apply. A partition with a backlog gets larger responses, so it is fetched without
 /// a pause.
@@ -45,7 +46,7 @@ const LINGER_BYTES_MAX: u64 = 768 * 1024;
 const BACKOFF_FIRST: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
 
-/// Runs until it is dropped. It returns only after a panic of one of its calls.
+/// Fetches one mirror's records until the future is dropped. Returns only if one of its spawned calls panics.
 pub(super) async fn run(shared: Arc<Shared>, mirror: Mirror, mut images: watch::Receiver<()>) {
     let rate = match Config::parse(&mirror.settings) {
         Ok(config) => config.throttle,
@@ -134,7 +135,7 @@ struct Shell {
     refreshes: RetryState,
     refresh_due_ms: u64,
     links: BTreeMap<BrokerId, Link>,
-    /// The earliest time for the next command. `None` while one is in flight.
+    /// The earliest time for the next controller command. `None` while a command is in flight.
     change_from_ms: Option<u64>,
     reported_ms: u64,
     /// The problem currently published in the mirror's status.
@@ -343,7 +344,8 @@ impl Shell {
         self.refreshes.is_running = false;
         let checked = client.and_then(|client| {
             let cluster = client.cluster();
-            // A broker that is starting knows neither brokers nor topics.
+            // Reject metadata without brokers. It comes from a source broker that is still starting, and knows no
+            // topics either.
             if cluster.brokers().next().is_none() {
                 return Err("the source names no broker".to_owned());
             }
@@ -362,7 +364,8 @@ impl Shell {
         }
     }
 
-    /// Fails all topics if another cluster has answered.
+    /// Checks that `found` is the source's cluster id. If it is another cluster's id, marks all the mirror's topics as
+    /// failed.
     fn check_cluster(&mut self, found: &str) -> Result<(), String> {
         let expected = &self.mirror.source_cluster_id;
         if found == expected.as_str() {

@@ -17,7 +17,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const TOPICS_PER_COMMAND_MAX: usize = 200;
 
-/// These are set even if our default is equal, because a change of that default would delete records.
+/// Configs that always get a topic-level override, even if the source's value equals this cluster's default. A later
+/// change of that default could otherwise delete records.
 const ALWAYS_SET: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
 
 /// Whether a config depends on the cluster that holds the topic.
@@ -115,7 +116,8 @@ pub(super) async fn read(
     }
     let (image, server, none) = (pass.image(), pass.shared.node.server(), Configs::new());
     let cluster_default = image.configs(&ConfigResource::all_brokers()).map_or(&none, |set| &**set);
-    // Ignore this broker's own dynamic configs, because another broker may take over the sync.
+    // Compute the defaults without this broker's own dynamic configs, because another broker may take over copying the
+    // configs.
     let defaults = defaults(Layers { server, cluster_default, broker: &none });
     let rules = TableRules::of((**server).clone());
     let mut all = BTreeMap::new();

@@ -1,4 +1,5 @@
-//! Makes the stopping topics writable, all together, once everything has been copied from the source.
+//! The cut-over: makes all topics in the `Stopping` state writable together, once everything has been copied from the
+//! source.
 
 use super::ends::{self, EndOffsets, Positions, QUIET_MS};
 use super::findings::{Findings, Side};
@@ -16,7 +17,8 @@ fn stopping(image: &Image, mirror: &str) -> Vec<MirrorTopic> {
     all.filter(|topic| topic.state == MirrorState::Stopping).cloned().collect()
 }
 
-/// Whether a topic is stopping, or only the mirror itself is left to stop.
+/// Whether a cut-over is in progress: a topic is `Stopping`, or the mirror is `Stopping` and has no read-only topic
+/// left.
 pub(super) fn is_in_progress(image: &Image, mirror: &Mirror) -> bool {
     let topics = || image.topics_of_mirror(&mirror.name);
     topics().any(|topic| topic.state == MirrorState::Stopping)
@@ -50,7 +52,7 @@ impl Cutover {
     pub async fn fence(&mut self, pass: &Pass<'_>, image: &Image, findings: &mut Findings) -> bool {
         let resumed = fence::resumed(image, &pass.mirror.name);
         if !resumed.is_empty() {
-            // Check the source's ACLs again before the next cut-over.
+            // Forget which topics are fenced, so that the next cut-over checks the source's ACLs again.
             self.fenced.clear();
             fence::remove(pass, &resumed, findings).await;
         }
@@ -64,15 +66,16 @@ impl Cutover {
             return false;
         }
         if is_new {
-            // A new ACL takes a moment to reach all of the source's brokers.
+            // Restart the wait for stable end offsets, because the new deny ACL takes a moment to reach all of the
+            // source's brokers.
             self.restart_quiet_period();
         }
         self.fenced = wanted;
         true
     }
 
-    /// Stops the topics unless something blocks the cut-over. Lag and failures add no finding here, because the leaders
-    /// report them.
+    /// Stops mirroring the `Stopping` topics, unless something blocks the cut-over. Lag and failed partitions are not
+    /// added to `findings`, because the partition leaders report them.
     pub async fn advance(
         &mut self,
         pass: &Pass<'_>,
@@ -109,7 +112,8 @@ impl Cutover {
     }
 }
 
-/// Copies everything one last time, and returns whether the source still has these end offsets.
+/// Copies configs, ACLs, quotas and group offsets one last time before the cut-over. Returns `true` if that succeeded
+/// and the source's end offsets still equal `ends`.
 async fn confirm(
     pass: &Pass<'_>,
     topics: &[MirrorTopic],

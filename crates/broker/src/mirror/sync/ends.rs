@@ -122,7 +122,7 @@ pub(super) fn report_producer(topic: &str, findings: &mut Findings) {
     findings.block(finding::ACTIVE_PRODUCER, topic, text);
 }
 
-/// Whether a topic has been cut over at known end offsets.
+/// Whether the topic has been cut over at known end offsets, so that later writes to its source topic can be detected.
 pub(super) fn is_watched(topic: &MirrorTopic) -> bool {
     !topic.is_read_only() && topic.end_sum >= 0
 }

@@ -28,8 +28,8 @@ fn is_fence(other: &Acl) -> bool {
     acl(other.resource().name).is_ok_and(|fence| fence == *other)
 }
 
-/// Filters the fences of this cluster's mirrors out of the source's ACL list. Any other ACL of that form is the
-/// source's own, and is reported as a finding.
+/// Removes from `acls`, the source's ACL list, the fences (deny-write ACLs) that this cluster's mirrors created. Any
+/// other ACL of that form belongs to the source, and causes a warning.
 pub(super) fn exclude_own(pass: &Pass<'_>, acls: &mut Vec<Acl>, findings: &mut Findings) {
     let image = pass.image();
     let mirrors =
@@ -45,8 +45,8 @@ pub(super) fn exclude_own(pass: &Pass<'_>, acls: &mut Vec<Acl>, findings: &mut F
             return false;
         }
         let denial = format!("An ACL at the source denies WRITE on topic '{name}' to {EVERYONE}.");
-        // Do not copy the ACL for a topic that has been cut over. It may be the fence of a deleted mirror, and would
-        // block the producers that have moved here.
+        // Do not copy this deny ACL if the topic has been cut over. A deleted mirror may have created it to stop writes
+        // at the source, and here it would block the producers that have moved to this cluster.
         let has_stopped = image.mirror_topic(name).is_some_and(|it| !it.is_read_only());
         let is_copied = !has_stopped || image.acls().contains(one);
         if is_copied {
@@ -61,7 +61,8 @@ pub(super) fn exclude_own(pass: &Pass<'_>, acls: &mut Vec<Acl>, findings: &mut F
     });
 }
 
-/// Reports each fence in this cluster that is on one of the mirror's topics, or that the mirror has copied.
+/// Warns about each ACL in this cluster that denies writes to everyone, if it applies to one of the mirror's topics or
+/// the mirror has copied it.
 pub(super) fn report_local(image: &Image, mirror: &Mirror, findings: &mut Findings) {
     let of_everyone = image.acls().iter().filter(|one| one.fields().principal == EVERYONE);
     let fences: Vec<&Acl> = of_everyone.filter(|one| is_fence(one)).collect();
@@ -96,7 +97,7 @@ fn has_acl(acls: &Acls, topic: &str) -> bool {
     acls.matching(&filter).next().is_some()
 }
 
-/// Fences these topics, and returns whether that succeeded.
+/// Creates ACLs at the source that deny all writes to these topics, and returns whether that succeeded.
 ///
 /// A topic without ACLs is never fenced. With `allow.everyone.if.no.acl.found`, its first ACL would deny reads too.
 /// Without that setting only super users can write to such a topic, and no ACL stops them.
@@ -137,8 +138,8 @@ pub(super) async fn create(pass: &Pass<'_>, topics: &[&str], findings: &mut Find
     error.is_none()
 }
 
-/// The topics that this mirror has fenced and that have since been resumed. A paused topic keeps its fence, because a
-/// forced stop pauses first.
+/// The topics whose writes this mirror has denied at the source, and whose mirroring has since been resumed. Paused
+/// topics are excluded and keep their deny ACL, because a forced stop pauses them first.
 pub(super) fn resumed<'a>(image: &'a Image, mirror: &str) -> Vec<&'a str> {
     let marked = image.mirror_marks(mirror).filter_map(|key| key.strip_prefix(MARK_PREFIX));
     let is_resumed =
@@ -157,8 +158,8 @@ pub(super) async fn remove(pass: &Pass<'_>, topics: &[&str], findings: &mut Find
     }
 }
 
-/// Sets or clears the metadata marks which record that this mirror owns these topics' fences. Returns whether that
-/// succeeded.
+/// Records in the metadata that this mirror owns these topics' deny-write ACLs, or clears that record if `is_set` is
+/// false. Returns whether that succeeded.
 async fn mark(pass: &Pass<'_>, topics: &[&str], is_set: bool, findings: &mut Findings) -> bool {
     for names in topics.chunks(ITEMS_PER_COMMAND_MAX) {
         let keys = names.iter().map(|name| format!("{MARK_PREFIX}{name}")).collect();

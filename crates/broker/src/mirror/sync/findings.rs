@@ -7,10 +7,10 @@ use headwater_protocol::extension::mirror::finding;
 use headwater_types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Further findings of one kind are only counted.
+/// The most findings of one kind that are listed. Further ones are only counted.
 const FINDINGS_PER_KIND_MAX: usize = 1_000;
 
-/// These kinds need an operator, so they go into the log too.
+/// The kinds of findings that are also written to the broker's log, because they need an operator.
 const LOGGED: [&str; 4] = [finding::SOURCE, finding::PERMISSION, finding::CONFLICT, finding::ERROR];
 
 /// The cluster that has answered a call.

@@ -113,7 +113,7 @@ impl Pass<'_> {
     }
 }
 
-/// The state between two passes. Losing it only costs time.
+/// The state that a mirror's sync task keeps between passes. It can be rebuilt, so losing it only costs time.
 #[derive(Default)]
 struct Task {
     config: Option<(MirrorSettings, Config)>,
@@ -124,7 +124,8 @@ struct Task {
     cutover: Cutover,
     /// The topic name conflicts from the last read of the source, so that a failover can report them.
     conflicts: Vec<String>,
-    /// The findings of the steps that a pass may skip, and when those steps last ran.
+    /// The findings from the last copy of configs, ACLs and quotas, kept because a pass may skip that step.
+    /// `settings_ms` is when the step last ran.
     settings_findings: Findings,
     settings_ms: Option<u64>,
     logged: BTreeSet<(&'static str, String)>,
@@ -142,7 +143,8 @@ impl Task {
         }
         if let Err(problem) = self.try_pass(shared, mirror, &mut findings).await {
             self.cutover = Cutover::default();
-            // The source of a stopped mirror is expected to go away.
+            // Report an unreadable source only if the mirror has not stopped. After that, the source is expected to be
+            // shut down.
             if !has_stopped {
                 findings.block(
                     finding::SOURCE,

@@ -21,9 +21,9 @@ pub(super) const GROUPS_AT_ONCE_MAX: usize = 64;
 /// The result of copying offsets.
 #[derive(Default)]
 pub(super) struct OffsetSyncResult {
-    /// Whether an offset may be missing.
+    /// Whether a request failed, so that some offsets may not have been copied.
     pub has_failed: bool,
-    /// The topics in which a group with members at the source has offsets.
+    /// The topics that are still being consumed at the source: a group with active members there has offsets for them.
     pub active: BTreeSet<String>,
 }
 
@@ -81,7 +81,7 @@ pub(super) async fn read_source(
             shares.push(one);
             continue;
         }
-        // Kafka lists no states before 2.6.
+        // Before Kafka 2.6, ListGroups returns no group state, so such groups are described separately below.
         if one.state == GroupState::Other(String::new()) {
             unknown.push(one.group.clone());
         }
@@ -161,7 +161,8 @@ fn is_local(group: &GroupListing, is_reverse: bool) -> bool {
     !group.state.is_inactive() || (!is_reverse && !group.protocol_type.is_empty())
 }
 
-/// The offsets to commit. None lies beyond our high watermark, where a consumer would reset its position.
+/// The source's group offsets that differ from the local ones. Each is capped at the local high watermark, because a
+/// consumer would reset a position beyond it.
 fn changes(source: GroupOffsets, existing: &GroupOffsets, ends: &EndOffsets) -> GroupOffsets {
     let changed = source.into_iter().filter_map(|(key, mut committed)| {
         let end = end_of(ends, &key)?;

@@ -26,7 +26,8 @@ const OPERATIONS_VERSION: i16 = 8;
 /// The replication factor of a cluster that sets none and has enough brokers.
 const USUAL_REPLICAS: usize = 3;
 
-/// Uses INVALID_CONFIG, because clients would retry a code such as BROKER_NOT_AVAILABLE.
+/// The error for a source that cannot be used. Its code is INVALID_CONFIG, because clients would retry a code such as
+/// BROKER_NOT_AVAILABLE.
 fn unusable(reason: String) -> CommandError {
     CommandError::new(ErrorCode::InvalidConfig, reason)
 }
@@ -124,8 +125,8 @@ async fn check_reading(pass: &Pass<'_>, names: Vec<String>, findings: &mut Findi
     }
 }
 
-/// Warns if the brokers' principal is not a super user. The principal is known only for a PLAINTEXT listener, so with
-/// any other listener one listed super user is enough.
+/// Warns if the brokers' principal is not a super user. That principal is known only for a PLAINTEXT inter-broker
+/// listener. With any other listener, the check passes if `super.users` is not empty.
 fn check_own_principal(pass: &Pass<'_>, findings: &mut Findings) {
     let server = pass.shared.node.server();
     let is_anonymous = server.listeners.iter().any(|listener| {

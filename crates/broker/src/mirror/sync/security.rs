@@ -27,7 +27,7 @@ type Quota = (QuotaEntity, QuotaKey, f64);
 const ACL_PREFIX: &str = "acl:";
 const QUOTA_PREFIX: &str = "quota:";
 
-/// The length in front keeps a colon in the text from looking like a separator.
+/// Formats `text` as `LENGTH:text`, so that a colon inside it cannot be mistaken for a separator.
 fn length_prefixed(text: &str) -> String {
     format!("{}:{text}", text.len())
 }
@@ -46,7 +46,8 @@ fn keyed_quota(quota: Quota) -> (String, Quota) {
     (format!("{QUOTA_PREFIX}{}:{}", parts.join(":"), quota.1.name()), quota)
 }
 
-/// The steps, in execution order, that make the mirror's own (marked) ACLs or quotas equal to the source's.
+/// The steps, in execution order, that make the copied ACLs or quotas equal to the source's. `mark` and `unmark` update
+/// the metadata's record of which entries the mirror owns.
 #[derive(Debug, PartialEq)]
 struct Plan<T> {
     mark: Vec<String>,
@@ -80,7 +81,8 @@ fn plan<T: Clone + PartialEq>(
     plan
 }
 
-/// `None` if the call has failed, or the source lacks the feature.
+/// Unwraps the source's response to a list request. Returns `None` if the source lacks the feature, or if the request
+/// failed, which is added to `findings`.
 fn listed<T>(outcome: Result<T, AdminError>, action: &str, findings: &mut Findings) -> Option<T> {
     match outcome {
         Ok(value) => Some(value),
@@ -217,7 +219,8 @@ async fn apply<T: Clone + PartialEq>(
     for keys in plan.mark.chunks(ITEMS_PER_COMMAND_MAX) {
         execute(pass, mark(keys, true)).await?;
     }
-    // A rejected entry must not keep the others from being created or revoked.
+    // Continue after an error here, because one rejected ACL or quota must not keep the others from being created or
+    // deleted.
     let mut outcome = Ok(());
     for entries in plan.put.chunks(ITEMS_PER_COMMAND_MAX) {
         outcome = outcome.and(execute(pass, command(entries, true)).await);

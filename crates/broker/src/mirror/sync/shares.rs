@@ -80,13 +80,13 @@ fn report_local(group: &str, findings: &mut Findings) {
     findings.warn(finding::LOCAL_GROUP, group, text);
 }
 
-/// Whether a member has fetched since the start was last set.
+/// Whether a share group member has fetched from the partition since its start offset was last set.
 fn was_fetched(offset: &ShareOffset) -> bool {
     offset.leader_epoch.is_some()
 }
 
-/// The start offsets to set. After local fetches even an unchanged offset is set again, because the records that were
-/// completed here may be gone.
+/// The share group start offsets to set in this cluster. If local members have fetched, even an unchanged offset is set
+/// again to reset the delivery state, because the records that they completed may be gone.
 fn changes(source: Offsets, ours: &Offsets, ends: &EndOffsets) -> BTreeMap<PartitionKey, i64> {
     let changed = source.into_iter().filter_map(|(key, offset)| {
         let start = offset.start?.min(end_of(ends, &key)?);
@@ -96,7 +96,7 @@ fn changes(source: Offsets, ours: &Offsets, ends: &EndOffsets) -> BTreeMap<Parti
     changed.collect()
 }
 
-/// The offsets in these topics. A group with an error in one of them is left out.
+/// Reads these share groups' offsets in `topics`. A group is omitted if it has an error for one of those topics.
 async fn read(
     admin: &AdminClient,
     side: Side,

@@ -30,7 +30,8 @@ pub(super) fn original<'a>(entry: &MirrorTopic, listing: &'a Listing) -> Option<
     listing.get(&entry.name).filter(|topic| is_original(entry, topic))
 }
 
-/// A zero id matches any id, because a source may gain topic ids in an upgrade.
+/// Whether `topic` is the source topic that `entry` was copied from. A zero id matches any id, because a source may
+/// gain topic ids in an upgrade.
 fn is_original(entry: &MirrorTopic, topic: &TopicListing) -> bool {
     topic.id == entry.source_id || topic.id.is_zero() || entry.source_id.is_zero()
 }
@@ -51,7 +52,7 @@ pub(super) enum TopicAction {
     Nothing,
     /// A new copy, which may replace a failed one or take over a local topic.
     Copy,
-    /// More partitions for the copy with this source id.
+    /// Add partitions to the existing copy. The field is the topic's id at the source.
     Partitions(TopicId),
     /// A different local topic has the same name.
     Conflict,
@@ -72,7 +73,8 @@ fn decide(
     entry: Option<&MirrorTopic>,
     local: Option<(TopicId, usize)>,
 ) -> TopicAction {
-    // A paused mirror reports its conflicts too, so that the plan of a cut-over has them.
+    // A paused mirror creates no copies. It still checks for name conflicts below, so that a cut-over plan can list
+    // them.
     let copy = if mirror.state.is_copying() { TopicAction::Copy } else { TopicAction::Nothing };
     match (entry.filter(|entry| entry.mirror == mirror.name), local) {
         // The source is still creating the topic.
@@ -104,7 +106,7 @@ pub(super) fn conflict(name: &str) -> String {
     )
 }
 
-/// The included topics whose names are taken here.
+/// The source topics that the mirror should copy, but whose names belong to different topics in this cluster.
 pub(super) fn conflicts(pass: &Pass<'_>, listing: &Listing) -> Vec<String> {
     let image = pass.image();
     let taken =

@@ -1,4 +1,5 @@
-//! DescribeAcls, CreateAcls and DeleteAcls. The keys of the last two are indexes into their lists.
+//! DescribeAcls, CreateAcls and DeleteAcls. The results of CreateAcls and DeleteAcls are keyed by each item's index in
+//! the caller's list.
 
 use super::text;
 use crate::core::operation::{Answers, Operation, controller_advice, key_result, single_key};
@@ -199,7 +200,8 @@ impl Operation for DeleteAcls {
     }
 }
 
-/// An ACL of an unknown kind fails the whole list, because a list without it would look complete.
+/// Converts a response's ACLs into a sorted list. One ACL of an unknown kind makes the whole result an error, because a
+/// list without it would look complete.
 fn acls_result<'a, O: Operation<Value = Vec<Acl>>>(
     call: &O,
     key: O::Key,

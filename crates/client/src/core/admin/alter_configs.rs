@@ -54,7 +54,7 @@ pub struct ConfigChange {
 pub struct AlterConfigs {
     /// The changes for each resource. Either all of a resource's changes apply, or none.
     pub resources: BTreeMap<ConfigResource, Vec<ConfigChange>>,
-    /// Check everything, change nothing.
+    /// If true, the broker only validates the changes and does not apply them.
     pub validate_only: bool,
 }
 

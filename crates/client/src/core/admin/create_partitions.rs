@@ -24,7 +24,7 @@ pub struct MorePartitions {
 pub struct CreatePartitions {
     /// The topics by name.
     pub topics: BTreeMap<String, MorePartitions>,
-    /// Check everything, create nothing.
+    /// If true, the controller only validates the request and creates no partitions.
     pub validate_only: bool,
     /// How long the controller may take, in milliseconds. With 0 the client chooses the timeout.
     pub timeout_ms: i32,

@@ -40,7 +40,7 @@ pub struct CreatedTopic {
 pub struct CreateTopics {
     /// The topics by name.
     pub topics: BTreeMap<String, NewTopic>,
-    /// Check everything, create nothing.
+    /// If true, the controller only validates the request and creates no topics.
     pub validate_only: bool,
     /// How long the controller may take, in milliseconds. With 0 the client chooses the timeout.
     pub timeout_ms: i32,

@@ -89,7 +89,8 @@ impl Operation for DeleteTopics {
             .responses
             .into_iter()
             .map(|topic| {
-                // The response may include the name of a topic that was requested by id.
+                // Key the result as the caller did. The response may include a name even for a topic that was requested
+                // by id.
                 let by_id = TopicKey::Id(topic.topic_id);
                 let key = match topic.name {
                     Some(name) if !keys.contains(&by_id) => TopicKey::Name(name.to_string()),

@@ -33,7 +33,8 @@ pub struct ReplicaLog {
     pub size_bytes: i64,
     /// A current replica's lag behind the high watermark, or a future replica's lag behind the current one.
     pub offset_lag: i64,
-    /// Whether it is being moved here and will replace the current one.
+    /// Whether this is a future replica: a copy that is being moved into this directory, and will replace the current
+    /// replica.
     pub future: bool,
     /// The compaction progress of a compacted replica. Only Headwater brokers report it.
     pub compaction: Option<Compaction>,

@@ -89,7 +89,8 @@ impl Operation for DescribeQuorum {
         }
         let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         let Some(partition) = partitions.next() else { return Vec::new() };
-        // Apache Kafka's brokers answer with a leader of -1 while there is none.
+        // Report a leader id of -1 as LEADER_NOT_AVAILABLE. Apache Kafka's brokers send -1 while the quorum has no
+        // leader.
         let none =
             if partition.leader_id < 0 { ErrorCode::LeaderNotAvailable } else { ErrorCode::None };
         let code = if partition.error_code == 0 { none.code() } else { partition.error_code };

@@ -108,7 +108,7 @@ impl TopicPages {
             }
         }
         let before = self.next.take().and_then(|page| page.cursor);
-        // A cursor that does not advance would make the client loop forever.
+        // Stop paging if the cursor has not advanced, because the client would otherwise loop forever.
         let further = page.next.filter(|cursor| before.as_ref() < Some(cursor));
         self.next = further.map(|cursor| DescribeTopicPage {
             topics: self.requested.iter().filter(|name| **name >= cursor.topic).cloned().collect(),
@@ -254,7 +254,7 @@ fn metadata_topic(
 ) -> Option<(String, Result<TopicDescription, Refusal>)> {
     let name = topic.name.as_ref()?.to_string();
     let subject = || Subject::Topic(name.clone());
-    // A partition without a leader can still be described.
+    // Ignore LEADER_NOT_AVAILABLE, because a partition without a leader can still be described.
     let code = match ErrorCode::from_code(topic.error_code) {
         Some(ErrorCode::LeaderNotAvailable) => ErrorCode::None.code(),
         _ => topic.error_code,

@@ -142,7 +142,7 @@ pub struct UpdateFeatures {
     pub levels: BTreeMap<String, i16>,
     /// The direction in which the levels change.
     pub upgrade_type: UpgradeType,
-    /// Checks everything and changes nothing.
+    /// If true, the controller only validates the new levels and does not apply them.
     pub validate_only: bool,
 }
 

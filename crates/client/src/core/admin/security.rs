@@ -70,11 +70,11 @@ pub struct NewDelegationToken {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DelegationToken {
-    /// The user name of the login.
+    /// The token id, which is the user name in the SCRAM login.
     pub id: String,
     /// The token's HMAC. Its base64 form is the login's password.
     pub hmac: Secret,
-    /// The principal of the login.
+    /// The token's owner. A client that logs in with the token acts as this principal.
     pub owner: Principal,
     /// The principal that created the token. Brokers before Kafka 3.3 do not report it.
     pub requester: Option<Principal>,

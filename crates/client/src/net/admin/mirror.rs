@@ -25,7 +25,7 @@ impl AdminClient {
         broker: Option<BrokerId>,
         mut request: MirrorRequest,
     ) -> Result<MirrorResponse, AdminError> {
-        // Let the broker time out before the client, because it can report the cause.
+        // Keep the broker's timeout 10 % below the client's, because the broker can report why it timed out.
         let mut patience_ms = 0;
         self.fill_timeout(&mut patience_ms);
         request.timeout_ms = request.timeout_ms.min(patience_ms - patience_ms / 10);
@@ -66,7 +66,7 @@ impl AdminClient {
     }
 }
 
-/// It has no `Debug`, because the request may hold secrets.
+/// The operation that sends one Mirror request. It has no `Debug`, because the request may hold secrets.
 struct MirrorCall {
     broker: Option<BrokerId>,
     request: MirrorRequest,

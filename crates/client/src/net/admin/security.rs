@@ -33,7 +33,7 @@ use headwater_types::ErrorCode;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The ways in which DescribeClientQuotas matches a part of an entity.
+/// Values of `match_type` in a DescribeClientQuotas filter component.
 const MATCH_NAME: i8 = 0;
 const MATCH_DEFAULT: i8 = 1;
 
@@ -45,7 +45,8 @@ impl AdminClient {
     pub async fn describe_scram_users(
         &self,
     ) -> Result<BTreeMap<String, BTreeMap<ScramHash, i32>>, AdminError> {
-        // Null also means all users, but Kafka 4.3.1 sends no response when it rejects such a request.
+        // An empty list selects all users. So does null, but Kafka 4.3.1 sends no response when it rejects a request
+        // with null.
         let users = Some(Vec::new());
         let request = DescribeUserScramCredentialsRequest { users, ..Default::default() };
         let response = self
@@ -127,7 +128,7 @@ impl AdminClient {
         .await
     }
 
-    /// The quotas of all entities that have the parts of `filter`. The default filter matches all.
+    /// The quotas of all entities that match every component of `filter`. The default filter matches all entities.
     ///
     /// # Errors
     /// The cluster rejects the request or does not respond.
@@ -330,10 +331,11 @@ impl AdminClient {
     }
 }
 
-/// Finds the error code and its message in a response. `None` if the response leaves the subject out.
+/// Extracts the error code and message from a response. Returns `None` if the response has no entry for the requested
+/// item.
 type ErrorOf<Response> = fn(&Response) -> Option<(i16, Option<Str>)>;
 
-/// An operation whose request is the same in each version.
+/// An operation that sends one prebuilt request to any broker, regardless of the API version.
 struct SingleRequest<R: Request> {
     request: R,
     subject: Subject,

@@ -30,7 +30,7 @@ impl AdminClient {
 
     /// Deletes a share group's state for these topics. The group must have no members.
     ///
-    /// If the future is dropped, some or all of it may still be deleted.
+    /// If the future is dropped, some or all of the state may still be deleted.
     pub async fn delete_share_group_offsets(
         &self,
         group: &str,

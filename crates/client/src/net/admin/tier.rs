@@ -21,7 +21,7 @@ impl AdminClient {
         broker: BrokerId,
         mut request: TierRequest,
     ) -> Result<TierResponse, AdminError> {
-        // Let the broker time out before the client, because it can report the cause.
+        // Set the broker's timeout 10 % below the client's, because the broker can report why it timed out.
         let mut patience_ms = 0;
         self.fill_timeout(&mut patience_ms);
         request.timeout_ms = patience_ms - patience_ms / 10;

@@ -19,10 +19,11 @@ use tokio::sync::oneshot;
 /// The percentage of a session's lifetime after which the client reauthenticates. The rest is a margin for requests in
 /// flight.
 const SESSION_PERCENT: u64 = 85;
-/// Kafka rejects two reauthentications within one second.
+/// The minimum time until the client reauthenticates. Kafka rejects two reauthentications within one second.
 const SESSION_MS_MIN: u64 = 1_001;
 
-/// Logs in whenever a caller needs it, until a login fails. An idle connection renews nothing.
+/// Performs a SASL login whenever a caller needs one, and returns when a login fails. An idle connection does not
+/// reauthenticate.
 pub(super) async fn serve(shared: &Shared, security: Option<Security>) -> ConnectionError {
     let Some(security) = security else { return std::future::pending().await };
     loop {
@@ -48,7 +49,7 @@ fn due_ms(now_ms: u64, lifetime_ms: i64) -> u64 {
     }
 }
 
-/// Returns the lifetime of the session, or 0 if it never expires.
+/// Performs one SASL login. Returns the session's lifetime in ms, or 0 if it never expires.
 async fn log_in(shared: &Shared, security: &Security) -> Result<i64, ConnectionError> {
     let Some(mut login) = security.begin_login().await? else { return Ok(0) };
     let mechanism = login.mechanism();
@@ -154,7 +155,7 @@ impl Shared {
 }
 
 impl Connection {
-    /// Whether the broker has closed the connection without an answer after ApiVersions.
+    /// Whether the broker closed the connection without responding to any request other than ApiVersions.
     pub(in crate::net) fn was_closed_without_response(&self) -> bool {
         let state = self.shared.state.lock();
         !state.has_responded && state.core.close_reason() == Some(&ConnectionError::ClosedByPeer)

@@ -32,21 +32,23 @@ const IDLE_TIME_MAX: Duration = Duration::from_secs(3600);
 const IDLE_CONNECTIONS_MAX: usize = 8;
 /// The maximum number of (runtime, server) entries. An entry is not removed when its runtime ends.
 const ENTRIES_MAX: usize = 256;
-/// The pool may keep connecting after the call has stopped waiting, so the call's own timeout is not enough.
+/// The timeout for opening a connection. The call's own timeout is not enough, because the pool may keep connecting
+/// after the call has given up.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// The idle connections of one TLS identity. Dropping the pool closes them.
 pub(super) struct Pool {
     pub tls: Security,
     idle_time: Duration,
-    /// The newest entry is the first.
+    /// One HTTP client per runtime and server, newest first.
     entries: Mutex<Vec<Entry>>,
 }
 
 struct Entry {
     runtime: runtime::Id,
     server: Option<Authority>,
-    /// A renewed certificate or trust store replaces the entry.
+    /// The TLS config that `client` was created with. The entry is replaced when a renewed certificate or trust store
+    /// changes the config.
     tls: Option<Arc<ClientConfig>>,
     client: Client<Connector, Full<Bytes>>,
 }
@@ -96,7 +98,7 @@ impl Pool {
     }
 }
 
-/// Sends a request once, on a new connection that ends with the answer.
+/// Sends a request once, on a new connection that is closed after the response.
 pub(super) async fn send_once(tls: Option<&Security>, request: Request) -> io::Result<RawResponse> {
     let client = Client::builder(TokioExecutor::new())
         .pool_max_idle_per_host(0)
@@ -104,7 +106,8 @@ pub(super) async fn send_once(tls: Option<&Security>, request: Request) -> io::R
     client.request(request).await.map_err(io_error)
 }
 
-/// Preserves the kind of a connect error and any TLS error in it, because callers choose their advice from them.
+/// Converts hyper's error to an I/O error. Keeps the error kind and any TLS error, because callers use them to suggest
+/// a fix to the user.
 fn io_error(error: Error) -> io::Error {
     let cause = error.source().unwrap_or(&error);
     let Some(cause) = cause.downcast_ref::<io::Error>() else { return with_causes(cause) };
@@ -146,7 +149,8 @@ async fn connect(tls: Security, server: Uri) -> io::Result<Socket> {
 
 type Joined = Join<Box<dyn AsyncRead + Send + Unpin>, Box<dyn AsyncWrite + Send + Unpin>>;
 
-/// A newtype, because the pool needs a trait that the orphan rule only lets us implement for a local type.
+/// A stream to an HTTP server. It is a newtype because the pool needs the `Connection` trait, which the orphan rule
+/// only lets us implement for a local type.
 struct Socket(TokioIo<Joined>);
 
 impl Connection for Socket {

@@ -29,7 +29,7 @@ const STORE_SUFFIXES: [&str; 5] = ["location", "certificates", "chain", "key", "
 pub struct ServiceClient {
     /// If set, overrides the credentials in the URLs.
     pub login: Option<Authorization>,
-    /// Never empty.
+    /// The service's servers. Never empty.
     servers: Arc<[ServiceUrl]>,
     /// The index of the server that is asked first.
     current: Arc<AtomicUsize>,
@@ -46,7 +46,8 @@ impl ServiceClient {
     /// trust store, or include `security.protocol`, all URLs must use TLS, and `HOST:PORT` defaults to it.
     ///
     /// # Errors
-    /// A URL is malformed, or the TLS settings cannot be honoured. The caller adds the name of its setting.
+    /// A URL is malformed, or the TLS settings cannot be applied. The caller should add the name of its URL setting to
+    /// the error.
     pub fn from_settings<K: AsRef<str>, V: AsRef<str>>(
         urls: &str,
         ssl: impl IntoIterator<Item = (K, V)>,
@@ -85,7 +86,7 @@ impl ServiceClient {
         Self { login, ..self }
     }
 
-    /// A connection that was idle for this long is not used again.
+    /// Sets how long a connection may be idle and still be reused.
     #[must_use]
     pub fn with_idle_time(self, time: Duration) -> Self {
         Self { pool: Arc::new(Pool::new(self.pool.tls.clone(), time)), ..self }
@@ -187,7 +188,7 @@ impl fmt::Debug for ServiceClient {
 /// The address of one server, split from its login.
 #[derive(Clone, Debug)]
 pub struct ServiceUrl {
-    /// With a scheme, and without a login or a final slash.
+    /// The server's URL, with a scheme and without credentials or a trailing slash.
     pub url: String,
     /// The credentials from the URL. They are sent only to this server.
     pub login: Option<Authorization>,

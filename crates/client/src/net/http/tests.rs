@@ -1,4 +1,4 @@
-//! The client against servers on loopback that number their connections.
+//! Tests of the HTTP client against loopback servers that report which connection served each request.
 
 use super::*;
 use std::net::SocketAddr;
@@ -10,7 +10,7 @@ use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto::aws_lc_rs};
 
 const PATIENCE: Duration = Duration::from_secs(180);
 
-/// Answers requests without a body with the number of their connection.
+/// A test server for requests without a body. Each response body is the sequence number of the connection.
 struct Server {
     address: SocketAddr,
     /// Each request's head, and `closed` when a client has closed a connection.
@@ -76,7 +76,7 @@ fn call<'a>(method: &'a str, path: &'a str) -> Call<'a> {
     Call { method, timeout: PATIENCE, ..Call::get(path) }
 }
 
-/// The numbers of the connections that answer a `GET` of each path.
+/// Sends a `GET` for each space-separated path, and returns the sequence numbers of the connections that served them.
 async fn connections(client: &ServiceClient, paths: &str) -> String {
     let mut numbers = Vec::new();
     for path in paths.split(' ') {
@@ -201,7 +201,7 @@ async fn a_call_has_limits_and_follows_no_redirect() {
     let hasty = Call { timeout: Duration::from_millis(20), ..Call::get("/endless") };
     assert_eq!(client.send(hasty).await.err().unwrap().kind(), io::ErrorKind::TimedOut);
 
-    // The port is taken, and nobody listens on it.
+    // Bind a port without listening on it, so that connections to it are refused.
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let url = format!("http://{}", socket.local_addr().unwrap());

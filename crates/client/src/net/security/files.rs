@@ -6,7 +6,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-/// A trust store with all public CAs is about 250 KiB.
+/// The maximum size of a file that is read here. For comparison, a trust store with all public CAs is about 250 KiB.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// Reads a `.properties` file, for the `from_properties` of any client.

@@ -1,7 +1,7 @@
 //! TLS and the login of a client. Start with [`Security`].
 //!
-//! `settings` knows the names, `tls` encrypts, `sasl` holds the credentials, and `token` and `endpoint` get OAuth tokens.
-//! No error and no `Debug` here may show a password, a key or a token.
+//! `settings` validates the setting names, `tls` encrypts, `sasl` holds the credentials, and `token` and `endpoint` get
+//! OAuth tokens. No error and no `Debug` here may show a password, a key or a token.
 
 #[cfg(feature = "tls")]
 mod endpoint;
@@ -48,7 +48,7 @@ type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 /// # Ok::<(), headwater_client::ConfigError>(())
 /// ```
 ///
-/// Each kind of client also starts from a whole file: see [`read_properties`].
+/// To configure any kind of client from a `.properties` file, see [`read_properties`].
 #[derive(Clone, Default)]
 pub struct Security {
     /// The underlying transport. `None` means TCP.
@@ -196,7 +196,8 @@ impl Security {
         }
     }
 
-    /// A login with a new nonce or a current token; `None` without SASL. Only the other crates of Headwater use it.
+    /// Starts a SASL login, with a new nonce or a current token. Returns `None` without SASL. Only the other crates of
+    /// Headwater use it.
     #[doc(hidden)]
     pub async fn begin_login(&self) -> Result<Option<ClientLogin>, ConnectionError> {
         match &self.sasl {
@@ -209,7 +210,8 @@ impl Security {
         self.sasl.is_some()
     }
 
-    /// Asks for a new token for the next login. Only the other crates of Headwater use it.
+    /// Reports that a broker rejected the login, so that the cached OAuth token is replaced soon. Only the other crates
+    /// of Headwater use it.
     #[doc(hidden)]
     pub fn login_refused(&self) {
         if let Some(tokens) = self.tokens() {

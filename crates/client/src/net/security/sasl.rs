@@ -55,7 +55,8 @@ impl Sasl {
     }
 }
 
-/// The modules of `sasl.jaas.config`. Without it, those of the file that `KAFKA_OPTS` names, as for Kafka's tools.
+/// Parses the JAAS login modules from `sasl.jaas.config`. If that is unset, reads the JAAS file that `KAFKA_OPTS`
+/// names, as Kafka's tools do.
 fn modules(lookup: Lookup<'_>) -> Result<Option<Vec<Module>>, ConfigError> {
     if let Some(line) = lookup("sasl.jaas.config") {
         return jaas::parse_line(&line)

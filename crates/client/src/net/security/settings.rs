@@ -36,7 +36,8 @@ const IMPLY_SECURITY: &[&str] = &[
     "ssl.truststore.password",
 ];
 
-/// Settings that config templates include even for unsecured clusters.
+/// Security settings that do not imply TLS or a login, because config templates include them even for unsecured
+/// clusters.
 const TUNING: &[&str] = &[
     "sasl.login.connect.timeout.ms",
     "sasl.login.read.timeout.ms",
@@ -104,7 +105,7 @@ const REFUSED: &[(&str, &str, &str)] = &[
     ("ssl.sigalgs.list", "", NO_OPENSSL),
 ];
 
-/// The one setting whose empty value differs from its default.
+/// The setting for host name verification. Unlike with other settings, an empty value does not select the default.
 const ENDPOINT_IDENTIFICATION: &str = "ssl.endpoint.identification.algorithm";
 
 /// The user's settings, with librdkafka's aliases mapped to Java's names. If a setting is repeated, the last value
@@ -200,7 +201,8 @@ impl Settings {
 
 /// Whether a setting that a client does not know is probably meant for another program that reads the same file.
 pub(super) fn may_be_ignored(name: &str, nearest: Option<&str>) -> bool {
-    // Frameworks put a prefix before Kafka's names, as in `producer.security.protocol`.
+    // Check every word of the name, because frameworks put a prefix before Kafka's names, as in
+    // `producer.security.protocol`.
     let lower = name.to_ascii_lowercase();
     let mut words = lower.split(|letter: char| !letter.is_ascii_alphanumeric());
     let protects = words.any(|word| ["sasl", "security", "ssl", "tls"].contains(&word));

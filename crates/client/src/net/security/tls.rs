@@ -20,7 +20,7 @@ const PEM_FILES: [(&str, &str); 3] = [
     ("ssl.key.location", "ssl.keystore.key"),
 ];
 
-/// Gives the settings for each new connection.
+/// A function that returns the TLS config for each new connection.
 #[derive(Clone)]
 pub(in crate::net) struct Tls(Arc<dyn Fn() -> Arc<ClientConfig> + Send + Sync>);
 
@@ -41,7 +41,7 @@ impl Security {
         self.tls.clone().map_or_else(|| Tls::new(&|_| None).map_err(io::Error::other), Ok)
     }
 
-    /// The settings that a new connection would get.
+    /// The TLS config that a new connection would use, or `None` without TLS.
     pub(in crate::net) fn tls_config(&self) -> Option<Arc<ClientConfig>> {
         self.tls.as_ref().map(|tls| (tls.0)())
     }
@@ -52,7 +52,7 @@ impl Tls {
         let folder = lookup("ssl.ca.location").filter(|path| Path::new(path).is_dir());
         let mut inlined = Vec::new();
         for (name, of_java) in PEM_FILES {
-            // With `probe` librdkafka looks for the system's certificates.
+            // `ssl.ca.location=probe` does not name a file. In librdkafka it selects the system's certificates.
             let is_file =
                 |path: &String| name != "ssl.ca.location" || (path != "probe" && folder.is_none());
             if let Some(path) = lookup(name).filter(is_file) {

@@ -177,9 +177,9 @@ impl Consumer {
         }
     }
 
-    /// Rewinds a partition to `offset` within the last delivered records, so that the unprocessed ones are delivered
-    /// again. Earlier ones only count as processed at the next poll. Returns false and changes nothing if the position
-    /// was moved meanwhile.
+    /// Rewinds a partition to `offset` within the last delivered records, so that the records from there on are
+    /// delivered again. The records before `offset` count as processed at the next poll. Returns `false` and changes
+    /// nothing if the position was moved since the delivery.
     pub fn give_back(&mut self, partition: &TopicPartition, offset: i64) -> bool {
         let delivered = self.delivered.iter_mut().find(|delivered| delivered.source == *partition);
         let Some(delivered) = delivered else { return false };
@@ -190,7 +190,7 @@ impl Consumer {
         true
     }
 
-    /// The next record of that partition cannot be read: the application must seek.
+    /// Stops reading a partition whose next record cannot be decoded, until the application seeks.
     pub fn damaged(&mut self, source: &TopicPartition) {
         self.positions.require_seek(source);
     }
@@ -341,7 +341,7 @@ impl Consumer {
             .is_some_and(|it| matches!(it.fetch_state, FetchState::AwaitingSeek))
     }
 
-    /// Whether the application has assigned the partitions.
+    /// Whether the partitions were assigned manually, rather than by a group.
     pub fn is_assigned(&self) -> bool {
         matches!(self.subscription, SubscriptionType::Assigned)
     }
@@ -370,7 +370,7 @@ impl Consumer {
         self.positions.iter().filter_map(refused).collect()
     }
 
-    /// Why the group's coordinator does not serve the group now; `None` while it does.
+    /// The error that shows why the group has no working coordinator, or `None` if it has one.
     pub fn unserved_group(&self) -> Option<&ConsumerError> {
         self.coordinator_error.as_ref()
     }
@@ -380,19 +380,19 @@ impl Consumer {
         self.rebalances
     }
 
-    /// Marks a record as in progress: commits stop before it until [`Consumer::release`]. Returns the generation that
-    /// identifies the record together with its offset. `None` if the partition is no longer assigned, or its position
-    /// was moved past the record.
+    /// Marks a record as still being processed, so that no commit goes past it until [`Consumer::release`]. Returns the
+    /// position's generation, which the caller must pass back when it releases the record. `None` if the partition is
+    /// no longer assigned, or its position was moved past the record.
     pub fn hold(&mut self, partition: &TopicPartition, offset: i64) -> Option<u64> {
         let assigned = self.positions.get_mut(partition)?;
-        // Do not hold a record from before the current assignment or seek, because that would rewind offsets that other
-        // members have committed since.
+        // Ignore a record that precedes the start of the current assignment or seek. Keeping commits below it would
+        // rewind offsets that other members have committed since.
         assigned.first.filter(|&first| first <= offset)?;
         assigned.held.insert(offset);
         Some(assigned.held_since)
     }
 
-    /// Marks a held record as processed.
+    /// Marks a record that was passed to `hold` as processed, so that commits may go past it.
     pub fn release(&mut self, partition: &TopicPartition, generation: u64, offset: i64) {
         let assigned = self.positions.get_mut(partition);
         if let Some(assigned) = assigned.filter(|assigned| assigned.held_since == generation) {
@@ -400,11 +400,13 @@ impl Consumer {
         }
     }
 
-    /// Abandons a held record: seeks back to it and reports an error to the application. Returns false if the record
-    /// will be delivered again anyway, or now belongs to another member.
+    /// Reports that processing failed for a record that was passed to `hold`. Seeks back to the record, and queues an
+    /// error for the application. Returns `false` if the record will be delivered again anyway, or now belongs to
+    /// another member.
     pub fn abandon(&mut self, partition: &TopicPartition, generation: u64, offset: i64) -> bool {
         if self.closing != Closing::No {
-            // The record stays held and uncommitted, so the partition's next consumer gets it.
+            // A closing consumer does not seek back. The record stays uncommitted, so the partition's next consumer
+            // gets it.
             return false;
         }
         let assigned = self.positions.get_mut(partition);
@@ -415,7 +417,8 @@ impl Consumer {
         {
             return false;
         }
-        // Other records in progress stay held.
+        // Use `reposition` instead of `seek`, so that other records that are still being processed keep blocking
+        // commits.
         self.positions.reposition(partition, StartAt::Offset(offset));
         let error = ConsumerError::Abandoned { partition: partition.clone(), offset };
         self.fetcher.replace_error(error, |told| {

@@ -37,11 +37,13 @@ pub(crate) struct ClassicMember {
     resume_ms: u64,
     assignor: Assignor,
     owned: BTreeSet<TopicPartition>,
-    /// The previous assignment and its generation, for the sticky assignor, which revokes everything before it joins.
+    /// The member's previous assignment and its generation. The `sticky` assignor reports them in JoinGroup, by which
+    /// time `owned` is already empty.
     previous: (BTreeSet<TopicPartition>, i32),
     /// The topics that the member subscribed to in its last JoinGroup.
     subscribed: BTreeSet<Arc<str>>,
-    /// The partition counts that this leader assigned from. A change triggers a rebalance.
+    /// The topics' partition counts when this member, as group leader, computed the assignment. If they change, it
+    /// triggers a rebalance.
     assignment_snapshot: Option<assignor::Topics>,
     /// Whether the metadata for a pattern subscription has been fetched.
     knows_topics: bool,
@@ -59,7 +61,7 @@ enum Phase {
         members: Members,
         /// Whether the leader has requested the metadata of all members' topics.
         metadata_requested: bool,
-        /// All members keep their existing assignments.
+        /// Whether the leader must skip computing an assignment, because all members keep their existing ones.
         skip_assignment: bool,
     },
     /// The assignments are ready to be sent in SyncGroup.
@@ -175,7 +177,8 @@ impl ClassicMember {
                 self.on_joined();
                 self.phase = Phase::ReadyToSync(Vec::new());
             }
-            // Start over, so that each JoinGroup carries the current topics and owned partitions.
+            // Build a new JoinGroup instead of repeating the last request, so that it carries the current topics and
+            // owned partitions.
             (None, Phase::Joining | Phase::Syncing) => self.phase = Phase::Unjoined,
             _ => {}
         }
@@ -298,7 +301,8 @@ impl Member for ClassicMember {
                 }
                 Phase::AssignmentReceived(share) => {
                     let share = std::mem::take(share);
-                    // Rejoin after a revocation, because other members are waiting for those partitions.
+                    // If the new assignment revokes partitions from a cooperative member, it rejoins afterwards. That
+                    // second rebalance gives them to their new owners.
                     let again = self.is_cooperative() && !self.owned.is_subset(&share);
                     self.phase = Phase::Reconciling { rejoin: again };
                     return Step::Reconcile(share);

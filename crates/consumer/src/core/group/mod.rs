@@ -172,7 +172,7 @@ pub(crate) trait Member: std::fmt::Debug + Send {
     /// Handles the outcome of the last [`Step::Send`].
     fn handle_response(&mut self, now_ms: u64, outcome: Result<GroupResponse, CallError>);
 
-    /// The consumer has exactly these partitions now.
+    /// Notifies the member that the consumer now owns exactly these partitions.
     fn set_owned(&mut self, now_ms: u64, owned: &BTreeSet<TopicPartition>);
 
     /// Subscribed topics that this member, as the leader, would assign if they existed.
@@ -189,8 +189,8 @@ pub(crate) trait Member: std::fmt::Debug + Send {
     fn leave(&mut self) -> Option<GroupCall>;
 }
 
-/// The error in an outcome that shows that the group has no working coordinator. The member keeps retrying for as long
-/// as that lasts.
+/// Returns the error in `outcome` if it shows that the group has no working coordinator. The member keeps retrying
+/// until there is one.
 pub(crate) fn coordinator_error(
     group: &str,
     outcome: &Result<GroupResponse, CallError>,

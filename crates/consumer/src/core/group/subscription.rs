@@ -37,12 +37,13 @@ impl Pattern {
     /// [`ConsumerError::Pattern`] if it is not a valid regular expression.
     pub fn new(text: impl Into<String>) -> Result<Self, ConsumerError> {
         let text = text.into();
-        // Names of topics are ASCII.
+        // Unicode support is not needed, because topic names are ASCII.
         let compile = |pattern: &str| {
             let built = RegexBuilder::new(pattern).unicode(false).build();
             built.map_err(|error| error.to_string())
         };
-        // Compile it alone first, because the invalid `a)|(b` would become valid inside the added parentheses.
+        // Compile the pattern without the anchors first, because an invalid one like `a)|(b` would become valid inside
+        // the added parentheses.
         match compile(&text).and_then(|_| compile(&format!(r"\A(?:{text})\z"))) {
             Ok(regex) => Ok(Self { text, regex }),
             Err(reason) => Err(ConsumerError::Pattern { pattern: text, reason }),

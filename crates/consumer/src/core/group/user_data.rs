@@ -132,7 +132,7 @@ fn encode_sticky_data(owned: &BTreeMap<&str, Vec<i32>>, generation: i32) -> Byte
     let mut notes = BytesMut::new();
     notes.put_i32(count(owned.len()));
     for (topic, partitions) in owned {
-        // Names of topics have 249 characters at most.
+        // The length always fits an `i16`, because topic names have at most 249 characters.
         notes.put_i16(i16::try_from(topic.len()).unwrap_or(i16::MAX));
         notes.put_slice(topic.as_bytes());
         notes.put_i32(count(partitions.len()));

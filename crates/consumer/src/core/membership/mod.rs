@@ -12,7 +12,7 @@ use super::error::ConsumerError;
 use super::fetcher::is_transient;
 use headwater_client::core::{AdminError, CallError, Disposition, Unroutable};
 
-// Former names, which released programs use.
+// Former names, kept for compatibility with existing programs.
 pub use self::unless_transient as unless_passing;
 
 /// Turns a transient error into `Ok(None)`.

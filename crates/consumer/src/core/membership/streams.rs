@@ -16,8 +16,8 @@ use headwater_protocol::wire::Str;
 use headwater_types::ErrorCode;
 use std::collections::BTreeSet;
 
-/// The delay of the next heartbeat after a change. It is short because more changes follow in a rebalance, and then
-/// grows by half each time.
+/// The delay of the first heartbeat after a change, in ms. It is short because more changes follow in a rebalance. The
+/// delay then grows by 50 % with each heartbeat.
 const FAST_HEARTBEAT_MS: u64 = 50;
 
 /// Tasks, each as its subtopology and partition.
@@ -50,7 +50,8 @@ pub struct StreamsMember {
     epoch: i32,
     target: Option<TaskSet>,
     held: TaskSet,
-    /// Whether a response may have been lost. Apache Kafka sends an assignment only once, or to a member that joins.
+    /// Whether a heartbeat response, and with it an assignment, may have been lost. Apache Kafka does not resend an
+    /// assignment unless the member rejoins.
     may_have_missed: bool,
     status: Vec<Status>,
     endpoints: Option<Vec<EndpointToPartitions>>,

@@ -9,7 +9,7 @@ use headwater_protocol::messages::share_acknowledge::AcknowledgementBatch;
 use headwater_protocol::messages::share_fetch::AcquiredRecords;
 use headwater_protocol::records::{BatchError, FetchedBatches, ReceivedBatches};
 
-/// The number of records decoded between checks for the end of the acquired offsets.
+/// How many records to decode at a time before checking whether the last acquired offset has been reached.
 const STEP_RECORDS: usize = 64;
 
 /// The decoded content of one partition in a ShareFetch response.
@@ -42,8 +42,9 @@ pub(super) fn read(source: &TopicPartition, bytes: Bytes, ranges: &[AcquiredReco
         }
     }
     let damage = first_damage.or(damage.map(|cause| (reader.next, cause)));
-    // The broker permanently archives offsets that are acknowledged as a gap, so report a gap only where there is
-    // certainly no record. The offsets in a damaged batch's header cannot be trusted.
+    // An acquired offset without a record is acknowledged as a gap if it is below `proven_end`, and is released
+    // otherwise. The broker archives gaps permanently, so the record must certainly be absent. With a damaged batch
+    // nothing is certain, because its header's offsets cannot be trusted.
     let proven_end = match (&damage, is_cut) {
         (Some(_), _) => 0,
         (None, true) => reader.next,

@@ -48,7 +48,7 @@ pub enum Action {
     Learn(LeaderHint),
     /// Acknowledgements were confirmed, or have failed.
     Acknowledged(Acknowledged),
-    /// This many locks ended before their records were acknowledged.
+    /// This many of the partition's records lost their acquisition locks before they were acknowledged.
     LocksLost(TopicPartition, usize),
     /// A failure that is only logged. The consumer continues.
     Warn(ConsumerError),
@@ -72,7 +72,7 @@ pub struct Acknowledged {
     pub outcome: Result<(), ConsumerError>,
 }
 
-/// Collects the output of the member and the sessions.
+/// Collects the actions and errors that the group member and the share sessions produce.
 #[derive(Debug, Default)]
 pub(super) struct Output {
     pub actions: VecDeque<Action>,

@@ -23,7 +23,8 @@ pub struct Options {
     pub is_explicit: bool,
     /// `share.acquire.mode=record_limit`
     pub is_strict: bool,
-    /// Locks are renewed until their records are acknowledged, and `max.poll.interval.ms` is off.
+    /// Whether acquisition locks are renewed automatically until their records are acknowledged. If so,
+    /// `max.poll.interval.ms` is not enforced.
     pub renews: bool,
 }
 
@@ -70,7 +71,8 @@ impl Consumer {
         }
     }
 
-    /// Changes the options from now on. Earlier records are accepted in implicit mode, or released.
+    /// Changes the options. Unacknowledged records that the application took in implicit mode are accepted, and all
+    /// others are released.
     pub fn set_options(&mut self, options: Options) {
         self.accept_taken();
         self.sessions.values_mut().for_each(Session::release_all);
@@ -246,7 +248,7 @@ impl Consumer {
         Action::Wait { until_ms: coming.min().unwrap_or(u64::MAX) }
     }
 
-    /// Hands each assigned partition to the session with its leader.
+    /// Adds each assigned partition to the share session with that partition's leader.
     fn route(&mut self, cluster: &Cluster) {
         let mut led: BTreeMap<BrokerId, Vec<(Key, &str)>> = BTreeMap::new();
         for &key in self.member.assignment.iter().filter(|_| !self.is_draining) {
@@ -277,13 +279,13 @@ impl Consumer {
         self.records.retain(|record| {
             let is_wanted = !self.is_draining && self.member.topics.contains(record.topic());
             if !is_wanted && let Some(session) = self.sessions.get_mut(&record.broker) {
-                // A lost lock needs no release.
+                // Ignore the error: if the record's lock is already lost, there is nothing to release.
                 let _ = session.acknowledge(record, Acknowledgement::Release);
             }
             is_wanted
         });
-        // Clear the demand once records arrive. The application may have stopped waiting, so it must poll again for
-        // more.
+        // Stop fetching once records have arrived. The application may no longer be waiting, so more are fetched only
+        // when it polls again.
         if self.demand > 0 && !self.records.is_empty() {
             (self.active_ms, self.demand) = (now_ms, 0);
         }
@@ -311,7 +313,8 @@ impl Consumer {
         self.refresher.next(now_ms)
     }
 
-    /// Splits the demand among the brokers, so that all fetches together stay within it.
+    /// Builds the next ShareFetch, if one is due. The number of records that the application wants is split among the
+    /// brokers, so that all fetches together stay within it.
     fn fetch(&mut self, now_ms: u64) -> Option<Call> {
         let reserved: usize = self.sessions.values().map(Session::reserved).sum();
         let free = self.demand.checked_sub(reserved).filter(|&free| free > 0)?;
@@ -319,11 +322,11 @@ impl Consumer {
         let ready: Vec<_> = ready.map(|(&broker, session)| (session.resume_ms, broker)).collect();
         let &(_, broker) = ready.iter().min()?;
         let mut others = self.sessions.iter().filter(|(other, _)| **other != broker);
-        // If the application wants fewer records than there are brokers, fetching from all of them takes several
-        // rounds. Divide the maximum wait among those rounds.
+        // If the application wants fewer records than there are brokers, not all brokers can be fetched from at once.
+        // Divide `fetch.max.wait.ms` by the number of rounds needed to reach them all.
         let turns = i32::try_from(self.sessions.len().div_ceil(self.demand)).unwrap_or(i32::MAX);
-        // Limit a broker whose last fetch was empty to an equal part of the demand. Otherwise its long poll could also
-        // reserve the part of a broker that is busy with acknowledgements.
+        // If this broker's last fetch was empty, ask it for no more than an equal share of the wanted records.
+        // Otherwise its long poll could tie up the share of another broker that is still handling acknowledgements.
         let leaders = self.sessions.values().filter(|session| !session.wanted.is_empty()).count();
         let parts = if self.sessions.get(&broker)?.has_records { 1 } else { leaders };
         let limits = FetchLimits {

@@ -32,7 +32,7 @@ pub(super) struct Member {
     has_joined: bool,
     /// The member epoch of the heartbeat in flight.
     in_flight: Option<i32>,
-    /// The subscription in the last request, unless that failed.
+    /// The subscription as of the last heartbeat. `None` if that heartbeat failed.
     sent_topics: Option<BTreeSet<String>>,
     next_ms: u64,
     backoff: Backoff,
@@ -136,7 +136,7 @@ impl Member {
 
     fn handle_refusal(&mut self, now_ms: u64, refusal: Refusal, out: &mut Output) {
         match refusal.error_code() {
-            // The group id belongs to a group that is not a share group.
+            // On a join, this error means that the group id belongs to a group that is not a share group.
             Some(ErrorCode::GroupIdNotFound) if self.epoch == JOIN_EPOCH => {
                 out.handle_failure(refusal.into())
             }

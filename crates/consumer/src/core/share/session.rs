@@ -39,7 +39,8 @@ const NO_RENEWAL: ConsumerError = ConsumerError::Unsupported {
 #[derive(Debug)]
 struct Lock {
     serial: u64,
-    /// Measured from the arrival of the response, so the broker's lock has certainly expired by then.
+    /// When the acquisition lock expires. It is measured from the arrival of the response, so the lock has certainly
+    /// expired on the broker by then.
     expires_ms: u64,
     renew_ms: u64,
     /// The acknowledgement that is queued for sending.
@@ -74,8 +75,8 @@ impl PartitionLocks {
         self.locks.values().any(|lock| lock.acknowledgement == Some(Acknowledgement::Renew))
     }
 
-    /// Drops the locks that have ended. One such lock would make the broker reject all acknowledgements of the
-    /// partition.
+    /// Drops the acquisition locks for which `has_ended` is true. Acknowledging even one record whose lock has ended
+    /// would make the broker reject all acknowledgements of the partition.
     fn drop_ended(&mut self, has_ended: impl Fn(i64, &Lock) -> bool, out: &mut Output) {
         let before = self.locks.len();
         let mut unsent = Vec::new();
@@ -142,8 +143,8 @@ enum InFlight {
 pub(super) struct FetchLimits {
     pub records: usize,
     pub is_strict: bool,
-    /// Another broker has records, so this fetch must return at once. A long poll would keep its part of the
-    /// application's demand reserved.
+    /// Whether this fetch must return at once, because another broker has records. During a long poll, the records
+    /// requested here could not be requested from that broker instead.
     pub is_probe: bool,
     pub wait_ms: i32,
 }
@@ -159,14 +160,14 @@ pub(super) struct Session {
     epoch: i32,
     in_flight: Option<InFlight>,
     lock_ms: u64,
-    /// When the last records came.
+    /// The time at which this broker last returned records.
     acquired_ms: u64,
     can_renew: bool,
     /// Whether the last fetch brought records.
     pub has_records: bool,
     /// Whether the last request was a fetch.
     has_fetched: bool,
-    /// Whether the last acknowledgements were renewals.
+    /// Whether the last ShareAcknowledge request carried lock renewals.
     has_renewed: bool,
     /// No fetch is sent before this time.
     pub resume_ms: u64,
@@ -211,8 +212,8 @@ impl Session {
         }
     }
 
-    /// Whether a fetch may be sent now. Queued acknowledgements go first, but while the broker has records, fetches
-    /// alternate with them and so cannot starve.
+    /// Whether a fetch may be sent now. Normally all acknowledgements must complete first. But while the broker has
+    /// records, fetches and acknowledgements alternate, so that fetches do not starve.
     pub fn can_fetch(&self, now_ms: u64) -> bool {
         self.in_flight.is_none()
             && !self.wanted.is_empty()
@@ -284,9 +285,9 @@ impl Session {
         } else if self.held.is_empty() {
             limits.wait_ms
         } else {
-            // Acknowledgements queue behind this fetch. They must arrive before the locks expire, and may unblock a
-            // partition at its in-flight limit. So wait only a fraction of the time since the last records were
-            // acquired.
+            // Shorten the long poll while records are unacknowledged, because acknowledgements cannot be sent until it
+            // returns. They must arrive before the locks expire, and may unblock a partition at its in-flight limit. So
+            // wait only a fraction of the time since records were last acquired.
             let worked_ms = now_ms.saturating_sub(self.acquired_ms);
             let wait_ms = (worked_ms / 4).max(SHARE_WAIT_MIN_MS).min(self.lock_ms / 6);
             limits.wait_ms.min(i32::try_from(wait_ms).unwrap_or(i32::MAX))
@@ -331,8 +332,8 @@ impl Session {
         if !closes && self.is_settled() {
             return None;
         }
-        // A group may forbid renewals, and a rejection fails all acknowledgements of a partition. So renewals and other
-        // acknowledgements alternate in separate requests.
+        // Send lock renewals and other acknowledgements in separate, alternating requests. A group may forbid renewals,
+        // and a rejected renewal would fail all of that partition's acknowledgements in the request.
         let is_renew_ack = self.held.values().any(PartitionLocks::has_renewals)
             && !(self.has_renewed && self.held.values().any(PartitionLocks::has_decisions));
         let mut sent = SentAcknowledgements::new();
@@ -570,7 +571,7 @@ pub(super) fn lock_lost(record: &ShareRecord) -> ConsumerError {
     ConsumerError::LockLost { partition: record.source().clone(), offset: record.offset() }
 }
 
-/// Renews after a third of the lock's duration, which leaves time for a second attempt.
+/// The time at which to renew a lock: after a third of its duration, which leaves time for a second attempt.
 fn renewal_ms(now_ms: u64, lock_ms: u64) -> u64 {
     now_ms.saturating_add(lock_ms.div_ceil(3))
 }
@@ -611,7 +612,8 @@ fn by_topic<T>(items: impl Iterator<Item = (TopicId, T)>) -> BTreeMap<TopicId, V
 }
 
 fn hint(at: &TopicPartition, data: &PartitionData, nodes: &[NodeEndpoint]) -> Option<LeaderHint> {
-    // The leader's fields default to 0, so only an endpoint shows that they were set.
+    // Require a matching entry in `nodes`. The fields of `current_leader` default to 0, so they alone do not show
+    // whether the broker sent a leader hint.
     let node = nodes.iter().find(|node| node.node_id == data.current_leader.leader_id)?;
     let leader = BrokerId(node.node_id);
     let address = BrokerAddress {

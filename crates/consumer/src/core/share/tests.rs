@@ -163,7 +163,7 @@ impl Rig {
         self.respond(Outcome::Fetched(BrokerId(1), Ok((self.version, response))));
     }
 
-    /// The session epoch and the ranges of the one request that is due.
+    /// Expects exactly one ShareAcknowledge request, and returns its session epoch and acknowledged ranges.
     fn sent(&mut self) -> (i32, Vec<(i64, i64, i8)>) {
         let calls = self.calls();
         let [Call::Acknowledge(_, request)] = calls.as_slice() else { panic!("{calls:?}") };

@@ -104,8 +104,8 @@ impl ShareConfig {
         properties.retain(|(name, _)| !matches!(name.as_ref(), RETRY_DELAY | RETRY_DELAY_MAX));
         let consumer =
             ConsumerConfig::from_properties(properties).map_err(|error| match error {
-                // Suggest the nearest share setting, so that a misspelt mode is not mistaken for another client's
-                // setting.
+                // Suggest the nearest share setting for a misspelt name, because the regular consumer's parser had no
+                // suggestion.
                 ConfigError::Unknown { name, nearest: None } => ConfigError::unknown(
                     &name,
                     [ACKNOWLEDGEMENT_MODE, ACQUIRE_MODE, RETRY_DELAY, RETRY_DELAY_MAX],
@@ -115,7 +115,8 @@ impl ShareConfig {
         Ok(Self { consumer, options, retry_delay })
     }
 
-    /// Accepts no record unless the application says so (`share.acknowledgement.mode=explicit`).
+    /// Turns off implicit acknowledgement, so that the application must accept each record itself
+    /// (`share.acknowledgement.mode=explicit`).
     #[must_use]
     pub fn explicit_acknowledgement(mut self) -> Self {
         self.options.is_explicit = true;

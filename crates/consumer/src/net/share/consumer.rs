@@ -172,7 +172,8 @@ impl ShareConsumer {
             let parts = record.key_as::<K>().and_then(|key| Ok((key, record.value_as::<V>()?)));
             match &parts {
                 Ok(_) => {}
-                // Releasing the record would use up all its delivery attempts right at the start of the outage.
+                // The schema registry is unavailable, so leave the record locked. Releasing it would use up all its
+                // delivery attempts right at the start of the outage.
                 Err(error) if error.cause.is_unavailable() => {
                     self.shared.change(|core, _| core.exempt(&record));
                 }
@@ -230,7 +231,7 @@ impl ShareConsumer {
         .await
     }
 
-    /// Takes the outcomes as soon as the condition holds or the task has ended.
+    /// Waits until `is_ready` holds or the consumer's task has ended, and then takes the acknowledgement outcomes.
     async fn outcomes(&self, is_ready: fn(&State) -> bool) -> ShareCommit {
         poll_fn(|cx| {
             let mut state = self.shared.state.lock();

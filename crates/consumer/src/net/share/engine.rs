@@ -125,7 +125,8 @@ async fn drive(shared: &Shared) {
     let connections = Connections {
         plain: client.clone(),
         fetching: client.with_own_connections(),
-        // No separate connection is needed, because a share group's coordinator responds at once.
+        // Heartbeats share the plain connections, because a share group's coordinator responds at once and so blocks no
+        // other request.
         group: client.clone(),
         group_id: None,
     };

@@ -114,7 +114,7 @@ impl ShareConsumer {
                     self.finish(&mut running, &mut delayed, joined);
                 }
                 Some(ended) = delayed.join_next() => {
-                    // A delay fails only when the runtime shuts down.
+                    // The task that delays a record's release fails only when the runtime shuts down.
                     if let Ok(record) = ended {
                         self.acknowledge(&record, Acknowledgement::Release);
                     }

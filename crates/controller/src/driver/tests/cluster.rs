@@ -25,7 +25,7 @@ use std::sync::Arc;
 /// Milliseconds of a tick, as in the shell.
 const TICK_MS: u64 = 100;
 
-/// The duration of the fault phase, followed by the time that the cluster gets to converge.
+/// `FAULTS_MS` is how long faults are injected. The cluster then gets `CONVERGE_MS` to converge.
 pub(super) const FAULTS_MS: u64 = 40_000;
 const CONVERGE_MS: u64 = 10_000;
 
@@ -159,7 +159,7 @@ pub(super) struct Cluster {
     pub(super) first: VoterSet,
     /// The outcome of the last [`Cluster::command`].
     pub(super) outcome: Option<Result<CommandReply, CommandError>>,
-    /// The number of requests so far. Each request's ticket is also its topic's number.
+    /// The number of client requests sent. A request's number serves as its ticket and in its topic's name.
     request_count: u64,
     pub(super) acknowledged: BTreeSet<String>,
     pub(super) snapshots_fetched: u64,
@@ -323,7 +323,8 @@ impl Cluster {
             Packet::Message(bytes) => {
                 let message = RaftMessage::decode(&*bytes).unwrap();
                 self.with(to, |driver, env| {
-                    // A message from before a restart may contradict what the node knows now.
+                    // Ignore a rejection, because a message from before a restart may contradict the node's current
+                    // state.
                     let _ = driver.receive(message, env);
                 });
             }
@@ -589,7 +590,7 @@ impl Cluster {
         let leads = |(id, machine): (&u64, &Machine)| {
             machine.driver.as_ref().is_some_and(|driver| driver.core.is_active()).then_some(*id)
         };
-        // An older leader may not know yet that there is another one.
+        // Pick the highest epoch, because a deposed leader may still think that it leads.
         self.machines
             .iter()
             .filter_map(leads)

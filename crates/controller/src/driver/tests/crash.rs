@@ -122,7 +122,7 @@ fn disk() -> MemoryDisk {
     disk.crash(|_| Fate::Kept)
 }
 
-/// The topics after each number of commands.
+/// The expected topics: element `n` holds those that exist after the script's first `n` commands.
 fn expected() -> Vec<BTreeSet<String>> {
     let mut machine = Machine::open(&disk()).unwrap();
     let mut states = vec![machine.topics()];

@@ -22,7 +22,8 @@ impl WatchedCluster {
         Self { cluster, watches: [(); 4].map(|()| DiskWatch::new(Duration::from_secs(5))) }
     }
 
-    /// Runs the cluster. `probe` returns a machine's in-flight probe at each disk check.
+    /// Runs the cluster with two disk checks per second. `probe(machine, check)` identifies the disk probe that is
+    /// still unfinished at that check, if any.
     fn run(&mut self, seconds: u64, probe: impl Fn(u64, u64) -> Option<u64>) {
         for look in 0..2 * seconds {
             for (id, watch) in (1..).zip(&mut self.watches) {
@@ -78,7 +79,7 @@ fn leaders_stay_if_all_disks_are_slow() {
     for looks in [8, 13, 40, 1_000] {
         let mut all = WatchedCluster::new();
         let end = all.log_end();
-        // The probes begin at different times, and pause for two checks.
+        // Each machine starts its slow disk probes at a different time, and is idle for two checks between probes.
         all.run(60, |id, look| {
             let (since, round) = (look.checked_sub(id)?, looks + 2 * id);
             (since % round < round - 2).then_some(since / round)

@@ -77,7 +77,8 @@ impl InvariantChecker {
             None
         };
         let accepted = is(MessageType::MsgAppendResponse) && !message.reject && index > 0;
-        // The entry cannot be replaced while the node is still in the leader's term.
+        // Look up the entry's term only if the node is still in the message's term. After that, a new leader may have
+        // replaced the entry.
         let is_current = driver.quorum().epoch.0 as u64 == term;
         let last = (index, if accepted && is_current { driver.core.term_of(index) } else { 0 });
         // Opening the storage is slow, so only a sample of the entries is verified.

@@ -281,7 +281,8 @@ fn a_voter_restored_from_a_backup_stops() {
     let cluster = &mut healthy_cluster(1, 3);
     let backup = cluster.machines[&3].disk.crash(|_| Fate::Kept);
     cluster.run_for(2_000);
-    // Stop the clients, because with a new entry the leader would find the gap and fill it.
+    // Stop the clients first. A new entry would make the leader notice the restored voter's missing entries and resend
+    // them.
     cluster.stop_requests();
     cluster.run_for(500);
     cluster.replace_disk(3, Some((backup, key(3).directory)));

@@ -11,10 +11,11 @@ use headwater_metadata::command::Command;
 use headwater_types::{BrokerId, SplitMix64};
 use std::collections::BTreeMap;
 
-/// The seeds of a test at full length.
+/// The number of seeds that a test runs when `FULL_SEEDS` is set.
 const SEEDS: u64 = 4;
 
-/// All `full` seeds with `FULL_SEEDS`, which `cargo xtask release` sets. Otherwise only the first.
+/// The seeds to run: `0..full` if the environment variable `FULL_SEEDS` is set, as `cargo xtask release` does, and
+/// otherwise only seed 0.
 fn seeds(full: u64) -> std::ops::Range<u64> {
     if std::env::var_os("FULL_SEEDS").is_some() { 0..full } else { 0..1 }
 }
@@ -144,7 +145,7 @@ fn new_disks_take_the_place_of_lost_ones() {
         let mut lost = BTreeMap::new();
         for round in 0..6 {
             cluster.run_for(3_000);
-            // The next disk may be lost as soon as the previous one is replaced.
+            // Wait until the previously replaced machine votes again before losing another disk.
             while !cluster.all_vote() {
                 cluster.run_for(500);
             }

@@ -31,14 +31,15 @@ impl PartitionCheck<'_> {
 
     pub(super) fn compare_epoch(&mut self, head: &ParsedHeader) {
         let Some(epochs) = self.epochs.as_ref().filter(|_| head.epoch >= 0) else { return };
-        // The epoch checkpoint begins at the log start offset, but DeleteRecords leaves earlier records in the first
-        // segment.
+        // Skip batches before the log start offset. DeleteRecords leaves them in the first segment, but the leader
+        // epoch checkpoint no longer covers them.
         let start = self.checkpointed_state.log_start.0;
         if head.last < start {
             return;
         }
         let known = epochs.epoch_of(Offset(head.base.max(start))).map(|epoch| epoch.0);
-        // An epoch that has only just begun may not be in the file yet.
+        // Tolerate a newer epoch in a batch that is not yet durable, because the broker may not have added it to the
+        // epoch checkpoint yet.
         let fresh = !self.checkpointed_state.clean_stop && !self.was_durable(head.base);
         if known != Some(head.epoch) && !(fresh && known.is_none_or(|known| known < head.epoch)) {
             let known = known.map_or("none".to_owned(), |known| known.to_string());
@@ -96,8 +97,8 @@ impl PartitionCheck<'_> {
             self.unchecked_snapshots.first_entry().filter(|one| *one.key() <= up_to)
         {
             let (at, lines) = entry.remove_entry();
-            // After a move to another log directory, the first snapshot lacks the producers whose records were deleted
-            // earlier.
+            // Compare only from the first segment on. After a move to another log directory, the first snapshot lacks
+            // the producers whose records were deleted earlier.
             let from = self.inventory.logs.keys().next().copied().unwrap_or(0);
             let wrong = lines
                 .iter()
@@ -122,7 +123,8 @@ impl PartitionCheck<'_> {
         let end = self.report.end.0;
         self.compare_snapshots(end);
         for at in std::mem::take(&mut self.unchecked_snapshots).into_keys() {
-            // A running broker may have written this snapshot after we read the segment.
+            // A snapshot beyond the log end is not always wrong, because a running broker may have written it after
+            // this check read the last segment.
             if self.checkpointed_state.clean_stop || self.was_durable(end) {
                 let path = file_path(&self.dir, at, FileKind::Snapshot);
                 let problem = format!("it is of offset {at}, the log ends at {end}");

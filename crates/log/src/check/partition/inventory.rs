@@ -32,7 +32,8 @@ impl PartitionCheck<'_> {
                 FileName::Live { base, kind } => {
                     self.inventory.indexes.insert((base, kind));
                 }
-                // A broker keeps a deleted file for `file.delete.delay.ms`, even across a clean shutdown.
+                // A `.deleted` file is not a finding, because a broker keeps it for `file.delete.delay.ms`, even across
+                // a clean shutdown.
                 FileName::Leftover if entry.name.ends_with(".deleted") => {}
                 FileName::Leftover => {
                     let problem = "a file that was being written is left";
@@ -70,7 +71,8 @@ impl PartitionCheck<'_> {
         match read_whole(self.disk, &path, 64 * 1024)?.as_deref().map(parse_partition_metadata) {
             Some(Ok(id)) => self.report.topic_id = Some(id),
             Some(Err(problem)) => self.add_finding(Finding::of(path, Meaning::Damaged, problem)),
-            // This file is written first, so it may be missing only while there are no segments.
+            // `partition.metadata` is written before the first segment, so it may be missing only while there are no
+            // segments.
             None if self.inventory.logs.is_empty() => {}
             None => self.add_finding(Finding::of(path, Meaning::Rebuildable, "it is missing")),
         }

@@ -1,4 +1,5 @@
-//! Finds lost segments, by the rules of [`Coverage`](crate::log::parts::Coverage).
+//! Finds lost segments by comparing the existing ones with [`Coverage`](crate::log::parts::Coverage), the stored record
+//! of which offsets the log must hold.
 
 use super::PartitionCheck;
 use crate::check::finding::{Finding, Meaning};

@@ -392,7 +392,8 @@ impl<'a> PartitionCheck<'a> {
                 if is_closed { Completeness::Complete } else { Completeness::Partial };
             let largest = self.derived.largest_timestamp();
             indexes.finish(completeness, largest, &mut self.report.findings);
-            // A compaction indexes only the batches that it reads, and none before the log's start.
+            // Find the first offset that the `.txnindex` must cover. Compaction indexes only the batches that it reads,
+            // and it reads none before the log start offset.
             let first = self.inventory.logs.keys().next().copied().unwrap_or(0);
             let start =
                 first.max(self.checkpointed_state.log_start.0).min(self.derived.compacted_to);

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// The outcome of a pending effect in a crash.
+/// Whether an unsynced change survives a simulated crash: fully, partly or not at all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
     /// It reached the disk.
@@ -78,7 +78,7 @@ pub struct Entry {
 }
 
 impl PendingEffect {
-    /// The file whose sync makes it durable.
+    /// The file that must be synced to make this change durable. `None` for a change to a directory entry.
     pub(super) fn file(&self) -> Option<u64> {
         match self {
             Self::Write { file, .. } | Self::SetLength { file, .. } => Some(*file),

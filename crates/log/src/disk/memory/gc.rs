@@ -1,7 +1,8 @@
 //! Garbage-collects the files and directories that are unreachable after any crash.
 //!
-//! A removed file or directory leaves pending effects that no sync ever clears, so a long test would accumulate them.
-//! Nothing is collected while a trace is being recorded, because a replay of the trace keeps those effects too.
+//! The unsynced changes of a removed file or directory are never synced, so a long test would accumulate them. Garbage
+//! collection is off while a trace is being recorded, so that the disk and a replay of the trace hold the same unsynced
+//! changes.
 
 use super::effect::{Entry, PendingEffect};
 use super::image::{Image, Node, ROOT};

@@ -116,7 +116,7 @@ impl Image {
         }
     }
 
-    /// Applies an effect with the given crash outcome.
+    /// Applies all, part or none of a change to this image, as `fate` specifies.
     pub fn apply(&mut self, effect: &PendingEffect, fate: Fate) {
         match (effect, fate) {
             (_, Fate::Lost) => {}

@@ -47,8 +47,8 @@ impl MemoryDisk {
         change(&mut self.state.lock().failures);
     }
 
-    /// Lets one sync cover a whole log directory, as Linux can. This is off by default, because such syncs would hide
-    /// missing ones.
+    /// Enables syncs of a whole file system, as on Linux. They are off by default, because they would hide a bug in
+    /// which a file is never synced on its own.
     pub fn allow_file_system_syncs(&self) {
         self.state.lock().syncs_file_system = true;
     }
@@ -82,7 +82,8 @@ impl MemoryDisk {
     /// Returns the disk as it would be after a power loss now. `fate` chooses the outcome of each pending effect,
     /// oldest first. Everything on the returned disk is durable.
     ///
-    /// `self` is not changed. Queued tasks keep it alive, so take them from the queue before dropping it.
+    /// `self` is not changed. Its queued tasks hold references to it, so empty the task queue before dropping it, or
+    /// its memory leaks.
     pub fn crash(&self, mut fate: impl FnMut(&PendingEffect) -> Fate) -> MemoryDisk {
         let state = self.state.lock();
         let mut image = state.durable.clone();

@@ -1,7 +1,7 @@
 //! The changes that a crash may undo, indexed by the sync that would make them durable.
 //!
-//! A file that the journal covers is rarely synced, so many effects pile up. A sync must therefore not scan the effects
-//! on other files.
+//! Segment files are rarely synced when the journal makes their appends durable, so their unsynced changes pile up. The
+//! index lets a sync of one file skip the changes of all other files.
 
 use super::effect::PendingEffect;
 use super::image::Node;

@@ -49,11 +49,12 @@ pub struct FailurePlan {
 /// location the write overwrites existing bytes, and never extends the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Misdirect {
-    /// The write with this number, counted from 0: see [`MemoryDisk::writes`].
+    /// The ordinal of the write to misdirect, counted from 0: see [`MemoryDisk::writes`].
     ///
     /// [`MemoryDisk::writes`]: super::MemoryDisk::writes
     pub write: u64,
-    /// The file that it hits; `None` for the intended file. If the file does not exist, nothing is written.
+    /// The file in which the misdirected write lands; `None` for the intended file. If the file does not exist, nothing
+    /// is written.
     pub file: Option<PathBuf>,
     /// Its position in that file, in sectors of 512 bytes. Nothing is written beyond the file's end.
     pub sector: u64,

@@ -49,7 +49,8 @@ impl Trace {
         Moment {
             durable: self.durable.clone(),
             pending: self.pending.clone(),
-            // Skip all ids that the run may have used, so that a crashed disk does not reuse them.
+            // Skip all file and directory ids that the recorded steps may have allocated, so that the disk does not
+            // reuse them after a simulated crash.
             next_id: self.next_id.saturating_add(self.steps.len() as u64),
         }
     }

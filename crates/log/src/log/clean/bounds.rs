@@ -41,7 +41,8 @@ impl Log {
     /// Whether compaction may have removed records in favour of newer ones at or after `end`. A truncation there would
     /// leave their keys without any value.
     pub fn may_be_compacted_behind(&self, end: EndOffset) -> bool {
-        // After a crash `cleaned_to` may be too small, but the active segment is never compacted.
+        // Assume that any closed segment may be compacted, because `cleaned_to` may be too low after a crash. Only the
+        // active segment is never compacted.
         let is_closed = self.active.as_ref().is_some_and(|active| end.0 < active.base);
         end < self.cleaned_to.as_end() || self.config.cleanup_compact && is_closed
     }

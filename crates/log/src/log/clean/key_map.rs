@@ -27,7 +27,8 @@ const OFFSET_MASK: u128 = (1 << OFFSET_BITS) - 1;
 
 /// Bytes that a key takes.
 const SLOT_BYTES: usize = size_of::<Slot>();
-/// The most extra slots after the last home slot, for entries that are displaced past the end.
+/// The most extra slots at the end of the table, for entries that collisions push past the last slot that a hash maps
+/// to.
 const OVERFLOW_MAX: usize = 4096;
 /// The most offsets in the superseded bitmap (8 MB). Later offsets need a key lookup.
 const SUPERSEDED_MAX: u64 = 64 << 20;
@@ -44,7 +45,8 @@ pub struct KeyMap {
     slots_max: usize,
     hasher: SipHasher13,
     load_factor: f64,
-    /// The number of home slots, which are at the front; `<= slots.len()`.
+    /// The number of leading slots that a hash can map to directly; `<= slots.len()`. The remaining slots hold only
+    /// entries displaced by collisions.
     home_slots: usize,
     keys: usize,
     keys_max: usize,
@@ -52,7 +54,7 @@ pub struct KeyMap {
     from: i64,
     /// One bit per offset starting at `from`, set if a newer record has the same key.
     superseded: Vec<u64>,
-    /// The compaction that it serves.
+    /// Identifies the compaction that currently uses this map.
     owner: Weak<()>,
 }
 
@@ -193,7 +195,7 @@ impl KeyMap {
         (u128::from(hash.h1) << 64 | u128::from(hash.h2)) & !OFFSET_MASK
     }
 
-    /// The home slot of a hash. It never decreases as the hash grows.
+    /// The slot at which the search for a hash starts. A larger hash never maps to an earlier slot.
     fn home_slot(&self, hash: KeyHash) -> usize {
         (((hash >> 64) * self.home_slots as u128) >> 64) as usize
     }

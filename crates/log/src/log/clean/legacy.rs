@@ -16,10 +16,10 @@ const BATCH_BYTES: usize = 64 * 1024;
 #[derive(Debug, Default)]
 pub(super) struct LegacyMessages {
     records: Vec<Record>,
-    /// Codec bits of all of them.
+    /// The compression codec that all collected messages share, as attribute bits.
     codec: u8,
     bytes: usize,
-    /// Where the first one begins.
+    /// The file position of the first collected message.
     position: u64,
 }
 

@@ -172,8 +172,8 @@ pub struct Cleaning {
     stats: CleaningStats,
     keeps_markers: bool,
     last_removed_marker: Option<Offset>,
-    /// Identifies this compaction to its key map, and shows the log that it is running. It is dropped last, after the
-    /// files.
+    /// Identifies this compaction. The key map and the log hold weak references to it, so the log can tell that a
+    /// compaction is running. It is the last field, so it is dropped after the temporary files.
     token: Arc<()>,
 }
 
@@ -290,8 +290,8 @@ impl Cleaning {
             if let Err(error) = self.advance(map, now_ms) {
                 let was_outdated = self.is_outdated();
                 self.abort();
-                // Ignore the error if the segments have changed meanwhile. The log notices that when it takes the
-                // result.
+                // Ignore the error if the log has removed segments since the compaction began. `take_cleaned` then
+                // reports the compaction as outdated.
                 if !was_outdated {
                     return Err(error);
                 }
@@ -376,7 +376,8 @@ impl Cleaning {
     fn end_mapping(&mut self, map: &KeyMap) {
         self.stats.keys = map.keys();
         self.stats.map_slots = map.slots();
-        // Skip the segments after the mapped range, because they cannot lose any records.
+        // Do not rewrite segments beyond the offsets that the key map covers, because none of their records can be
+        // removed.
         self.sources.retain(|original| original.base < self.mapped_to);
         self.phase = Phase::Grouping;
     }

@@ -87,8 +87,8 @@ impl SegmentWriter {
         config: &Arc<LogConfig>,
         epochs: &Arc<EpochCache>,
     ) -> Result<Self, DiskError> {
-        // Make the previous swap's last rename durable first, or recovery would treat the new files as part of that
-        // swap (see `finish_swaps`).
+        // Sync the directory before creating `.cleaned` files. If a crash undid the previous swap's last rename,
+        // recovery would treat the new files as part of that swap (see `finish_swaps`).
         location.disk.run(&DiskTask::SyncFolder(location.dir.clone()))?;
         let files = TempFiles { location: Arc::clone(location), base };
         let path = cleaned_path(&file_path(&location.dir, base, FileKind::Log));
@@ -122,7 +122,8 @@ impl SegmentWriter {
 
     /// Leaves a batch out.
     pub fn discard(&mut self, head: &ParsedHeader) -> Result<(), DiskError> {
-        // Dropping a placeholder batch is no change, because it is recreated.
+        // Dropping an empty placeholder batch from an earlier compaction does not count as a change, because a new
+        // placeholder covers the same offsets.
         self.is_changed |= head.count > 0 || head.producer >= 0;
         self.mark_removed_to(head.last.saturating_add(1), head.epoch)
     }
@@ -190,7 +191,7 @@ impl SegmentWriter {
 
     /// Writes placeholders for all remaining offsets before `end`.
     fn write_placeholders_to(&mut self, end: i64) -> Result<(), DiskError> {
-        // The next segment may begin beyond the range of relative offsets.
+        // Stop at the largest offset that this segment's index can hold, because the next segment may begin beyond it.
         let end = end.min(self.files.base.saturating_add(i64::from(i32::MAX) + 1));
         self.mark_removed_to(end, -1)?;
         self.write_placeholder()
@@ -209,7 +210,8 @@ impl SegmentWriter {
         })
     }
 
-    /// Makes the last part durable. Returns `None` if the segment is unchanged.
+    /// Finishes and syncs the last output segment, and returns it together with the earlier `parts`. Returns `None` if
+    /// there was one source segment and compaction did not change it.
     pub fn finish_all(
         mut self,
         mut parts: Vec<CleanedSegment>,
@@ -229,7 +231,8 @@ impl SegmentWriter {
         let LogLocation { disk, dir, identity, journal, .. } = &*location;
         disk.run(&DiskTask::SyncFolder(dir.clone()))?;
         if let Some(journal) = journal {
-            // Do most of these syncs now, so that the swap does not block on them.
+            // Old segments with data in the journal must be synced before they are replaced. Do so now, so that the
+            // swap does not have to wait for it.
             journal.sync_segments(identity, dir, first.base..last.end)?;
         }
         Ok(Some(CleanedGroup {

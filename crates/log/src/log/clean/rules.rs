@@ -51,7 +51,8 @@ impl LastBatches {
     fn contain(&self, head: &ParsedHeader) -> bool {
         match *self {
             Self::Records { epoch, newest, oldest, seen: [seen, ..] } => {
-                // Compaction sees only completed transactions, whose batches are not retried.
+                // Keep only the newest batch of a transactional producer. Compaction sees only completed transactions,
+                // whose batches are never retried.
                 let from = if head.is_transactional() { newest } else { oldest.unwrap_or(seen) };
                 !head.is_control() && head.producer_epoch == epoch && head.base >= from
             }
@@ -192,7 +193,8 @@ impl RecordFilter<'_> {
         batch.retained(&records, kept, new_horizon).map(BatchRetention::Rewrite)
     }
 
-    /// Decides what to keep, for the producer's state, of a batch that loses all its records.
+    /// Handles a batch that loses all its records: keeps it, usually as an empty batch, if the producer's state depends
+    /// on it, and deletes it otherwise.
     fn retain_for_producer(
         &self,
         head: &ParsedHeader,

@@ -136,8 +136,8 @@ impl Swap {
                 self.roll_back()?;
                 return Err(error);
             }
-            // Commit the first part last. Until then the old segment overlaps the other parts, which makes them
-            // invalid.
+            // If a segment was split, make each later part durable before renaming the first part. Recovery ignores the
+            // later parts until the first one is renamed, because the old segment overlaps them.
             if bases.peek().is_some() {
                 self.sync_dir()?;
             }
@@ -172,7 +172,8 @@ impl Swap {
                 self.sync_dir()?;
             }
         }
-        // Sync these removals too, because after a truncation the old segment would no longer overlap the other parts.
+        // Also sync the removal of a split segment's later parts. Recovery ignores them only while the old segment
+        // overlaps them, and a truncation could end that overlap.
         if self.cleaned.parts.len() > 1 { self.sync_dir() } else { Ok(()) }
     }
 }
@@ -332,7 +333,7 @@ impl Log {
             self.disk.rename(&swap_path(&live), &live)?;
             self.under_swap_name.retain(|other| *other != base);
         }
-        // The next removal must first make this rename durable.
+        // This rename is not durable yet, so the directory must be synced before the next segment is removed.
         self.removal_unsynced = true;
         self.sync.dirs.insert(self.dir.clone());
         Ok(())
@@ -366,7 +367,8 @@ pub(crate) fn finish_swaps(
     let any = !counting.is_empty() || !void.is_empty();
     if any {
         void.into_iter().try_for_each(|base| remove_swapped(disk, dir, base))?;
-        // After a kill, a committed segment's `.swap` name may not be durable yet.
+        // Sync the directory before deleting the old segments, because a killed process may not have synced the rename
+        // to `.swap`.
         disk.run(&DiskTask::SyncFolder(dir.to_owned()))?;
     }
     for (base, size) in counting {

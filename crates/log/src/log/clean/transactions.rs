@@ -41,7 +41,8 @@ impl Transactions {
         let from = (head.producer, head.last);
         head.is_transactional()
             && self.aborted.range(from..=(head.producer, i64::MAX)).next().is_some_and(
-                // The next marker that aborts may be that of a later transaction.
+                // Check that the aborted transaction began at or before this batch, because the producer's next abort
+                // marker may belong to a later transaction.
                 |(_, first)| *first <= head.base,
             )
     }

@@ -24,7 +24,8 @@ pub(crate) struct ProducerStateManager {
     by_id: BTreeMap<i64, ProducerEntry>,
     /// Open transactions: first offset to producer.
     ongoing: BTreeMap<i64, i64>,
-    /// Ended transactions whose marker may not be committed yet: first offset to the marker's.
+    /// Completed transactions whose marker may not be below the high watermark yet. Maps each transaction's first
+    /// offset to its marker's offset.
     unreplicated: BTreeMap<i64, i64>,
     /// The highest high watermark seen so far.
     committed: AtomicI64,
@@ -255,7 +256,7 @@ impl ProducerStateManager {
         unstable.map_or(high_watermark, |first| high_watermark.min(EndOffset(first)))
     }
 
-    /// The ended transactions that may not be committed under a high watermark.
+    /// The first offset and marker offset of each completed transaction whose marker may not be below `high_watermark`.
     fn maybe_uncommitted(&self, high_watermark: EndOffset) -> impl Iterator<Item = (&i64, &i64)> {
         let front = self.committed_front.load(Ordering::Acquire);
         let is_latest = high_watermark.0 >= self.committed.load(Ordering::Relaxed);

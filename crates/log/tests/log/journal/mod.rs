@@ -108,7 +108,7 @@ fn journaled_appends_of_old_segments_are_not_replayed_into_a_compacted_one() {
     world.commit();
     let log = &mut world.logs[0];
     crate::compaction::clean(log, &mut crate::compaction::map(), T0).unwrap();
-    // All records have one key.
+    // All records have the same key, so compaction keeps only one.
     let left = read_all(log, Offset(0));
     assert_eq!((log.segments_count(), left.len()), (2, 61 + records(1, 100).bytes().len()));
     for fate in [Fate::Lost, Fate::Kept] {
@@ -204,7 +204,7 @@ fn the_journal_wraps_around_and_stays_within_its_size() {
     for _ in 0..200 {
         world.append_to_all();
         world.commit();
-        // The deferred syncs run in the background, or when the journal file is needed again.
+        // Run the background syncs only sometimes. Otherwise a commit runs them when it must reuse a journal file.
         if world.ends()[0] % 3 == 0 {
             while world.disk.run_submitted().is_some() {}
         }
@@ -623,7 +623,7 @@ fn startup_removes_the_indexes_of_a_segment_that_retention_deleted() {
     let first = world.logs[0].dir().join("00000000000000000000.log");
     world.logs[0].delete_records(Offset(1), EndOffset(2)).unwrap();
     world.logs[0].apply_retention(T0, EndOffset(2)).unwrap();
-    // The crash came between the renames of the segment's files.
+    // Recreate the deleted segment's index, as if the crash came between the renames of that segment's files.
     let [index, kept] =
         [first.with_extension("index"), first.with_file_name(format!("{:020}.index", 1))];
     world.disk.open(&index, OpenMode::Create).unwrap();
@@ -690,7 +690,7 @@ fn a_damaged_journal_does_not_replay_truncated_records_over_newer_ones() {
     }
     let before_cut = world.files_length(".headwater-journal");
     world.logs[0].truncate_to(EndOffset(1), T0).unwrap();
-    // A log that is alone in its commit is synced in its own file.
+    // Commit only this log, so that the new record is synced in its segment and not in the journal.
     world.append(0, 150);
     world.commit();
     let records = read_all(&world.logs[0], Offset(0));

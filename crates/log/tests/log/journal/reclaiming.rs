@@ -34,8 +34,8 @@ fn the_syncs_of_many_logs_are_spread_and_no_commit_waits_for_them() {
         let (of_commit, of_tasks) = rounds(&mut world, start..start + 700, true);
         // Switching journal files takes two syncs in addition to the commit's own.
         assert!(of_commit <= 3, "{of_commit}");
-        // A new log needs up to four syncs. The preamble fills 5 % of such a small journal file, so 5 % of the syncs
-        // are due at once.
+        // Bound the background syncs after one commit. Each new log needs up to four. They become due as the journal
+        // file fills, and the preamble alone fills 5 % of this small file.
         assert!((1..=4 * LOGS as u64 / 20).contains(&of_tasks), "{of_tasks}");
         assert_a_power_cut_takes_nothing(&world);
     }
@@ -54,7 +54,7 @@ fn a_file_stops_growing_if_the_background_syncs_do_not_run() {
     assert_a_power_cut_takes_nothing(&world);
 }
 
-/// Otherwise the journal could not record a deletion, and the disk would stay full.
+/// Without switching files, the journal could not record a partition's deletion, and the disk would stay full.
 #[test]
 fn the_journal_switches_files_if_the_current_one_cannot_grow_on_a_full_disk() {
     let mut world = World::new(LOGS as i32, FILE_BYTES);

@@ -64,7 +64,7 @@ impl Wire for Command {
     fn read(message: message::Command) -> Result<Self, WireError> {
         Ok(match message.kind.ok_or(WireError::Invalid("kind"))? {
             Kind::InitializeCluster(command) => Self::InitializeCluster(Wire::read(command)?),
-            // `OpenCommand::decode` reads extensions.
+            // An extension is invalid here, because `OpenCommand::decode` handles extensions before it calls this.
             Kind::Extension(_) => return Err(WireError::Invalid("kind")),
             Kind::RegisterBroker(command) => match command.replaced_epoch {
                 None => Self::RegisterBroker(Wire::read(command)?),

@@ -97,7 +97,7 @@ impl OpenReply {
     }
 }
 
-/// A type and the message that carries it.
+/// Converts a type to and from its Protobuf message.
 pub(crate) trait Wire: Sized {
     type Message;
 

@@ -50,7 +50,8 @@ impl Wire for CommandReply {
 
     fn read(message: Kind) -> Result<Self, WireError> {
         Ok(match message {
-            // `OpenReply::decode_outcome` reads these.
+            // Errors and extensions are invalid here, because `OpenReply::decode_outcome` handles them before it calls
+            // this.
             Kind::Error(_) | Kind::Extension(_) => return Err(WireError::Invalid("kind")),
             Kind::Done(_) => Self::Done,
             Kind::ClusterInitialized(cluster_id) => Self::ClusterInitialized { cluster_id },

@@ -27,7 +27,7 @@ macro_rules! configs {
     };
 }
 
-/// `null`, `required` or a text.
+/// Converts a row's default (`null`, `required` or a string) to a `DefaultValue`.
 macro_rules! default_value {
     (null) => {
         $crate::config::spec::DefaultValue::Null

@@ -13,7 +13,7 @@ const OUR_DEFAULTS: &[(&str, &str)] = &[
     ("node.id", "1"),
 ];
 
-/// Kafka's authorizer reads these, and Kafka's table lacks them.
+/// Settings that Kafka's authorizer reads, but that Kafka's config definitions do not list.
 const AUTHORIZER_CONFIGS: [&str; 2] = ["allow.everyone.if.no.acl.found", "super.users"];
 
 fn row_of(resource: &str, spec: &ConfigSpec) -> String {
@@ -94,7 +94,7 @@ fn the_reference_page_is_fresh() {
     if std::env::var_os("HEADWATER_UPDATE_DOCS").is_some() {
         std::fs::write(&page, &fresh).unwrap();
     }
-    // A published crate comes without the workspace's docs.
+    // Skip the comparison if the page is missing, because a published crate does not include the workspace's docs.
     if let Ok(text) = std::fs::read_to_string(&page) {
         assert!(
             text == fresh,

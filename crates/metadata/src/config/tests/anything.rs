@@ -94,7 +94,7 @@ proptest! {
         prop_assert_eq!(shown.and_then(|config| config.value.clone()), Some(parsed.clone()));
         let changed = TopicConfig::resolve(broker.layers(), &own);
         let default = TopicConfig::resolve(broker.layers(), &Overrides::new());
-        // Only Connect reads these, through DescribeConfigs.
+        // The Iceberg configs do not change `TopicConfig`, because only Connect reads them, through DescribeConfigs.
         let is_for_connect = spec.name.starts_with("headwater.iceberg.");
         if is_for_connect || Some(parsed.as_str()) == spec.default_text() {
             prop_assert_eq!(changed, default);

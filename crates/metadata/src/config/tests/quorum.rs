@@ -143,7 +143,8 @@ fn bootstrap_servers_without_a_controller_listener_cause_a_warning() {
     assert_eq!(lint_warnings(&member(servers).unwrap()), [""; 0]);
 }
 
-/// A single node accepts these values, because it does not replicate.
+/// Only a cluster member rejects a fetch wait above the timeouts. A single node accepts it, because it does not
+/// replicate.
 #[test]
 fn the_replica_fetch_wait_must_not_exceed_the_timeouts_in_a_cluster() {
     let error = member("replica.lag.time.max.ms=400").unwrap_err();

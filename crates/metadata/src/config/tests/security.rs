@@ -32,7 +32,8 @@ fn files(path: &str) -> io::Result<Vec<u8>> {
     Ok(text.into())
 }
 
-/// Builds a node from a file and lines of variables. Each password begins with `hunter`, and must not be shown.
+/// Builds a node's config from a properties file and `NAME=VALUE` environment lines. Every test password begins with
+/// `hunter`, and must not appear in any output.
 fn build(file: &str, variables: &str) -> Result<ServerConfig, String> {
     let variables = variables.lines().filter_map(|line| line.trim().split_once('='));
     let builder = ServerConfig::builder().files(files).properties("f", file).unwrap();

@@ -80,7 +80,8 @@ pub(super) fn decide(
     }
 }
 
-/// Applies the record to the image in its stored form, so that an unreadable record never reaches the log.
+/// Emits an extension record. The image applies its encoded form, so a record that cannot be decoded never reaches the
+/// metadata log.
 pub(super) fn emit(out: &mut Emitter, record: &Record) -> Result<(), CommandError> {
     features::require(out, record.level())?;
     out.emit(record.wrap())
@@ -139,7 +140,7 @@ fn create_acl(image: &Image, acl: &Acl) -> ItemResult<Option<Record>> {
 fn delete_acls(out: &mut Emitter, filters: &[AclFilter]) -> Result<Reply, CommandError> {
     check_item_count(filters.len())?;
     let before = out.image().acls().clone();
-    // The index finds the ACLs of a name without a scan.
+    // Count only the filters without a resource name, because they scan all ACLs. The others use the index by name.
     let scans = filters.iter().filter(|filter| filter.name.is_none()).count();
     if scans.saturating_mul(before.len()) > COMPARISONS_MAX {
         return Err(invalid("The request has too many filters without a resource name."));

@@ -21,7 +21,8 @@ pub(super) fn create(out: &mut Emitter, token: DelegationToken) -> Result<Reply,
     Ok(Reply::Token(token))
 }
 
-/// Removes expired tokens, and leaves room for one more record in the command.
+/// Removes expired tokens. It stops one short of the command's record limit, so that the caller can still emit a
+/// record.
 pub(super) fn remove_expired(out: &mut Emitter, now_ms: i64) -> Result<(), CommandError> {
     let image = out.image().clone();
     let expired = image.delegation_tokens().filter(|token| token.expiry_ms < now_ms);

@@ -36,7 +36,8 @@ use std::sync::Arc;
 const BY_ID_FROM: i16 = 13;
 /// The cap on a fetch's wait time, in ms. Kafka has none; a day keeps a mistaken request from staying parked forever.
 const WAIT_MAX_MS: i64 = 86_400_000;
-/// How many times a fetch may wait for disk tasks: once for logs to open, and once for their cold data.
+/// How many times a fetch may wait for background disk tasks: once for logs to open, and once for cold data (not read
+/// since its log was opened).
 const DISK_WAITS_MAX: u8 = 2;
 /// The isolation level of consumers that read only committed transactions.
 const READ_COMMITTED: i8 = 1;
@@ -49,7 +50,8 @@ pub(super) fn handle(call: &mut Call<'_>, request: FetchRequest) -> HandlerResul
     let session = SessionRequest {
         principal: &call.context.principal,
         id: request.session_id,
-        // A throttled fetch gets an empty response, which must not create a session.
+        // Open no fetch session for a throttled fetch, because it gets an empty response. Epoch -1 means a sessionless
+        // fetch.
         epoch: if quota_bytes.is_none() && request.session_epoch == 0 {
             -1
         } else {
@@ -116,7 +118,8 @@ fn session_id(plan: &SessionPlan) -> i32 {
     }
 }
 
-/// Waits at most `disk_waits` times for tasks to open logs and read cold data, and then continues the fetch.
+/// Continues the fetch once background tasks have opened its logs and read their cold data (not read since the log was
+/// opened). It waits for such tasks at most `disk_waits` times.
 fn when_readable(
     call: &mut Call<'_>,
     fetch: ConsumerFetch,
@@ -195,8 +198,8 @@ fn requested_partitions(request: &FetchRequest) -> Vec<PartitionFetch> {
     requested
 }
 
-/// Keeps only the last entry of each partition, as Kafka does. Called only if the request must contain duplicate or
-/// unknown partitions.
+/// Keeps only the last entry of each partition, as Kafka does. It is called only if the request is known to contain
+/// duplicate or unknown partitions.
 fn remove_duplicates(requested: &mut Vec<PartitionFetch>) {
     let mut seen = BTreeSet::new();
     requested.reverse();
@@ -236,7 +239,8 @@ impl ConsumerFetch {
         pass
     }
 
-    /// Registers the fetch for its downloads. Returns whether one has finished since the last read.
+    /// Registers the fetch to be woken by the tiered storage downloads that it needs. Returns whether a download has
+    /// already finished since `pass` was read.
     fn register_downloads(&self, call: &mut Call<'_>, pass: &ReadPass, ticket: Ticket) -> bool {
         let mut has_ended = false;
         if !pass.is_satisfied(&self.limits) {

@@ -35,8 +35,8 @@ impl ConsumerFetch {
             let result = match find_partition(call, &requested.key) {
                 Ok(partition) if cold == ColdData::Skip && partition.is_cold(offset, bytes_max) => {
                     pass.needs_disk.push((partition, Condition::Warm(offset, bytes_max)));
-                    // This pass produces no response. Still count the bytes, so that the disk tasks that load the cold
-                    // data stay within the fetch's limit.
+                    // The partition is read later, once a disk task has loaded its data. Count its bytes anyway, so
+                    // that all those tasks together stay within the fetch's byte limit.
                     pass.bytes += bytes_max;
                     continue;
                 }
@@ -69,7 +69,7 @@ pub(super) struct Limits {
 }
 
 impl Limits {
-    /// The read of the next partition, if the response holds `used_bytes` of records so far.
+    /// Builds the read request for the next partition, given that the response already holds `used_bytes` of records.
     fn read_request(&self, requested: &PartitionFetch, used_bytes: usize) -> ReadRequest {
         let partition_bytes_max = usize::try_from(requested.bytes_max).unwrap_or(0);
         ReadRequest {
@@ -91,7 +91,8 @@ pub(super) struct ReadPass {
     pub bytes: usize,
     /// Whether any result [is urgent](PartitionResult::is_urgent).
     urgent: bool,
-    /// Partitions whose log is still to be opened, or whose cold data was skipped.
+    /// Partitions that need a background disk task first: their log is not open, or the requested data has not been
+    /// read since it was opened.
     pub needs_disk: Vec<PartitionCondition>,
 }
 
@@ -106,8 +107,8 @@ impl ReadPass {
         self.results.iter().all(|one| one.is_remote)
     }
 
-    /// Keeps only the results without records, because the others hold files open. Remote results are dropped too,
-    /// because they can change while the high watermark stays.
+    /// Returns the results that a parked fetch can cache: local reads without records. Results with records hold files
+    /// open, and tiered storage results can change without the high watermark moving.
     pub fn into_empty(self) -> Vec<Option<PartitionResult>> {
         let is_empty = |one: &PartitionResult| {
             !one.is_remote && one.result.as_ref().is_ok_and(|read| read.records.bytes == 0)

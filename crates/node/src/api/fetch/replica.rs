@@ -96,7 +96,8 @@ fn not_a_replica(named: &FetchPartition) -> ErrorCode {
     }
 }
 
-/// After this response a follower sends a full fetch, and gets the error of each partition.
+/// A FETCH_SESSION_ID_NOT_FOUND response. The follower then sends a full fetch, whose response can carry an error for
+/// each partition.
 fn session_refused() -> FetchResponse {
     FetchResponse {
         error_code: ErrorCode::FetchSessionIdNotFound.code(),

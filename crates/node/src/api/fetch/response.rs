@@ -24,7 +24,7 @@ const LEADER_HINT_FROM: i16 = 16;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FetchRefusal {
     pub error: ErrorCode,
-    /// Where the log starts, for a follower that has to continue there.
+    /// The log start offset, for a follower that must resume fetching from there.
     pub log_start: Option<Offset>,
 }
 
@@ -69,7 +69,8 @@ impl ConsumerFetch {
         }
     }
 
-    /// Records a partition's state in the session. An incremental response omits unchanged partitions (KIP-227).
+    /// Returns whether the response must include this partition, and records its offsets in the fetch session. An
+    /// incremental response omits unchanged partitions (KIP-227).
     fn belongs_in_response(&self, call: &Call<'_>, key: &FetchKey, data: &PartitionData) -> bool {
         let (id, always) = match self.plan {
             SessionPlan::Full { .. } => return true,

@@ -1,5 +1,5 @@
-//! Lets ListOffsets wait for the remote tier. Each result is kept as it comes, because the cache may not hold the chunks of all
-//! partitions at once.
+//! Lets ListOffsets wait for tiered storage. Each partition's result is saved as soon as it is known, because the
+//! download cache may not hold the data of all partitions at once.
 
 use super::{Isolation, find_in, response};
 use crate::call::{Call, HandlerResult};
@@ -11,7 +11,7 @@ use headwater_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffse
 use headwater_types::Ticket;
 use std::sync::Arc;
 
-/// A search that needs the manifest or a download.
+/// One partition's offset lookup that must wait for its tiered storage manifest or for a download.
 pub(super) struct Search {
     /// The positions of its topic and its partition in the response.
     pub position: (usize, usize),

@@ -30,7 +30,8 @@ pub(super) fn start(
     if wait.poll() {
         return HandlerResult::Now(wait.respond(call));
     }
-    // Copy the names, because a slice would keep the whole frame alive while the response waits.
+    // Copy the topic names, because they are slices that would keep the whole request buffer in memory while the
+    // response waits.
     for topic in &mut wait.results.topics {
         topic.name = Str::from(&*topic.name);
     }
@@ -86,14 +87,14 @@ impl Parked for AwaitCommit {
     type Response = ProduceResponse;
 
     fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<ProduceResponse> {
-        // Remember the timeout, because the deadline wakes the request only once, and a slow replica may join the ISR
-        // after that.
+        // Remember that the timeout has passed, because the deadline wakes the request only once. A slow replica may
+        // join the ISR later, and the request must not wait for it.
         self.timed_out |= matches!(wake, Wake::Deadline);
         if self.poll() {
             return Progress::Done(self.respond(call));
         }
-        // The request is no longer registered as a waiter. Register before checking again, so that a commit in between
-        // still wakes it.
+        // Waking has removed this request from the partitions' waiters. Register it again before the second `poll`, so
+        // that no commit is missed.
         if let Some(ticket) = call.ticket() {
             for batch in &self.results.uncommitted {
                 batch.partition.keep_waiting_for_commit(batch.pending_append.end(), ticket);

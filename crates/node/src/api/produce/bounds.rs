@@ -1,20 +1,19 @@
-//! The bounds of one Produce request. It may hold very many batches, so bounds for each batch are not
-//! enough.
+//! The resource limits of a whole Produce request. It may hold very many batches, so per-batch limits are not enough.
 
 use headwater_log::RecordProblem;
 use headwater_protocol::messages::produce::{BatchIndexAndErrorMessage, ProduceRequest};
 use headwater_protocol::records::decompressed_bytes;
 use headwater_protocol::wire::Str;
 
-/// Once a request's batches have decompressed to this many bytes, the broker accepts no more of them. The log limits
-/// the size of the batch that crosses this.
+/// Once a request's batches have decompressed to this many bytes, its remaining batches are rejected. The batch that
+/// crosses this limit is bounded by the log's own limit.
 pub(super) const DECOMPRESSED_BYTES_MAX: u64 = 256 << 20;
 
 /// The maximum number of per-record errors in a response.
 pub(super) const RECORD_ERRORS_MAX: usize = 1000;
 
-/// Tracks how much of its limits a request has used in one stage. Do not keep it across a wait, because the thread
-/// decompresses other requests' batches meanwhile.
+/// Tracks how much of its limits a Produce request has used in one stage. Do not keep it while the request is parked,
+/// because decompressed bytes are counted per thread, and would include other requests.
 pub(super) struct ProduceBounds {
     /// This thread's count of decompressed bytes when the stage began.
     decompressed_before: u64,

@@ -12,8 +12,8 @@ use std::sync::Arc;
 pub(super) fn start(call: &mut Call<'_>, produce: &mut Produce) -> ControlFlow<Blocked> {
     let mut unopened = Vec::new();
     for (partition, _) in hosted_partitions(call, &produce.request) {
-        // Record this here, so that the next stage need not look up the partitions again for a request without schema
-        // validation.
+        // Note whether any partition validates schemas. If none does, the schema validation stage need not look up the
+        // partitions again.
         produce.checks.validates_schemas |= partition.validates_schemas();
         if partition.needs_opening()
             && call.would_allow(Operation::Write, Resource::Topic(partition.name()))

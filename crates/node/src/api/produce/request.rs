@@ -54,7 +54,7 @@ pub(super) fn header_of(data: &PartitionProduceData) -> Option<BatchHeader> {
     }
 }
 
-/// A request holds exactly one batch of the current format for each partition (KIP-98).
+/// Parses and validates a partition's records, which must be exactly one batch in the current format (KIP-98).
 pub(super) fn one_batch(
     records: Option<Records>,
     api_version: i16,

@@ -58,7 +58,8 @@ pub(super) fn poll(
     since: LookupSequence,
     ticket: Ticket,
 ) -> bool {
-    // Register before checking, so that a lookup that ends in between still wakes the request.
+    // Register as a waiter before checking, so that a registry lookup that ends right after the check still wakes the
+    // request.
     call.node.schema_cache().wait(ticket);
     produce.checks.schemas.check(call, since)
 }
@@ -71,7 +72,7 @@ struct ScannedBatch {
     batch: ValidBatch,
     /// The subjects for the keys and for the values.
     subjects: [Option<Subjects>; 2],
-    /// The ids that are not known to be registered.
+    /// The batch's schema ids that the schema registry has not confirmed.
     unconfirmed: Vec<SchemaQuery>,
     state: State,
 }
@@ -80,12 +81,12 @@ struct ScannedBatch {
 enum State {
     Pending,
     Valid,
-    /// `unconfirmed` has only ids that are not registered.
+    /// The batch has failed validation. `unconfirmed` now holds only schema ids that are not registered.
     Invalid,
     Unavailable,
 }
 
-/// The different ids of a batch's keys or values.
+/// The distinct schema ids in a batch's keys or values.
 #[derive(Default)]
 struct Ids {
     /// The magic byte and schema id of the previous record. Nearly all records repeat them.
@@ -151,7 +152,8 @@ impl SchemaChecks {
         bounds: &mut ProduceBounds,
     ) -> Result<ValidBatch, ProduceRefusal> {
         let Some(scanned) = self.0.remove(&partition.id()) else {
-            // The topic's settings have just changed, or the request has used up its limits.
+            // The batch was not scanned, because the topic's settings have just changed or the request has used up its
+            // limits.
             let message = "the schema ids of this batch were not checked; send it again";
             return Err(ProduceRefusal::new(ErrorCode::RequestTimedOut, message));
         };
@@ -196,7 +198,8 @@ impl ScannedBatch {
         partition: &Partition,
         data: &PartitionProduceData,
     ) -> Result<Self, ProduceRefusal> {
-        // Check leadership first, because the leader may have cached a schema id that a follower cannot look up.
+        // Check leadership first, so that a follower redirects the producer. The leader may have cached a schema id
+        // that this broker cannot look up.
         let (image, id) = (&call.view.image, partition.id());
         let state = image.topic(id.topic).and_then(|topic| topic.partition(id.partition));
         if state.is_none_or(|state| state.leader != Some(call.node.me())) {
@@ -205,7 +208,7 @@ impl ScannedBatch {
         let mut batch = one_batch(data.records.clone(), call.api_version)?;
         let subjects = Subjects::of(partition.name(), &partition.config());
         let (mut keys, mut values) = (Ids::default(), Ids::default());
-        // Use a separate loop for each case, to avoid a branch for each record.
+        // Use separate scans for values only, keys only and both, to avoid a branch for each record.
         let scanned = match &subjects {
             [None, _] => batch.scan_schema_ids(LIMIT_BYTES, |[_, value]| values.add(value)),
             [_, None] => batch.scan_schema_ids(LIMIT_BYTES, |[key, _]| keys.add(key)),
@@ -258,10 +261,11 @@ impl ScannedBatch {
         }
     }
 
-    /// Reads the records again, to name the bad ones.
+    /// Builds the error for a batch that failed schema validation. It reads the records again to identify the invalid
+    /// ones.
     fn rejection(&self, bounds: &mut ProduceBounds) -> ProduceRefusal {
         let (mut problems, mut index) = (Vec::new(), 0);
-        // The first scan has read the same bytes without an error.
+        // Ignore the result, because the first scan has read the same bytes without an error.
         let _ = self.batch.for_each_schema_id(LIMIT_BYTES, |ids| {
             if problems.len() < RECORD_ERRORS_MAX {
                 let mut parts = ids.into_iter().zip(&self.subjects);

@@ -72,7 +72,7 @@ fn finish(call: &Call<'_>, produce: &mut Produce, result: Result<(), ErrorCode>)
             .filter(|guard| guard.is_ok_and(VerificationGuard::needs_coordinator));
         unconfirmed.for_each(|guard| *guard = Err(error_for_producer(error, call.api_version)));
     }
-    // The ACLs may have changed while the coordinator was asked.
+    // Authorize again, because the ACLs may have changed while the request waited for the transaction coordinator.
     if call.node.security.authorization.has_acls() {
         produce.checks.request_error = transactional_producer(call, &produce.request).err();
     }
@@ -106,7 +106,8 @@ fn transactional_producer(
     let mut producers =
         request.topic_data.iter().flat_map(|topic| &topic.partition_data).filter_map(producer_of);
     let Some(first) = producers.next() else { return Ok(None) };
-    // Without a transactional id nobody could end the transaction, and `read_committed` would stop there for good.
+    // Require a transactional id. Without one the transaction could never end, and would block `read_committed`
+    // consumers forever.
     let id = request.transactional_id.as_deref();
     if !id.is_some_and(|id| call.allows(Operation::Write, Resource::TransactionalId(id))) {
         return Err(ErrorCode::TransactionalIdAuthorizationFailed);
@@ -194,7 +195,7 @@ impl TransactionChecks {
         let guard = match self {
             Self::NotNeeded => return Err(ErrorCode::InvalidTxnState),
             Self::Disabled => None,
-            // The partition may have come to this broker while the request waited.
+            // A partition has no guard if it moved to this broker while the request waited.
             Self::PerPartition(guards) => {
                 Some((*guards.get(&id).ok_or(ErrorCode::NotLeaderOrFollower)?)?)
             }

@@ -1,8 +1,8 @@
 //! The use of one quota, as a bucket that drains at the quota's rate.
 //!
-//! Kafka sums samples, and delays by `(rate - limit) / limit * window`. That is the time in which the excess drains, so
-//! the first burst and its delay are the same here. Afterwards Kafka allows a burst whenever a large sample expires,
-//! while the bucket holds the client evenly at its limit.
+//! Kafka sums samples over a window, and throttles for `(rate - limit) / limit * window`. That equals the time in which
+//! the excess drains from the bucket, so both treat a client's first burst alike. Afterwards Kafka allows another burst
+//! whenever a large sample expires, while the bucket keeps the client steadily at its limit.
 
 use headwater_metadata::config::BrokerConfig;
 use headwater_metadata::extension::QuotaKey;
@@ -18,7 +18,7 @@ pub(super) struct Limit {
     /// An idle client may use this many ms of quota in one burst.
     burst_ms: f64,
     sample_ms: f64,
-    /// The bucket holds at most this many ms of quota beyond the burst.
+    /// The cap on recorded usage beyond the burst, as the time in ms that it takes to drain.
     excess_ms_max: f64,
     delay_ms_max: f64,
 }
@@ -30,7 +30,8 @@ impl Limit {
                 settings.controller_quota_window_num,
                 settings.controller_quota_window_size_seconds,
             ),
-            // One sample fewer, because in Kafka the newest sample has only just begun.
+            // Allow a burst of one sample fewer than `quota.window.num`, because Kafka's newest sample has only just
+            // begun.
             _ => (settings.quota_window_num.saturating_sub(1), settings.quota_window_size_seconds),
         };
         let sample_ms = seconds as f64 * 1000.0;
@@ -54,7 +55,7 @@ impl Limit {
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct QuotaUsage {
-    /// In the quota's unit.
+    /// The recent usage rate, in the quota's unit.
     pub rate: f64,
     /// The mean throttle time per request.
     pub delay_ms: f64,
@@ -72,7 +73,7 @@ pub(super) struct Bucket {
 }
 
 impl Bucket {
-    /// Drains the bucket up to `now_ms`. Another worker may already have passed a later time.
+    /// Drains the bucket up to `now_ms`. It does nothing if another worker has already drained it up to a later time.
     pub fn drain(&mut self, now_ms: u64) {
         if now_ms <= self.at_ms {
             return;

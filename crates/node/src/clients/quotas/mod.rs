@@ -1,7 +1,7 @@
 //! Client quotas (KIP-13, KIP-124, KIP-219, KIP-599, KIP-612). Each broker measures on its own.
 //!
-//! Clients that share a quota share a [`Meter`]. Each connection keeps its meters in a [`Throttle`], so a request takes no
-//! lock of the whole broker. In a cluster without quotas no connection has a throttle.
+//! Clients that share a quota share a [`Meter`], which tracks their usage. Each connection caches its meters in a
+//! [`Throttle`], so a request takes no broker-wide lock. In a cluster without quotas no connection has a throttle.
 
 mod bucket;
 mod throttle;

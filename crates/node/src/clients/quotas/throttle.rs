@@ -23,7 +23,8 @@ use std::time::Duration;
 
 #[derive(Debug)]
 pub(crate) struct Throttle {
-    /// The meters were chosen for these quotas, this principal and this client id.
+    /// The quota configuration for which the meters below were looked up. They are looked up again if it, `principal`
+    /// or `client_id` changes.
     quotas: Quotas,
     principal: Arc<str>,
     client_id: Option<Str>,
@@ -31,9 +32,9 @@ pub(crate) struct Throttle {
     fetch: Option<Meter>,
     time: Option<Meter>,
     mutations: Option<Meter>,
-    /// The end of the delay for bytes and mutations, on the monotonic clock.
+    /// When throttling for the produce, fetch and controller mutation quotas ends, on the monotonic clock.
     until_ms: u64,
-    /// The end of the delay for request time. `None` if the newest request is exempt.
+    /// When throttling for the `request_percentage` quota ends. `None` if the latest request is exempt from that quota.
     time_until_ms: Option<u64>,
     /// Whether the last fetch was throttled. The next fetch is then served, or other clients that share the quota could
     /// starve this connection.
@@ -143,19 +144,20 @@ impl ParkedReply for Muted {
     fn unregister(&mut self, _: &Node, _: Ticket) {}
 }
 
-/// How the broker treats a mutation above the quota.
+/// How the broker treats a partition creation or deletion that exceeds `controller_mutation_rate`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Excess {
     /// Reject the mutation and throttle the client.
     Refuse,
-    /// Only throttle the client, which is too old to know the error.
+    /// Allow the mutation but throttle the client, which is too old to know THROTTLING_QUOTA_EXCEEDED.
     Delay,
-    /// Only reject the mutation, because the client did not explicitly request it.
+    /// Reject the mutation without throttling the client, because the client did not explicitly request it.
     Skip,
 }
 
 impl Excess {
-    /// For an API whose clients know THROTTLING_QUOTA_EXCEEDED from a version on.
+    /// Returns `Refuse` if the request has at least `version`, the first that knows THROTTLING_QUOTA_EXCEEDED, and
+    /// `Delay` otherwise.
     pub fn refused_from(version: i16, call: &Call<'_>) -> Self {
         if call.api_version >= version { Self::Refuse } else { Self::Delay }
     }
@@ -200,7 +202,7 @@ impl Call<'_> {
         else {
             return Ok(());
         };
-        // The controller rejects any other partition count with a specific error.
+        // Do not charge an invalid partition count, because the controller rejects it with a more specific error.
         if !(1..=PARTITIONS_PER_TOPIC_MAX).contains(&partitions) {
             return Ok(());
         }

@@ -1,8 +1,8 @@
 //! The cached results of schema registry lookups, and the pending lookups.
 //!
-//! A positive result holds until the registry contradicts it, so known ids pass while it is down. A negative result
-//! applies only to requests that arrived before the lookup began, because a producer may register a schema right after
-//! another has misused its id.
+//! A schema id that was found stays valid until the registry says otherwise, so known ids pass while the registry is
+//! down. A "not found" result applies only to requests that arrived before the lookup began, because the id may have
+//! been registered since.
 
 use super::SchemaQuery;
 use crate::outbox::Outbox;
@@ -12,11 +12,12 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-/// The age at which a positive result is refreshed on its next use, in ms. The record still passes.
+/// Once a confirmed schema id has been cached this long, its next use triggers another lookup, in ms. The record is
+/// accepted without waiting for it.
 const REFRESH_MS: u64 = 60_000;
 
-/// How long after a failed lookup requests with that id fail without waiting for another one, in ms. Waiting would hold
-/// up the other topics of their connection.
+/// For this long after a registry lookup fails, requests with that schema id fail at once, in ms. Waiting for another
+/// lookup would hold up the other topics on their connection.
 const FAILURE_KEPT_MS: u64 = 10_000;
 
 /// The maximum number of cached results. Beyond that the oldest tenth is evicted.
@@ -28,18 +29,19 @@ const QUEUED_MAX: usize = 1_000;
 /// The queue limit for one topic, so that a producer of random ids does not hold up the other topics.
 const QUEUED_OF_TOPIC_MAX: usize = 32;
 
-/// A request's logical arrival time: the number of lookups that began before it.
+/// A logical clock that counts the schema registry lookups begun so far. It shows whether a lookup began before or
+/// after a request arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct LookupSequence(u64);
 
-/// The result of a request's check of one id.
+/// The result of checking one schema id against the cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Registered,
     NotRegistered,
     /// The registry has not answered.
     Unavailable,
-    /// The request has to wait.
+    /// The request must wait for a schema registry lookup.
     Pending,
 }
 
@@ -53,7 +55,7 @@ pub struct Lookup {
 
 #[derive(Clone, Copy)]
 struct CachedResult {
-    /// `None` after a failure.
+    /// Whether the registry has the schema under one of the subjects. `None` if the lookup failed.
     is_registered: Option<bool>,
     began: LookupSequence,
     at_ms: u64,
@@ -119,8 +121,8 @@ impl SchemaCache {
         verdict
     }
 
-    /// Registers a request to be woken by the next result. It must check its ids after this call, or it may miss that
-    /// result.
+    /// Registers a request to be woken when the next lookup completes. The request must check its schema ids after this
+    /// call, or it may miss that lookup's result.
     pub(crate) fn wait(&self, ticket: Ticket) {
         self.state.lock().waiters.push(ticket);
     }
@@ -154,7 +156,7 @@ impl SchemaCache {
         state.waiters.drain(..).for_each(|ticket| out.wake(ticket));
     }
 
-    /// Forgets old failures and rejections.
+    /// Evicts old results of lookups that failed or found no registered schema.
     pub(crate) fn tick(&self, now: Now) {
         self.state.lock().results.retain(|_, cached| {
             cached.is_registered == Some(true)

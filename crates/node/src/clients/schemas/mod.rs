@@ -49,9 +49,9 @@ impl Node {
 /// The identifier of a schema in a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SchemaId {
-    /// Follows the magic byte 0.
+    /// A 4-byte schema id, which follows the magic byte 0.
     Id(i32),
-    /// Follows the magic byte 1.
+    /// A 16-byte schema GUID, which follows the magic byte 1.
     Guid(Uuid),
 }
 

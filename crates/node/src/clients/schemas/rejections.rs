@@ -24,7 +24,7 @@ pub struct Rejection {
     pub topic: Arc<str>,
     /// The reason.
     pub reason: RejectionReason,
-    /// All records of the rejected batches.
+    /// The total number of records in the rejected batches.
     pub records: u64,
     /// The number of rejected records since the last log line.
     pub unlogged: u64,
@@ -62,7 +62,7 @@ impl Rejections {
         (one.client, one.message) = (client, message.to_owned());
     }
 
-    /// For the metrics.
+    /// Returns the rejection counts of all topics, for the metrics.
     pub fn all(&self) -> Vec<Rejection> {
         self.0.lock().values().cloned().collect()
     }

@@ -47,7 +47,8 @@ const IN_FLIGHT_MS_MIN: u64 = 20;
 /// The bytes by which a response may exceed the requested maximum, because the leader returns the first batch whole.
 const BATCH_BYTES_MAX: usize = 512 << 20;
 
-/// The default and the minimum for how much longer than the fetch's maximum wait a response may take, in ms.
+/// How long the follower waits for a response beyond the fetch's maximum wait time, in ms: the default, and then the
+/// minimum.
 const RESPONSE_TIMEOUT_MS: u64 = 10_000;
 const RESPONSE_TIMEOUT_MS_MIN: u64 = 1_000;
 
@@ -74,7 +75,7 @@ enum Reachability {
     Failing {
         since_ms: u64,
     },
-    /// The outage was logged.
+    /// The leader has been unreachable for long enough that the outage was logged.
     Lost,
 }
 
@@ -142,7 +143,7 @@ pub(crate) struct Fetcher {
     backoff_max_ms: u64,
     /// See [`RESPONSE_TIMEOUT_MS`].
     response_timeout_ms: u64,
-    /// Shared by all fetchers.
+    /// The replication throttle, which all fetchers share.
     throttle: Arc<ReplicationThrottle>,
 }
 
@@ -162,7 +163,7 @@ impl Fetcher {
     /// Follows a partition, or includes it in the next fetch again because its metadata has changed.
     pub fn add(&mut self, id: TopicPartition, partition: &PartitionRef) {
         if self.followed.is_empty() && self.reachability != Reachability::Lost {
-            // Earlier failures say nothing about a broker that leads again.
+            // Forget earlier connection failures. They date from the last time that this broker followed that leader.
             self.reachability = Reachability::Good;
         }
         let is_new = !self.session.outstanding.contains_key(&id);
@@ -310,9 +311,9 @@ impl Fetcher {
         (topics, resume_ms)
     }
 
-    /// Whether the position report has been in flight for as long as a whole fetch. Its connection may have died
-    /// silently, because it is idle while no records arrive. The next fetch then repeats the report, since producers
-    /// wait for it.
+    /// Whether the request that reports this follower's log positions has been in flight for as long as a whole fetch.
+    /// Its connection is often idle, and may have died silently. The next fetch then repeats those positions, because
+    /// producers wait for them.
     fn is_report_late(&self, now: Now) -> bool {
         let was_held = now.monotonic_ms.saturating_sub(self.sent_ms) >= IN_FLIGHT_MS_MIN;
         matches!(self.reports, RequestState::InFlight(number) if was_held || number < self.last_number)
@@ -441,7 +442,8 @@ impl Fetcher {
                 self.session.id = response.session_id;
                 self.session.epoch = next_epoch(self.session.epoch);
             }
-            // The leader may not have received these positions.
+            // The next fetch repeats the reported positions that got no response, because the leader may not have
+            // received them.
             _ => {
                 self.due.extend(std::mem::take(&mut self.reported).into_keys());
             }

@@ -31,10 +31,11 @@ use std::sync::Arc;
 /// All fetchers of a broker.
 #[derive(Default)]
 pub(crate) struct Fetchers {
-    /// A fetcher stays when it has nothing left to fetch, because its fetch numbers must keep increasing.
+    /// The fetcher for each leader. It is kept even with nothing left to fetch, because the sequence numbers of its
+    /// requests must keep increasing.
     by_leader: Mutex<BTreeMap<BrokerId, Fetcher>>,
-    /// Partitions with a new position that their leaders may wait for. The lock is held for one
-    /// insertion, never while another one is taken.
+    /// Partitions whose new log position must be reported to their leaders. This lock is held only briefly, and no
+    /// other lock is taken under it.
     changed: Mutex<BTreeSet<TopicPartition>>,
     /// Partitions whose log start has advanced to that of their leader or manifest, but is not durable yet. A task is
     /// queued for them.
@@ -61,7 +62,8 @@ impl Fetchers {
         let task = Box::new(move |out: &mut Outbox| {
             let unwritten = std::mem::take(&mut *self.unwritten_starts.lock());
             let partitions = Vec::from_iter(unwritten.into_values());
-            // After an error the leader sends its log start again, and housekeeping logs the error.
+            // A failed write needs no handling here: the leader sends its log start again, which causes a retry, and
+            // housekeeping logs the error.
             if log_starts::write(&partitions).is_ok() {
                 partitions.iter().for_each(|partition| partition.wake_deleters(out));
                 for leader in self.leaders() {
@@ -174,7 +176,8 @@ impl Node {
             }
             fetcher.begin_response(connection, result.ok(), now)
         };
-        // Without the lock, because this writes to disk and takes the partitions' locks.
+        // Apply the responses without the `by_leader` lock, because this writes to disk and takes the partitions'
+        // locks.
         let outcomes = response::apply_responses(partition_responses, now, out);
         self.end_round(out);
         let mut fetchers = self.replication.fetchers.by_leader.lock();

@@ -12,8 +12,8 @@ use headwater_types::{BrokerId, TopicPartition, Uuid};
 pub(super) struct LocalIdentity(ReplicaIdentity);
 
 impl LocalIdentity {
-    /// `None` until this incarnation of the broker is registered in the metadata. An earlier one may have had more
-    /// records.
+    /// Returns `None` until the metadata has this process's registration. The broker must not fetch under an earlier
+    /// registration, because it may have lost records since.
     pub fn of(image: &Image, me: BrokerId, incarnation: Option<Uuid>) -> Option<Self> {
         let registration =
             image.broker(me).filter(|known| Some(known.incarnation_id) == incarnation)?;

@@ -38,7 +38,7 @@ pub struct AuditEntry {
     pub count: u64,
 }
 
-/// Either the allowed or the denied accesses.
+/// The audit records of one kind of authorization decision: either allowed or denied.
 #[derive(Debug, Default)]
 pub struct Audit {
     is_enabled: AtomicBool,
@@ -47,7 +47,7 @@ pub struct Audit {
 
 #[derive(Debug, Default)]
 struct State {
-    /// By the hash of access and reason.
+    /// The current period's entries, keyed by a hash of the attempted access and the reason for the decision.
     entries: BTreeMap<u64, AuditEntry>,
     /// The keys of the entries that were not reported yet, oldest first.
     unreported: Vec<u64>,
@@ -66,7 +66,8 @@ impl Audit {
         self.state.lock().total
     }
 
-    /// The new entries. At the end of a period also those that were repeated.
+    /// Takes the entries to log now: those not yet reported, and at the end of a period also those whose decision has
+    /// recurred.
     pub fn take_due(&self, now_ms: u64) -> Vec<AuditEntry> {
         let State { entries, unreported, period_end_ms, .. } = &mut *self.state.lock();
         let report = |key| {

@@ -51,8 +51,8 @@ impl Authorization {
 }
 
 impl Node {
-    /// Whether the ACLs let a caller use the controller listener. It takes the controller's own metadata, because the
-    /// node catches up through that listener. With an empty image only super users pass.
+    /// Whether the ACLs let a caller use the controller listener. `image` is the controller's metadata, not the
+    /// broker's, because brokers need that listener to catch up. With an empty image only super users pass.
     #[doc(hidden)]
     pub fn allows_member(&self, principal: &str, peer: IpAddr, image: &Image) -> bool {
         let Some(policy) = &self.security.authorization.policy else { return true };

@@ -62,7 +62,7 @@ pub(crate) struct CleanerManager {
 
 #[derive(Default)]
 struct State {
-    /// As of the last tick.
+    /// The time of the last tick.
     now: Now,
     view: Option<Arc<View>>,
     throttle: Throttle,
@@ -243,7 +243,7 @@ impl CleanerManager {
 /// One cleaner. It carries its state from task to task.
 struct Cleaner {
     manager: Arc<CleanerManager>,
-    /// Reused for the next log unless the settings have changed.
+    /// The dedupe buffer and its settings. It is reused for the next log unless the settings have changed.
     keys: Option<(DedupeBufferConfig, KeyMap)>,
     job: Option<Job>,
 }
@@ -254,7 +254,8 @@ struct Job {
     compaction_id: CompactionId,
     cleaning: Cleaning,
     began_ms: u64,
-    /// Declared last, so that it is dropped after the unfinished files.
+    /// Keeps other cleaners out of the log's directory. Declared last, so that it is released only after `cleaning` has
+    /// dropped its unfinished files.
     _claim: Claim,
 }
 
@@ -296,7 +297,7 @@ impl Cleaner {
         let (now, view) = (state.now, state.view.clone());
         let is_stopped = state.is_stopped;
         let working = state.working;
-        // Dropping a cleaner takes this lock.
+        // Unlock before any return, because dropping this cleaner takes the same lock.
         drop(state);
         let Some(view) = view.filter(|_| !is_stopped) else { return };
         let job = match self.job.take() {
@@ -335,7 +336,7 @@ impl Cleaner {
             Ok(CleaningStep::More { bytes }) => (bytes, false),
             Ok(CleaningStep::Ready { bytes }) => (bytes, true),
             Err(error) => {
-                // This log is not chosen again soon, so the other logs need not wait.
+                // Record the failure, so that this log is not chosen again soon and does not hold up other logs.
                 job.partition.fail_cleaning(job.compaction_id, &error, now);
                 self.job = None;
                 return;

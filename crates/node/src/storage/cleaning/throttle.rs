@@ -7,7 +7,7 @@ const YIELDS_MS_MAX: u64 = 600_000;
 /// A token bucket of bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Throttle {
-    /// Negative if more was used than allowed.
+    /// The bytes left in the bucket. Negative if more was used than allowed.
     left_bytes: f64,
     as_of_ms: Option<u64>,
 }
@@ -83,7 +83,7 @@ mod tests {
         // This cleaning has just begun, but the cleaners have had a backlog all along.
         assert!(are_behind(late + 1, late, Some(began)));
         assert!(!are_behind(late + 1, late, Some(began + 1)));
-        // Another cleaner has nothing to do.
+        // One slow cleaning counts as behind, even if another cleaner has just found no work.
         assert!(are_behind(late + 1, began, Some(late)));
     }
 }

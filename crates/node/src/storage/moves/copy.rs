@@ -23,7 +23,8 @@ pub(crate) struct FutureReplica(Option<FutureLog>);
 pub(crate) struct Chunk {
     response: LeaderResponse,
     read: Option<Read>,
-    /// A snapshot of the producers before the copy's start, if a tiered replica's copy starts with this chunk.
+    /// The producer state at the future replica's start offset. Set only for a tiered replica, and only if the future
+    /// replica starts with this chunk.
     producers: Option<Bytes>,
     config: Arc<LogConfig>,
     source: TruncationWatch,
@@ -57,7 +58,8 @@ impl FutureReplica {
             ReadLimit { max_bytes: CHUNK_BYTES, at_least_one: true, upper: source.log_end() };
         match source.read(own.map_or(log_start, |own| own.log_end().next()), limit) {
             Ok(read) if read.bytes == 0 => Ok(None),
-            // The copy takes over the replica's high watermark and start at the end of the move.
+            // The high watermark can be 0 here, because the future replica gets the source's high watermark and log
+            // start when the move finishes.
             Ok(read) => Ok(piece(
                 LeaderResponse::Records { high_watermark: EndOffset(0), log_start },
                 Some(read),
@@ -136,13 +138,15 @@ fn divergence_response(source: &Log, copy: &Log) -> Option<LeaderResponse> {
     let last = Offset(end.0.saturating_sub(1));
     match latest.and_then(|latest| Some((latest, epoch_end(source, latest)?))) {
         Some((latest, known)) => known.divergence(end, latest).map(LeaderResponse::Diverged),
-        // Adopted records may have no epoch.
+        // Neither log has a leader epoch for the last copied record, so they have not diverged. Records imported with
+        // `headwater log adopt` may have no epoch.
         None if latest.is_none()
             && (last < copy.log_start() || source.epoch_of(last).is_none()) =>
         {
             None
         }
-        // The replica has truncated the whole epoch and has no later one, so it cannot tell where the logs diverge.
+        // Restart the copy from the log start. The source replica has truncated the copy's whole last epoch and has no
+        // later one, so it cannot find where the logs diverge.
         None => Some(LeaderResponse::StartsLater { log_start }),
     }
 }

@@ -41,7 +41,7 @@ fn a_follower_learns_the_local_start_and_the_leader_serves_uploaded_records_itse
     let data = partitions(&response)[0];
     assert_eq!((data.preferred_read_replica, values(data).len()), (-1, 1));
 
-    // A restart drops the manifest, and the epoch stays.
+    // After a restart the broker leads in the same epoch, but has not loaded the tiered storage manifest.
     broker.node.write_checkpoints().expect("written");
     broker.kill_and_restart();
     broker.node.set_remote_tier(fake);

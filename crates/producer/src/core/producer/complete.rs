@@ -101,7 +101,8 @@ impl<T: Clone> Producer<T> {
         if let Some(token) = batch.token {
             self.actions.push(Action::Settle { token, records, outcome });
         }
-        // Reuse only uncompressed buffers, because a compressed batch is not in the buffer that collected its records.
+        // Return the buffer to the pool only if the batch is uncompressed. Compression writes to a new buffer, which
+        // did not come from the pool.
         if let Content::Sealed(sealed) = batch.content
             && self.settings.compression.codec == Codec::None
         {

@@ -22,7 +22,8 @@ impl<T: Clone> Producer<T> {
         }
         let error = ProduceError::TopicRecreated { topic: known.name.to_string() };
         if self.settings.transactional {
-            // New sequence numbers need a new epoch, and only the coordinator gives one.
+            // Fail the transaction instead of moving its records. Moved records need new sequence numbers and so a new
+            // epoch, which only the coordinator can assign.
             return self.fail_transaction(ProduceError::Abortable { cause: Arc::new(error) });
         }
         let mut batches = Vec::new();

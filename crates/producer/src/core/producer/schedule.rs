@@ -193,8 +193,8 @@ impl<T: Clone> Producer<T> {
         next_ms
     }
 
-    /// Bumps the epoch past `used`, so that a forgotten partition never restarts its sequence with the same id and
-    /// epoch.
+    /// Raises the producer's epoch above `used`, the epoch of an idle partition whose state was dropped. If that
+    /// partition is used again, it restarts at sequence 0, which needs a new id or epoch.
     fn bump_epoch_past(&mut self, used: ProducerIdAndEpoch) {
         let is_outgrown =
             |current: &ProducerIdAndEpoch| current.id != used.id || current.epoch > used.epoch;

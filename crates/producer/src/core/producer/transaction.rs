@@ -13,9 +13,9 @@ use std::sync::Arc;
 /// The version of the transaction protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransactionProtocol {
-    /// The producer adds its partitions itself, and keeps its epoch.
+    /// V1: the producer adds partitions with AddPartitionsToTxn, and keeps its epoch across commits.
     First,
-    /// Writes add their partitions, and each transaction has its own epoch (KIP-890).
+    /// V2: a Produce request adds its partitions implicitly, and each transaction has its own epoch (KIP-890).
     Second,
 }
 
@@ -96,7 +96,8 @@ impl<T: Clone> Producer<T> {
         open.flat_map(|open| &open.pending_partitions).filter_map(key).collect()
     }
 
-    /// The coordinator has added the first `count` of [`Producer::partitions_to_add`].
+    /// Reports that the coordinator has added the first `count` of [`Producer::partitions_to_add`] to the transaction,
+    /// so that their batches can be sent.
     pub fn partitions_added(&mut self, now_ms: u64, count: usize) {
         let Some(open) = &mut self.transaction else { return };
         for slot in open

@@ -36,7 +36,7 @@ struct ProducerState {
     last: VecDeque<(i32, i32, i64)>,
 }
 
-/// A partition: the values of its records in order, as numbers.
+/// A fake partition log. Each record is stored as the number in its value.
 #[derive(Debug, Default)]
 pub struct Log {
     pub records: Vec<u64>,
@@ -171,7 +171,8 @@ pub struct Harness {
     pub responses: BTreeMap<i32, VecDeque<(Dispatch, ProduceResponse)>>,
     /// The outcome reported for each record, by token and index.
     pub outcomes: BTreeMap<(u64, u32), Result<Written, ProduceError>>,
-    /// For each record, the index of the first record that shares its outcome. It is needed to compute the offset.
+    /// For each record, the index of the first record that was acknowledged together with it. A record's offset is the
+    /// base offset plus its distance from that index.
     pub firsts: BTreeMap<(u64, u32), u32>,
     pub next_token: u64,
     pub next_ms: u64,
@@ -260,7 +261,7 @@ impl Harness {
         }
     }
 
-    /// Sends a number to a partition. Returns the key of its outcome in `outcomes`.
+    /// Sends a record whose value is `number`. Returns the key of its outcome in `outcomes`.
     pub fn push(&mut self, partition: i32, number: u64) -> Result<(u64, u32), Refused> {
         self.push_padded(partition, number, 0)
     }

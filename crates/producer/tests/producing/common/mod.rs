@@ -48,7 +48,8 @@ pub async fn records(bootstrap: &str, topic: &str, partition: i32, count: usize)
             let batch = batch.validate().unwrap();
             records.extend(batch.records(1 << 24).unwrap().into_iter().map(Result::unwrap));
         }
-        // With durability=fsync, the high watermark advances shortly after the acks=1 response.
+        // Keep fetching until `count` records have arrived. With durability=fsync, the high watermark advances only
+        // shortly after the acks=1 response.
         if records.len() >= count && i64::try_from(records.len()).unwrap() >= answer.high_watermark
         {
             return records;

@@ -25,7 +25,7 @@ use headwater_types::ErrorCode;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The bootstrap server is broker 1, by its own name and by another one.
+/// Two bootstrap addresses for broker 1: its advertised name and an alias.
 const BOOTSTRAPS: [&str; 2] = ["broker:1", "alias:1"];
 
 const APIS: &[ApiKey] = &[

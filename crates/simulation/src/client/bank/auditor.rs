@@ -32,7 +32,7 @@ pub struct Auditor {
     /// The partition of the last fetch.
     last_partition: i32,
     in_flight: Option<Task>,
-    /// The coordinator of the next group whose offset is compared.
+    /// The coordinator of the next group whose committed offset the auditor compares with the ledger.
     coordinator: Option<MachineId>,
     /// The number of groups whose committed offset was checked and found correct.
     compared: usize,
@@ -183,7 +183,8 @@ impl Auditor {
         if told == Some(expected) {
             self.compared += 1;
         } else {
-            // The last transfer may have been committed since the partitions were read.
+            // The group's offset differs from the ledger's. Read the partitions again, because the last transfer may
+            // have been committed since they were read.
             self.partitions.values_mut().for_each(|state| state.is_settled = false);
             self.pending_reason = Some(format!("offset {expected} of {id}, not {told:?}"));
         }

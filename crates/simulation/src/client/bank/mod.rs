@@ -37,8 +37,8 @@ const IDS: [&str; 2] = ["teller-alone", "teller-shared"];
 /// `transaction.timeout.ms`.
 const TRANSACTION_TIMEOUT_MS: u64 = 4_000;
 
-/// The age of a new record's timestamp, in ms. It is above `producer.id.expiration.ms`, as in a program that processes old
-/// events. So only its open transaction keeps a teller from expiring.
+/// How far record timestamps lie in the past, in ms, as in a program that processes old events. This exceeds
+/// `producer.id.expiration.ms`, so only an open transaction keeps a teller's producer id from expiring.
 const EVENT_AGE_MS: i64 = 2 * 24 * 60 * 60 * 1_000;
 
 /// Each transfer commits its own number as the group's offset for both of these partitions. The second may also hold a

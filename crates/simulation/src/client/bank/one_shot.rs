@@ -10,7 +10,8 @@ use headwater_protocol::messages::produce::ProduceResponse;
 use headwater_protocol::records::{BatchOptions, ProducerStamp};
 use headwater_types::{ProducerEpoch, ProducerId};
 
-/// Higher than any producer id that a run allocates.
+/// The base of this producer's self-chosen ids. It is higher than any producer id that the brokers allocate in a
+/// simulation run.
 const FIRST_ID: i64 = 1 << 40;
 
 /// The partition of the bank topic that this producer writes to.
@@ -23,8 +24,8 @@ const PAUSE_MS: u64 = 10 * RETRY_MS;
 #[derive(Debug, Default)]
 pub struct OneShotProducer {
     stage: Stage,
-    /// Each attempt uses a new producer id, because a partition accepts the same batch again once its producer id has
-    /// expired.
+    /// The number of write attempts. Each uses a new producer id, because a partition accepts the same batch again once
+    /// its producer id has expired.
     attempts: i64,
     is_in_flight: bool,
 }
@@ -38,7 +39,7 @@ enum Stage {
 }
 
 impl OneShotProducer {
-    /// Returns whether a request is in flight.
+    /// Sends the current stage's request, and returns whether it is in flight.
     fn send(&mut self, context: &mut WorkloadContext<'_>) -> Option<bool> {
         route_to_leader(PARTITION, context).then_some(())?;
         context.version::<DescribeProducersRequest>()?;

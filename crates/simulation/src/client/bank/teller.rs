@@ -246,7 +246,7 @@ impl Teller {
         }
     }
 
-    /// Returns whether a request is in flight.
+    /// Sends the request for `step`, and returns whether it is in flight.
     fn send(&mut self, step: Step, context: &mut WorkloadContext<'_>) -> Option<bool> {
         let (transactional_id, (producer_id, producer_epoch)) = (self.id().into(), self.producer);
         // The last API version of transaction protocol V1, or the first of V2.
@@ -323,7 +323,7 @@ impl Teller {
                 send_request(&request, version(11), context)
             }
             Step::LateMarker(partition) => send_request(&self.late_marker(partition), 2, context),
-            // Version 4 is the last one with a retention time.
+            // Use OffsetCommit version 4, the last one in which the client can set a retention time.
             Step::CommitExpiringOffset => send_request(&self.expiring_offset_commit(), 4, context),
             Step::AddOffsets => {
                 let group_id = self.id().into();
@@ -540,7 +540,8 @@ impl Teller {
         let is_old = |offset: i64| usize::try_from(offset) != Ok(self.transfer);
         let found =
             partitions.iter().find(|one| is_old(one.committed_offset)).or(partitions.first())?;
-        // A deposed coordinator may return an old offset.
+        // Report an old offset only if no fault affected the transfer, because a deposed coordinator may legitimately
+        // return one.
         if found.error_code == 0 && is_old(found.committed_offset) && self.is_undisturbed(context) {
             let told = format!(
                 "offset {} after the commit of transfer {}",
@@ -586,9 +587,11 @@ impl Teller {
         let told = format!("{}: {step:?} of transfer {}: {error:?}", self.name(), self.transfer);
         let is_replaced = context.oracle.ledger().has_replaced(self.id(), self.producer.0);
         match error {
-            // A coordinator remembers only the last two producer ids. The tellers may have seen only one of them.
+            // This error is valid once the transactional id has a newer producer id. A coordinator remembers only the
+            // last two, and the tellers may have seen only one of those.
             Some(ErrorCode::InvalidProducerIdMapping) if is_replaced => self.restart(),
-            // A deposed coordinator does not know the ids that its successor has given out.
+            // This error is also valid from a deposed coordinator, which does not know the producer ids that its
+            // successor has allocated.
             Some(ErrorCode::InvalidProducerIdMapping)
                 if context.oracle.had_deposed_coordinator(self.sent_at) =>
             {
@@ -604,7 +607,8 @@ impl Teller {
                 }
             }
             Some(error) if error.is_retriable() => {}
-            // The last two errors come from a deposed coordinator, or follow a transaction timeout.
+            // These errors are valid if a fault or another teller affected the transfer. `InvalidTxnState` and
+            // `TransactionAbortable` come from a deposed coordinator, or follow a transaction timeout.
             Some(
                 ErrorCode::ProducerFenced
                 | ErrorCode::InvalidProducerEpoch
@@ -675,13 +679,15 @@ impl Workload for Teller {
         let Some(step) = self.steps.front().copied() else { return };
         match step {
             Step::Create | Step::FindCoordinator(_) => {}
-            // In protocol V1 a late request could join or end the next transaction (KAFKA-17754).
+            // In transaction protocol V1, restart instead of retrying: the failed request could arrive late, and join
+            // or end the next transaction (KAFKA-17754).
             _ if !self.is_v2 => self.restart(),
             step => self.rediscover_coordinator(step),
         }
     }
 
-    /// A teller may stop in the middle of a transfer, and let its transaction time out.
+    /// Sends the next request, unless the simulation is winding down. A teller may therefore stop in the middle of a
+    /// transfer, and let its transaction time out.
     fn wake(&mut self, context: &mut WorkloadContext<'_>) {
         context.oracle.ledger().record_teller(self.number, !self.is_done());
         if !self.winding_down {

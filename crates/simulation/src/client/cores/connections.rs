@@ -30,7 +30,7 @@ type SlotKey = (Purpose, Peer);
 /// Passes a response to the future that waits for it.
 type ResponseCell = Arc<Mutex<Option<Result<RawResponse, ConnectionError>>>>;
 
-/// All connections of one client, as the calls of its core use them.
+/// All connections of one simulated client. The requests of its producer or consumer core are sent through this pool.
 #[derive(Clone, Debug)]
 #[doc(alias = "Wires")]
 pub struct ConnectionPool {
@@ -61,8 +61,8 @@ struct Slot {
     state: State,
     backoff: Backoff,
     not_before_ms: u64,
-    /// The number of failed attempts; `last_error` has the latest error. A caller that waited for a failed attempt need not
-    /// make another.
+    /// The number of failed connection attempts; `last_error` has the latest error. A caller that waited for an attempt
+    /// that failed need not make its own.
     failures: u64,
     last_error: Option<CallError>,
 }

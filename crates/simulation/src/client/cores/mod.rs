@@ -16,7 +16,7 @@ use crate::network::PipeId;
 use crate::oracle::Oracle;
 use crate::random::Random;
 
-// Former names, which released programs use.
+// Aliases under the former names, kept for backward compatibility.
 pub use self::ConnectionPool as Wires;
 pub use self::PooledConnection as Wire;
 pub use self::ProgramContext as Scene;

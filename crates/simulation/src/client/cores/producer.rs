@@ -141,7 +141,7 @@ pub struct ProducerProgram {
     in_flight: InFlightCalls<Completion>,
     /// The number of Produce requests whose outcome has not been passed back to the core.
     dispatched: usize,
-    /// Keyed by batch token and index in the batch.
+    /// The records that have no outcome yet, keyed by batch token and index in the batch.
     pending: BTreeMap<(u64, u32), PendingRecord>,
     next_batch: u64,
     blocked: Option<BlockedRecord>,
@@ -303,7 +303,8 @@ impl ProducerProgram {
                 true
             }
             Err(Refused::Full | Refused::NotKnown { .. }) => {
-                // Buffer memory is freed at the latest when the oldest records time out.
+                // Check that the record does not wait too long. Buffer memory must be freed at the latest when the
+                // oldest buffered records time out.
                 let time = (self.plan.delivery_ms + self.plan.request_ms) * MS + OPERATION_TIME_MAX;
                 if context.now > since + time && context.oracle.is_calm_for(OPERATION_TIME_MAX) {
                     let what = format!("{}: since {since} us, {}", self.name(), partition.topic);
@@ -450,8 +451,8 @@ impl ProducerProgram {
                 }
                 if *error != ProduceError::Closed
                     && partition.kind != TopicKind::Victim
-                    // An operation that began during a fault, especially a connection attempt, may fail later by its
-                    // own timeout.
+                    // Require a fault-free period before the send too, because an operation that began during a fault,
+                    // especially a connection attempt, may time out later.
                     && context.oracle.is_calm_for(took + OPERATION_TIME_MAX)
                 {
                     let what = format!("{}: {error}", self.name());

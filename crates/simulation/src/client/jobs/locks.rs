@@ -120,7 +120,8 @@ impl Acks {
 pub(super) fn status_of(code: i16, context: &mut WorkloadContext<'_>) -> Option<AckStatus> {
     use ErrorCode::{InvalidRecordState, InvalidRequest};
     use ErrorCode::{InvalidShareSessionEpoch, ShareSessionNotFound};
-    // As in Kafka, a new leader that has not handed out the offset yet returns `InvalidRequest`.
+    // Allow `InvalidRequest`: as in Kafka, a new leader returns it for an offset that it has not delivered to any
+    // member yet.
     check_code(code, &[InvalidRecordState, InvalidRequest], "an acknowledgement", context);
     match ErrorCode::from_code(code)? {
         ErrorCode::None => Some(AckStatus::Confirmed),

@@ -25,7 +25,7 @@ pub(super) struct Membership {
     /// When the next request is due.
     pub due_at: Micros,
     epoch: i32,
-    /// While the coordinator is unknown, the next request is a FindCoordinator.
+    /// The group coordinator. While it is `None`, the next request is a FindCoordinator.
     coordinator: Option<MachineId>,
 }
 
@@ -63,7 +63,7 @@ impl Membership {
             return;
         }
         let Some(response) = context.read::<ShareGroupHeartbeatResponse>(answer) else { return };
-        // A deposed coordinator may never have heard of the group.
+        // Allow `GroupIdNotFound`, because a deposed coordinator may not know the group.
         let may = [UnknownMemberId, FencedMemberEpoch, GroupIdNotFound];
         check_code(response.error_code, &may, "ShareGroupHeartbeat", context);
         match ErrorCode::from_code(response.error_code) {

@@ -45,7 +45,8 @@ const PAUSE_MAX: Micros = 400 * MS;
 enum Step {
     CreateDeadLetterTopic,
     Configure,
-    /// This is the last setup step, so a broker that knows the jobs topic also knows the group's settings.
+    /// Creates the jobs topic. This follows `Configure`, so a broker that knows the topic also knows the group's
+    /// settings.
     CreateJobs,
     FindCoordinator,
     Init,
@@ -125,7 +126,7 @@ impl Submitter {
         }
     }
 
-    /// Returns whether a request is in flight.
+    /// Sends the request for `step`, and returns whether it is in flight.
     fn send(&self, step: Step, context: &mut WorkloadContext<'_>) -> bool {
         let (producer_id, producer_epoch) = self.producer;
         if matches!(step, Step::Init | Step::End { .. }) {
@@ -209,7 +210,7 @@ impl Submitter {
         IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() }
     }
 
-    /// Returns `None` if the batch cannot be sent now.
+    /// Sends a batch of jobs to its partition's leader. Returns `None` if the batch cannot be sent now.
     fn write(&self, batch: Batch, context: &mut WorkloadContext<'_>) -> Option<()> {
         let Batch { partition: index, first, count, is_transactional: transactional } = batch;
         context.route_to_leader_of(TOPIC, index)?;

@@ -26,7 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const CLOSING: i32 = -1;
 /// The longest normal processing time for the records of one fetch.
 const WORK_MAX: Micros = 100 * MS;
-/// How long a stalled worker may outlast its locks: about as long as an election takes.
+/// How long a worker may keep stalling after its locks have expired: about as long as an election takes.
 const STALL_MAX: Micros = 8 * SECOND;
 
 /// The share session with one broker.
@@ -139,7 +139,8 @@ impl Worker {
             acks.report(self.process, *partition, AckStatus::Sent, context);
         }
         let sent_at = context.now();
-        // Real clients have request timeouts, and some are killed while they wait.
+        // Sometimes disconnect before the response arrives, because real clients have request timeouts, and some are
+        // killed while they wait.
         let gives_up_at = match context.random.below(100) {
             _ if self.winding_down => Micros::MAX,
             0 => sent_at + context.random.below(5 * MS),
@@ -318,7 +319,8 @@ impl Worker {
         self.sessions.entry(machine).or_default().epoch += 1;
         if let Some(mut held) = held.filter(|_| kind == Kind::Renew && is_confirmed) {
             held.locks.values_mut().for_each(|locks| locks.retain(|lock| lock.job.is_some()));
-            // The work before and after the renewal together takes longer than the lock duration.
+            // Work for another two thirds of the lock duration, so that the locks would expire if the renewal had no
+            // effect.
             self.busy_until = sent_at + self.plan.lock * 2 / 3;
             self.held =
                 Some(HeldRecords { locked_at: sent_at, next: NextAction::Acknowledge, ..held });
@@ -376,7 +378,7 @@ impl Worker {
         let (work, lock) = (context.random.below(WORK_MAX), self.plan.lock);
         match context.random.below(1_000) {
             0..5 => (lock + context.random.below(STALL_MAX), NextAction::Acknowledge),
-            // The acknowledgement races with the expiry.
+            // Finish at about the time when the locks expire, so that the acknowledgement races with the expiry.
             5..10 => (lock - WORK_MAX / 2 + work, NextAction::Acknowledge),
             10..25 => (lock / 2, NextAction::Renew),
             25..40 => (work, NextAction::Disconnect),

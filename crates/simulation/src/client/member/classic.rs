@@ -93,8 +93,8 @@ impl Member {
             Some(ErrorCode::None) => {}
             error => return self.handle_error(error, context),
         }
-        // Do not report this deadline to the oracle yet: as in Kafka, SyncGroup does not always restart the session
-        // timeout.
+        // Extend the member's own session deadline, but do not report it to the oracle yet: as in Kafka, SyncGroup does
+        // not always restart the session timeout.
         self.member_until = self.sent_at + u64::from(SESSION_MS.unsigned_abs()) * MS;
         let mut assignment = Reader::new(response.assignment);
         let version = assignment.i16().unwrap_or_default();

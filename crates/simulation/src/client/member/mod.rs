@@ -90,7 +90,7 @@ pub struct Member {
     owned: BTreeMap<Key, OwnedPartition>,
     /// Lower bounds of the committed offsets when the OffsetFetch was sent.
     floors: BTreeMap<Key, i64>,
-    /// The subscribed topics, with their partition counts at the time.
+    /// The subscribed topics, with their partition counts at the time of subscribing.
     subscribed: Vec<(String, i32)>,
     /// The last assignment received in the consumer protocol.
     assigned: Vec<TopicPartitions>,
@@ -251,8 +251,8 @@ impl Member {
         let sure = |time_ms: i32| (u64::from(time_ms.unsigned_abs()) - 10) * MS;
         let until = (self.sent_at + sure(SESSION_MS)).min(self.reconciled_at + sure(REBALANCE_MS));
         self.member_until = until;
-        // As in Apache Kafka, a deposed coordinator accepts heartbeats until it learns of the change. Its successor
-        // never sees them.
+        // Report the membership only if the current coordinator confirmed it. As in Apache Kafka, a deposed coordinator
+        // accepts heartbeats until it learns that it was replaced, and its successor never sees them.
         if context.oracle.coordinates(self.coordinator, &self.group) {
             context.oracle.claims().is_member_until(&self.group, &self.id, until);
         }
@@ -277,7 +277,8 @@ impl Member {
             context.oracle.observe(&Observation::Assigned { group, generation, key, member });
         }
         let told = self.ownership(key, context);
-        // A deposed coordinator repeats an assignment that its successor may have changed.
+        // Check for a second owner only if the current coordinator responded, because a deposed one repeats an
+        // assignment that its successor may have changed.
         if context.oracle.coordinates(self.coordinator, &self.group)
             && let Some(wrong) = context.oracle.claims().contradicts(&told)
         {
@@ -433,7 +434,8 @@ impl Member {
         let refusal = codes.map(|one| one.error_code).find(|code| *code != 0);
         if refusal == Some(ErrorCode::UnknownTopicOrPartition.code()) && context.oracle.is_cluster()
         {
-            // The coordinator may hear of a new partition later than the member's broker, as in Apache Kafka.
+            // Retry later. As in Apache Kafka, the coordinator may learn of a new partition later than the member's
+            // broker.
             return context.wake_after_ms(RETRY_MS);
         }
         if let Some(code) = refusal {
@@ -450,7 +452,8 @@ impl Member {
     /// Handles an error from the coordinator.
     fn handle_error(&mut self, error: Option<ErrorCode>, context: &mut WorkloadContext<'_>) {
         match error {
-            // The group may have become a classic group that no longer knows this member.
+            // Rejoin as a new member. `GroupIdNotFound` can mean that the group has become a classic group that no
+            // longer knows this member.
             Some(ErrorCode::UnknownMemberId | ErrorCode::GroupIdNotFound) => {
                 self.revoke_all(context);
                 self.id = Str::from_static("");
@@ -464,7 +467,7 @@ impl Member {
                 self.revoke_all(context);
                 self.phase = Phase::Joining;
             }
-            // The response to the next heartbeat has the current epoch.
+            // Send a full heartbeat next, because its response carries the current member epoch.
             Some(ErrorCode::StaleMemberEpoch) => self.needs_full_heartbeat = true,
             Some(ErrorCode::CoordinatorLoadInProgress | ErrorCode::CoordinatorNotAvailable) => {}
             Some(ErrorCode::NotCoordinator) => self.phase = Phase::FindingCoordinator,

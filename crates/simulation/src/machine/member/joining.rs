@@ -29,7 +29,7 @@ pub(super) enum JoinState {
 }
 
 impl Member {
-    /// Takes the next step, if it is due.
+    /// Takes the broker's next step in joining the cluster, if one is due.
     pub(super) fn join(&mut self, context: &mut MemberContext<'_>) {
         if matches!(self.stage, Stage::Bootstrapping(_)) {
             return;

@@ -132,8 +132,8 @@ impl Process {
         }
     }
 
-    /// Whether requests that the broker serves may wait on this connection. They never wait on the `Reports`
-    /// connection, because the follower's next fetch carries the same information as a lost message on it.
+    /// Whether a delay on this connection to another broker can delay the requests that this broker serves. False for
+    /// the `Reports` connection: if a message on it is lost, the follower's next fetch carries the same information.
     pub(crate) fn waits_on(&self, pipe: PipeId) -> bool {
         self.peers.key_of(pipe).is_some_and(|(_, purpose)| purpose != PeerConnection::Reports)
     }

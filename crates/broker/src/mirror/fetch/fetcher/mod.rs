@@ -35,11 +35,13 @@ const BACKOFF_MS_FIRST: u64 = 50;
 const BACKOFF_MS_MAX: u64 = 5_000;
 /// After this many consecutive errors, the problem is reported to the operator.
 const QUIET_ERRORS_MAX: u32 = 5;
-/// This many consecutive responses confirm a missing topic, a truncation, a gap or a stale epoch.
+/// How many consecutive responses from the source must show a missing topic, a truncation, an offset gap or a stale
+/// epoch before the fetcher acts on it.
 const CONFIRMATIONS: u32 = 3;
-/// A topic must also be missing for this long before it counts as deleted, because a broker's metadata may lag.
+/// How long a topic must be missing at the source before it counts as deleted, in addition to `CONFIRMATIONS`. A source
+/// broker's metadata may lag.
 const MISSING_MS_MIN: u64 = 5_000;
-/// The most partitions in one command, unless a single topic has more.
+/// The maximum number of partitions that one command to the controller changes, unless a single topic has more.
 const CHANGED_PARTITIONS_MAX: usize = 5_000;
 
 /// The local logs.
@@ -51,7 +53,7 @@ pub(super) trait Logs {
         at: &MirrorPosition,
         fetched: MirrorFetchData,
     ) -> Result<MirrorPosition, MirrorError>;
-    /// Whether the log has only placeholder batches from offset `from` on.
+    /// Whether the local log has only placeholder batches, which fill offset gaps of the source, from offset `from` on.
     fn is_gap(&self, key: TopicPartition, from: EndOffset) -> bool;
 }
 
@@ -95,7 +97,8 @@ pub(super) struct InFlightCall {
     partitions: BTreeMap<TopicPartition, (MirrorPosition, Leader)>,
 }
 
-/// The call that a partition needs next. Partitions with the same need share a call.
+/// The kind of request that a partition must send to the source next. Partitions that need the same kind share one
+/// request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum CallKind {
     Records,
@@ -124,13 +127,14 @@ struct Topic {
     failure: Option<String>,
 }
 
-/// Evidence of an offset gap: the source has no batch between our log end offset and its own.
+/// Evidence of an offset gap: the source has no batch between the local log end offset and the source's log end offset.
 #[derive(Clone, Copy)]
 struct Gap {
     from: EndOffset,
     to: EndOffset,
     confirmations: u32,
-    /// Whether the partition is fetched alone, because the source returns old batches for it.
+    /// Whether the gap check uses a separate Fetch request for this partition, because the source returns old batches
+    /// for it.
     is_alone: bool,
 }
 
@@ -151,17 +155,20 @@ struct Partition {
     /// The log end offsets before the last two appends, the older one first.
     earlier_ends: [EndOffset; 2],
     source_end: EndOffset,
-    /// Whether OffsetForLeaderEpoch has confirmed our log under this leader.
+    /// Whether OffsetForLeaderEpoch has confirmed that the local log matches that of the current source leader.
     is_validated: bool,
     /// How many times this leader has rejected the epoch from the source's metadata with FENCED_LEADER_EPOCH.
     fenced_errors: u32,
-    /// At this log end offset, our last epoch comes only from placeholder batches, so requests omit it.
+    /// While the local log ends at this offset, requests omit its last leader epoch. That epoch is unreliable, because
+    /// it comes only from the placeholder batches that fill an offset gap.
     unsure_epoch_at: Option<EndOffset>,
     is_out_of_range: bool,
-    /// How many consecutive times our log end was beyond the source's log.
+    /// How many consecutive responses showed the local log ending beyond the source's log, which suggests that the
+    /// source was truncated.
     truncation_confirmations: u32,
     gap: Option<Gap>,
-    /// Changes that are not yet recorded in our metadata.
+    /// The local leader epoch that this partition needs. Like `failure`, it is not yet recorded in this cluster's
+    /// metadata.
     needed_epoch: Option<LeaderEpoch>,
     failure: Option<String>,
 }
@@ -271,7 +278,7 @@ impl Fetcher {
         self.is_metadata_suspect = true;
     }
 
-    /// The time of the last successful fetch of the partition that has waited longest.
+    /// The oldest of the partitions' last successful fetch times, or `None` if no partition is assigned.
     pub fn oldest_fetch_ms(&self) -> Option<u64> {
         self.partitions.values().map(|one| one.last_fetch_ms).min()
     }
@@ -343,9 +350,9 @@ impl Fetcher {
         }
     }
 
-    /// Returns the next controller command: all pending failures, or else all pending epoch bumps. A failure is
-    /// returned until our metadata stores it. An epoch bump is returned again only if later metadata or a later batch
-    /// still needs it.
+    /// Returns the next controller command: it records pending failures if there are any, and otherwise raises leader
+    /// epochs. A failure is returned repeatedly until the local metadata stores it. An epoch increase is returned once,
+    /// and again only if newer source metadata or a later batch still requires it.
     pub fn next_change(&mut self) -> Option<MirrorChange> {
         let of_topics = self.topics.iter().filter_map(|(&topic, state)| {
             let key = TopicPartition { topic, partition: MirrorTopic::ALL_PARTITIONS };
@@ -374,8 +381,8 @@ impl Fetcher {
         (!epochs.is_empty()).then_some(MirrorChange::RaiseEpochs(epochs))
     }
 
-    /// Clears a pending failure once our metadata records it. A failed partition is unassigned, so one that is still
-    /// assigned has been resumed.
+    /// Clears a pending failure once the local metadata records it. Recording a failure unassigns the partition, so a
+    /// partition that is still assigned here has already been resumed.
     pub fn failure_stored(&mut self, key: TopicPartition) {
         if let Some(state) = self.partitions.get_mut(&key) {
             (state.failure, state.leader) = (None, None);

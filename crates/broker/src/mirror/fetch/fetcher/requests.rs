@@ -15,7 +15,8 @@ use headwater_protocol::messages::offset_for_leader_epoch::{
 use headwater_types::{BrokerId, LeaderEpoch, TopicPartition};
 
 const RESPONSE_BYTES_MAX: i32 = 16 << 20;
-/// A partition may fill its share of the response, within these bounds.
+/// The bounds on a partition's fetch size, which is otherwise `RESPONSE_BYTES_MAX` divided by the number of fetched
+/// partitions.
 const PARTITION_BYTES_MIN: i32 = 1 << 20;
 const PARTITION_BYTES_MAX: i32 = 4 << 20;
 /// The first version of Fetch with `LastFetchedEpoch`, and the last one with the names of topics.
@@ -82,8 +83,8 @@ impl Fetcher {
                 earliest: self.offsets_request(&ready, EARLIEST),
                 latest: self.offsets_request(&ready, LATEST),
             },
-            // Ignore `bytes_max`, because with a small limit an already copied batch could crowd out a new one behind
-            // it.
+            // A gap check of one partition ignores `bytes_max`. With a small limit, an already copied batch could fill
+            // the response and hide a new batch after it.
             CallKind::GapCheckOf(_) => self.fetch(&ready, version, RESPONSE_BYTES_MAX, wait_ms),
             CallKind::Records | CallKind::GapCheck => {
                 // The source fills the response in order, so the partitions that it has just served go last.
@@ -122,7 +123,7 @@ impl Fetcher {
             partitions: run.iter().map(partition).collect(),
             ..FetchTopic::default()
         });
-        // The defaults are those of a consumer without a session that reads uncommitted records.
+        // The default field values make this a consumer's fetch, with no fetch session and with `read_uncommitted`.
         let request = FetchRequest {
             max_wait_ms: i32::try_from(wait_ms.max(WAIT_MS_MIN)).unwrap_or(0),
             min_bytes: 1,
@@ -166,7 +167,8 @@ impl Fetcher {
 }
 
 impl Partition {
-    /// `None` if the partition must wait until `not_before_ms`.
+    /// Chooses the partition's next request and the epochs to send in it. Returns `None` if the partition must wait
+    /// until `not_before_ms`.
     fn ready(
         &mut self,
         key: TopicPartition,
@@ -201,7 +203,8 @@ impl Partition {
             Some(_) => CallKind::GapCheck,
             None => CallKind::Records,
         };
-        // Before Kafka 2.4, Metadata keeps an old epoch during a whole reassignment (KAFKA-9212).
+        // Omit the current leader epoch if an old source keeps rejecting it. Before Kafka 2.4, Metadata returns a stale
+        // epoch during a whole reassignment (KAFKA-9212).
         let is_stale = version < LAST_EPOCH_FROM && self.fenced_errors >= CONFIRMATIONS;
         let current_epoch = if is_stale { LeaderEpoch::NONE } else { leader.epoch };
         let (asked_turn, served_turn) = (self.requested_seq, self.served_seq);

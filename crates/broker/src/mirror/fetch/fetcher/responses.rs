@@ -205,7 +205,8 @@ impl<L: Logs> PartitionHandler<'_, L> {
         if !self.append(fetched) {
             return;
         }
-        // Neither another partition nor a quota can have crowded this partition out of the response.
+        // The response had room for this partition's records if no other partition returned any and the fetch was not
+        // throttled.
         let had_room = bytes == summary.bytes && !summary.is_throttled;
         if self.at.log_end > from {
             self.state.served_seq = summary.call_seq;
@@ -238,7 +239,8 @@ impl<L: Logs> PartitionHandler<'_, L> {
                 format!("the source sends no batch at offset {from}, but ends at {source_end}");
             return self.state.back_off(problem, self.now_ms);
         } else if source_end < from {
-            // A new leader's high watermark may lag. Until it catches up, Kafka responds without waiting, so back off.
+            // The source reports an end offset below ours, which happens while a new leader's high watermark lags. Back
+            // off, because Kafka answers such fetches at once.
             self.state.not_before_ms = self.now_ms + BACKOFF_MS_FIRST;
         }
         (self.state.errors, self.state.problem) = (0, None);
@@ -285,8 +287,9 @@ impl<L: Logs> PartitionHandler<'_, L> {
                 "the source lacks the records of leader epoch {latest_epoch}, up to our end at {log_end}"
             ));
         } else if self.logs.is_gap(self.key, end) {
-            // Only placeholder batches differ. A placeholder inherits the epoch of the batch before it, and that epoch
-            // may have ended earlier at the source. Fetch again without the epoch.
+            // The logs differ only in the placeholder batches that fill an offset gap. A placeholder inherits the epoch
+            // of the batch before it, and that epoch may have ended earlier at the source. Fetch again without
+            // `LastFetchedEpoch`.
             self.state.unsure_epoch_at = Some(log_end);
         } else {
             self.state.failure = Some(local_only_message(end, log_end));
@@ -300,8 +303,8 @@ impl<L: Logs> PartitionHandler<'_, L> {
             self.append(MirrorFetchData { records, source_start, source_end, fills_gap: false });
             return;
         }
-        // Confirm the truncation several times, because a new leader's high watermark may lag, and an old leader may
-        // not know that it was replaced.
+        // The source seems to have been truncated. Wait for several such responses before acting, because a new
+        // leader's high watermark may lag, and an old leader may not know that it was replaced.
         self.state.truncation_confirmations += 1;
         if self.state.truncation_confirmations < CONFIRMATIONS {
             (self.state.awaits_metadata, self.state.not_before_ms) =

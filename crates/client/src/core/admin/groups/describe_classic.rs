@@ -99,7 +99,8 @@ fn member_description(member: DescribedGroupMember, consumer: bool) -> GroupMemb
     }
 }
 
-/// The topics of a subscription. Members write these bytes, so malformed ones yield an empty list.
+/// Decodes the topic names from a member's subscription. The bytes come from that member and may be malformed, in which
+/// case the list is empty.
 fn subscription(bytes: Bytes) -> Vec<String> {
     let subscription = decode_versioned::<ConsumerProtocolSubscription>(bytes);
     let topics = subscription.map(|subscription| subscription.topics).unwrap_or_default();

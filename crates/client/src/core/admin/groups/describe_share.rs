@@ -15,7 +15,7 @@ pub struct DescribeShareGroups {
 }
 
 impl DescribeShareGroups {
-    /// The call for these groups.
+    /// Creates a call that describes these share groups.
     pub fn new(groups: impl IntoIterator<Item = String>) -> Self {
         Self { groups: groups.into_iter().collect() }
     }

@@ -30,7 +30,8 @@ pub struct ShareOffset {
     pub lag: Option<i64>,
     /// The epoch of the last leader that has served the group.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// Only Headwater reports this, and only while the partition's leader responds.
+    /// The delivery progress that the partition's leader reports. Only Headwater brokers send it, and only while that
+    /// leader responds.
     #[doc(hidden)]
     pub progress: Option<ShareProgress>,
 }
@@ -45,7 +46,7 @@ pub struct ListShareOffsets {
 }
 
 impl ListShareOffsets {
-    /// The call for these groups.
+    /// Creates a call that reads the offsets of these share groups.
     pub fn new(groups: impl IntoIterator<Item = String>) -> Self {
         Self { groups: groups.into_iter().collect() }
     }
@@ -111,12 +112,13 @@ fn position(
     }
     let known = |number: i64| (number >= 0).then_some(number);
     let progress = ShareProgress::find_in(&partition.unknown_tagged_fields);
-    // Like Kafka, Headwater sends no start offset for a log that is still empty. But a group that has fetched from it
-    // starts at 0.
+    // Like Kafka, Headwater sends no start offset for a log that is still empty. If the group has already fetched from
+    // that log, report 0.
     let is_empty = progress.as_ref().is_some_and(|it| it.end_offset == 0);
     let implied = (is_empty && partition.leader_epoch >= 0).then_some(0);
     let start = known(partition.start_offset).or(implied);
-    // For a partition without share state, Kafka sends epoch 0.
+    // Ignore the leader epoch if there is no start offset, because Kafka sends epoch 0 for a partition without share
+    // state.
     let has_epoch = start.is_some() && partition.leader_epoch >= 0;
     Ok(ShareOffset {
         start,
@@ -134,7 +136,7 @@ pub struct AlterShareOffsets {
 }
 
 impl AlterShareOffsets {
-    /// The call for these offsets.
+    /// Creates a call that sets these start offsets for `group`.
     pub fn new(group: &str, offsets: impl IntoIterator<Item = (PartitionKey, i64)>) -> Self {
         Self { group: group.to_owned(), offsets: offsets.into_iter().collect() }
     }
@@ -208,7 +210,7 @@ pub struct DeleteShareOffsets {
 }
 
 impl DeleteShareOffsets {
-    /// The call for these topics.
+    /// Creates a call that deletes the state of `group` for these topics.
     pub fn new(group: &str, topics: impl IntoIterator<Item = String>) -> Self {
         Self { group: group.to_owned(), topics: topics.into_iter().collect() }
     }
@@ -262,7 +264,7 @@ impl Operation for DeleteShareOffsets {
     }
 }
 
-/// Gives each key the error of the group, if it has one.
+/// If `code` is a group-level error, returns that error as the result of every key. Otherwise returns `None`.
 fn group_refused<O: Operation>(
     group: &str,
     keys: &[O::Key],

@@ -74,7 +74,7 @@ fn versioned<M: Message>(version: i16, message: &M) -> Bytes {
         let Segment::Memory(part) = segment else { panic!("no files here") };
         bytes.extend_from_slice(&part);
     }
-    // Remove the frame's length prefix after the version, because this is not a frame.
+    // Remove the 4-byte length prefix that `finish_frame` added, because member data has none.
     bytes.drain(2..6);
     bytes.into()
 }

@@ -94,7 +94,7 @@ pub(crate) type Assignments = BTreeMap<Str, BTreeSet<TopicPartition>>;
 pub(crate) struct Subscription {
     pub topics: BTreeSet<Arc<str>>,
     pub owned: BTreeSet<TopicPartition>,
-    /// The generation in which it owned them; -1 if it is not given.
+    /// The group generation in which the member had the `owned` partitions; -1 if it is not given.
     pub generation: i32,
     pub instance_id: Option<Str>,
     /// The member's rack, if it has one.

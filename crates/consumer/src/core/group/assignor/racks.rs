@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The racks that hold a replica of each partition, where brokers have racks.
 pub(crate) type Racks = BTreeMap<TopicPartition, BTreeSet<Str>>;
 
-/// The maximum number of partitions of one `SwapClass` to try for a swap. If subscriptions differ, not every one is
-/// eligible.
+/// The maximum number of partitions of one `SwapClass` to try as a swap partner. A candidate is rejected if the
+/// receiving member does not subscribe to its topic.
 const TRIED_MAX: usize = 32;
 
 /// Groups the partitions that are equivalent in a swap: their owner's rack and the racks of their replicas.

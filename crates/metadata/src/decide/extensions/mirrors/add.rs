@@ -64,7 +64,8 @@ fn add_one(
     match (entry.filter(|entry| entry.mirror == mirror.name), image.topic_named(name)) {
         (Some(own), _) if !own.is_read_only() => Ok(()),
         (Some(own), _) if own.state == MirrorState::Recovering => {
-            // Clients ignore metadata with a lower epoch than they have seen.
+            // Recreate the topic with leader epochs above its old ones, because clients ignore metadata with a lower
+            // epoch than they have seen.
             let epoch = source.epoch.max(epoch_above(&image, own.id, 1)?);
             tiers::keep_data(out, own.id)?;
             out.emit(Kind::RemoveTopic(RemoveTopicRecord { topic_id: Some(own.id.into()) }))?;
@@ -114,7 +115,8 @@ pub(in crate::decide) fn create_topic(
     for partition in &mut planned.partitions {
         partition.leader_epoch = partition.leader_epoch.max(source.epoch);
     }
-    // Do not reuse a deleted topic's id, because a broker that missed the deletion may still hold its files.
+    // Keep the source's topic id if it is free. Do not reuse a deleted topic's id, because a broker that missed the
+    // deletion may still hold its files.
     let wished = source.source_id;
     let is_free = !wished.is_zero() && image.topic(wished).is_none() && !image.was_deleted(wished);
     let id = if is_free { wished } else { context.topic_id(&image) };

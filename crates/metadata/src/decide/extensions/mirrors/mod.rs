@@ -129,8 +129,8 @@ fn create(
     check_capacity(out.image().mirrors().len(), MIRRORS_MAX, "mirrors")?;
     let (name, state) = (name.to_owned(), MirrorState::Mirroring);
     put_mirror(out, Mirror { name, source_cluster_id, settings, state, fences_source: false })?;
-    // Both clusters count producer ids from 0, so skip ahead. If a new producer got an id from a mirrored log, its
-    // batch could be mistaken for a duplicate.
+    // Move this cluster's next producer id far ahead, because the source cluster also counts from 0. If a new producer
+    // got an id that occurs in a mirrored log, its batch could be mistaken for a duplicate.
     let next = out.image().next_producer_id();
     if next < MIRROR_PRODUCER_ID_STEP {
         let [.., high, middle, low] = (context.ids)();

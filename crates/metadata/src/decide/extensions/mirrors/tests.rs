@@ -12,7 +12,7 @@ use headwater_types::{BrokerId, PartitionIndex, Uuid};
 
 const SOURCE_ID: TopicId = Uuid([7; 16]);
 
-/// The codes of the items, or the code of the whole command.
+/// Runs a change to a mirror. Returns each item's error code, or the code that rejected the whole command.
 fn run(cluster: &mut TestCluster, change: MirrorChange) -> Result<Vec<ErrorCode>, ErrorCode> {
     let command = Command::from(Extension::Mirror { name: "old".into(), change });
     let reply =

@@ -45,7 +45,7 @@ pub(super) fn decide(
             if !is_restored(out.image(), &name, tier_id)? {
                 let mut configs: Vec<_> =
                     configs.into_iter().map(|(name, value)| (name, Some(value))).collect();
-                // Add this last, because the last value for a name wins.
+                // Append `remote.storage.enable=true` last, so that it overrides any value in the request.
                 configs.push((REMOTE_STORAGE_ENABLE.to_owned(), Some("true".to_owned())));
                 let assignments = Vec::new();
                 let topic = NewTopic { name, partitions, replication_factor, assignments, configs };
@@ -79,7 +79,8 @@ pub(in crate::decide) fn handle_config_change(
     put(out, TierTopic { topic_id: topic.id, tier_id, uploaded: BTreeSet::new() })
 }
 
-/// Ends the tiering of a topic, and schedules the deletion of its remote data. It leaves room for one more record.
+/// Ends the tiering of a topic, and schedules the deletion of its remote data. It leaves room in the command's record
+/// limit for the caller to emit one more record.
 pub(in crate::decide) fn delete_data(out: &mut Emitter, topic: &TopicImage) -> ItemResult<()> {
     let Some(tier_id) = out.image().tier_topic(topic.id).map(|tier| tier.tier_id) else {
         return Ok(());
@@ -122,7 +123,8 @@ fn mark_uploaded(out: &mut Emitter, partitions: &[(TopicId, Uuid, i32)]) -> Item
     changed.into_values().try_for_each(|topic| put(out, topic))
 }
 
-/// Whether the topic `name` has this tier id. Fails if another topic has the id, or if its data is being deleted.
+/// Whether the topic `name` was already restored with this tier id, which identifies its remote data. Fails if another
+/// topic has the id, or if that data is being deleted.
 fn is_restored(image: &Image, name: &str, tier_id: Uuid) -> ItemResult<bool> {
     if is_being_deleted(image, tier_id) {
         return Err(invalid(format!("The stored data of '{name}' is being deleted.")));
