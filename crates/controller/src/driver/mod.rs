@@ -12,6 +12,7 @@ mod introductions;
 mod jobs;
 mod open;
 mod snapshot_fetcher;
+mod snapshot_writer;
 mod split_brain;
 #[cfg(test)]
 mod tests;
@@ -36,8 +37,8 @@ use crate::first_start::{MetadataDirRecord, Report, Stage};
 use crate::generated::controller::RaftMessage;
 use crate::sessions::{FenceReason, Heartbeat, SessionState, Sessions, SilentBrokers, Verdict};
 use crate::storage::{
-    METADATA_TOPIC, ReceivedSnapshot, SnapshotJob, SnapshotSource, Storage, StorageError,
-    WrittenSnapshot, has_hard_state, record_rival_term, rival_term,
+    METADATA_TOPIC, ReceivedSnapshot, SnapshotSource, Storage, StorageError, WrittenSnapshot,
+    has_hard_state, record_rival_term, rival_term,
 };
 use headwater_log::Disk;
 use headwater_metadata::command::{
@@ -667,59 +668,6 @@ impl<T> Driver<T> {
     pub fn retry(&mut self, env: &mut dyn DriverEnvironment<Ticket = T>) -> Result<(), DriveError> {
         self.disk_full = None;
         self.work(env)
-    }
-
-    /// Has [`Driver::work`] write a snapshot, if the metadata has changed since the last one.
-    pub fn request_snapshot(&mut self) {
-        self.core.request_snapshot();
-    }
-
-    /// Writes a snapshot. A sole voter writes a small snapshot inline. In all other cases the environment writes it.
-    fn write_snapshot(
-        &mut self,
-        prepared: Result<SnapshotJob, StorageError>,
-        env: &mut dyn DriverEnvironment<Ticket = T>,
-    ) {
-        let small = self.image().partition_count() <= SNAPSHOT_INLINE_PARTITIONS;
-        match prepared {
-            Ok(job) if small && !self.has_peers() => {
-                let now_ms = env.now_ms();
-                self.snapshot_ended(job.run(), now_ms);
-            }
-            Ok(job) => env.write_snapshot(job),
-            Err(error) => self.snapshot_failed(error),
-        }
-    }
-
-    /// Handles the result of a snapshot job. After a failure, the log continues without the snapshot, unless a sync
-    /// failed or the metadata directory is gone. Call [`Driver::work`] afterwards.
-    pub fn snapshot_ended(&mut self, outcome: Result<WrittenSnapshot, StorageError>, now_ms: i64) {
-        let written = match outcome {
-            Ok(written) => written,
-            Err(error) => return self.snapshot_failed(error),
-        };
-        let keep_from = self.core.handle_snapshot_written(written.mark.clone());
-        match self.storage.take_if(|_| !self.core.has_peers()) {
-            Some(storage) => {
-                let job = Job::Prune { storage, written, keep_from, now_ms };
-                if let JobResult::Pruned(storage, outcome) = job.run() {
-                    self.storage = Some(storage);
-                    if let Err(error) = outcome {
-                        self.snapshot_failed(error);
-                    }
-                }
-            }
-            None => self.pending_prune = Some((written, keep_from)),
-        }
-    }
-
-    fn snapshot_failed(&mut self, error: StorageError) {
-        // The log keeps growing until the next snapshot.
-        tracing::warn!(%error, "a metadata snapshot was not written");
-        self.core.handle_snapshot_failed();
-        if error.is_fatal() {
-            self.failure.get_or_insert(error);
-        }
     }
 
     /// The current committed image.

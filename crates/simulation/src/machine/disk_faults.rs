@@ -1,0 +1,121 @@
+//! The faults of a machine's disk: lost data, flipped bits, failing syncs, a full disk and a slow one.
+
+use super::Machine;
+use crate::agenda::Micros;
+use crate::faults::{self, Corruption, Damage};
+use crate::random::Random;
+use headwater_log::{Disk, DiskError, DiskTask, Fate, MemoryDisk};
+use headwater_types::PartitionIndex;
+use std::path::Path;
+use std::sync::Arc;
+
+impl Machine {
+    /// Replaces the disk with an empty one while no broker runs. If `keeps_metadata` is set and there is a second log
+    /// directory, only that directory is emptied. Returns whether the metadata is lost.
+    ///
+    /// # Errors
+    /// The directory cannot be removed.
+    pub fn empty(&mut self, keeps_metadata: bool) -> Result<bool, DiskError> {
+        let only = self.config.server.log_dirs.get(1).filter(|_| keeps_metadata);
+        let loses_metadata = only.is_none();
+        let disk = match only {
+            Some(dir) => {
+                self.disk.run(&DiskTask::RemoveFolder(dir.clone()))?;
+                self.disk.crash(|_| Fate::Kept)
+            }
+            None => MemoryDisk::new(),
+        };
+        self.replace_disk(disk);
+        Ok(loses_metadata)
+    }
+
+    /// Flips bits in random replicas. The broker must not be running.
+    pub fn decay(&mut self, bits: u64, random: &mut Random) -> Corruption {
+        let before: Arc<dyn Disk> = Arc::new(self.disk.crash(|_| Fate::Kept));
+        let mut rotten = faults::decay(&self.disk, bits, random);
+        // Treat all logs in a directory with a damaged journal as damaged, because after a power cut the journal may
+        // hold the only copy of a new log.
+        let journals = rotten.files.iter().filter(|(file, _)| faults::is_journal(file));
+        for dir in journals.filter_map(|(file, _)| self.open_copy(&before, file.parent()?).ok()) {
+            let logs = dir.found().iter();
+            rotten.lost.extend(
+                logs.map(|log| Damage { topic: log.topic.clone(), partition: log.partition.0 }),
+            );
+        }
+        self.decayed_files.extend(rotten.files.iter().map(|(path, _)| path.clone()));
+        for damage in &rotten.lost {
+            if !self.decayed.contains(damage) {
+                self.decayed.push(damage.clone());
+            }
+        }
+        rotten
+    }
+
+    /// Whether [`Machine::decay`] has ever damaged a replica.
+    pub fn has_decayed(&self, topic: &str, partition: PartitionIndex) -> bool {
+        self.decayed.iter().any(|one| one.topic == topic && one.partition == partition.0)
+    }
+
+    /// Whether `decay` has damaged any file.
+    pub fn decays(&self) -> bool {
+        !self.decayed_files.is_empty()
+    }
+
+    /// Whether `decay` has damaged the journal or a checkpoint file of this log directory. Such damage can also affect
+    /// logs that have no files of their own.
+    pub(crate) fn has_decayed_log_dir(&self, dir: &Path) -> bool {
+        self.decayed_files.iter().any(|file| file.parent() == Some(dir))
+    }
+
+    /// Whether a file is in a partition directory whose topic id `decay` has damaged. A broker never removes the
+    /// directory of an unknown topic.
+    pub(crate) fn may_be_stray(&self, file: &Path) -> bool {
+        self.decays() && self.decayed_files.contains(&file.with_file_name("partition.metadata"))
+    }
+
+    /// Whether a sync has failed, or will, and the disk was not replaced since.
+    #[doc(alias = "lies")]
+    pub fn has_failing_sync(&self) -> bool {
+        self.failing_sync.is_some()
+    }
+
+    /// How many syncs have failed. A planned failure does not count if the broker has ended before it.
+    pub(crate) fn failed_syncs(&self) -> u64 {
+        self.failed_syncs + u64::from(self.failing_sync.is_some_and(|one| one < self.disk.syncs()))
+    }
+
+    /// Makes a sync fail after `syncs` further ones, if a broker runs.
+    pub fn fail_sync(&mut self, syncs: u64) {
+        if self.process.is_none() {
+            return;
+        }
+        // Cancel planned crashes. Otherwise the broker could be killed, and restart with data that is not on the disk.
+        let _ = self.take_planned_crash();
+        self.planned_startup_crash = None;
+        let number = self.disk.syncs() + syncs;
+        self.disk.plan_failures(|plan| plan.sync_lost = Some(number));
+        self.failed_syncs = self.failed_syncs();
+        self.failing_sync = Some(number);
+    }
+
+    /// Limits the disk's free space to `room` bytes. `None` removes the limit.
+    #[doc(alias = "limit_room")]
+    pub fn limit_free_space(&mut self, room: Option<u64>) {
+        self.disk.plan_failures(|plan| plan.capacity_bytes = None);
+        let space = self.disk.space(Path::new("/")).unwrap_or_default();
+        let used = space.total_bytes.saturating_sub(space.usable_bytes);
+        self.capacity = room.map(|room| used + room);
+        let capacity = self.capacity;
+        self.disk.plan_failures(|plan| plan.capacity_bytes = capacity);
+    }
+
+    /// Whether nothing is wrong with the disk.
+    pub(super) fn is_disk_healthy(&self) -> bool {
+        !self.has_failing_sync() && self.capacity.is_none()
+    }
+
+    /// Makes syncs slow until `until`.
+    pub fn slow_disk(&mut self, until: Micros) {
+        self.slow_until = self.slow_until.max(until);
+    }
+}
