@@ -1,5 +1,5 @@
 //! A run: chapters of rounds, in each of which the broker is killed under load, and a reading back
-//! after each chapter and at the end. The rounds of a cluster are in [`struck`].
+//! after each chapter and at the end. The rounds of a cluster are in [`inject`].
 
 mod inject;
 mod members;

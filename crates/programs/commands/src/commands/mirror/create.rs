@@ -145,7 +145,11 @@ fn literal_secrets(settings: &MirrorSettings) -> Vec<&str> {
     let is_literal = |name: &str, shown: &str| {
         settings.get(name).is_some_and(|it| it != shown && !it.is_empty() && !it.contains("${"))
     };
-    settings.shown().filter(|(name, shown)| is_literal(name, shown)).map(|(name, _)| name).collect()
+    settings
+        .redacted()
+        .filter(|(name, shown)| is_literal(name, shown))
+        .map(|(name, _)| name)
+        .collect()
 }
 
 #[cfg(test)]
@@ -168,7 +172,7 @@ mod tests {
             ("ssl.key.password", "[hidden]"),
             ("topics.include", "x,y.*"),
         ];
-        assert_eq!(settings.shown().collect::<Vec<_>>(), expected);
+        assert_eq!(settings.redacted().collect::<Vec<_>>(), expected);
         assert_eq!(literal_secrets(&settings), ["sasl.password"]);
     }
 }
