@@ -239,8 +239,8 @@ impl PendingConnection {
     }
 }
 
-/// A listener's limits. A separate inter-broker listener is exempt from the broker-wide ones, so clients cannot lock
-/// brokers out (KIP-402, KIP-612).
+/// Returns a listener's connection limits. A separate inter-broker listener is exempt from the broker-wide limits, so
+/// clients cannot lock brokers out (KIP-402, KIP-612).
 fn settings_of(shared: &Shared, listener: &str) -> NetworkSettings {
     let (server, mut settings) = (shared.node.server(), shared.node.network_settings());
     if server.listeners.len() > 1 && listener == server.inter_broker_listener {

@@ -25,7 +25,7 @@ use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tower_service::Service;
 
-/// Connections served at once; more wait in the kernel.
+/// The maximum number of admin connections served at once. Further ones wait in the listener's backlog.
 const CONNECTIONS_MAX: usize = 16;
 /// The timeout for each of the TLS handshake, the request's headers and its body.
 const STEP_TIME_MAX: Duration = Duration::from_secs(5);
@@ -37,12 +37,12 @@ pub(crate) struct LogLevel {
     pub set: Option<SetLogLevel>,
 }
 
-/// Opens the port.
+/// Binds the admin HTTP port.
 pub(crate) fn open(host: &str, port: u16) -> Result<BoundListener, ListenError> {
     bind(access::LISTENER, host, port, CONNECTIONS_MAX as i32)
 }
 
-/// Serves until its task is aborted.
+/// Serves HTTP requests on the admin port until the task is aborted.
 pub(crate) async fn serve(shared: Arc<Shared>, listener: BoundListener, log_level: LogLevel) {
     let socket = match tokio::net::TcpListener::from_std(listener.socket) {
         Ok(socket) => socket,

@@ -1,4 +1,4 @@
-//! The connections that wait for `max.connections` on a listener which clients and brokers share.
+//! Queues new connections while `max.connections` is reached, on a listener that clients and brokers share.
 //!
 //! These connections cannot wait in the listener's backlog, because replication connections would be stuck behind them.
 //! So the broker accepts them, and recognises other brokers by the `client.id` of their first request. A client that
@@ -17,7 +17,8 @@ use tokio::task::{AbortHandle, JoinSet};
 /// closed.
 const WAITING_MAX: usize = 256;
 
-/// Bytes of a frame before the text of its client id: length, API, version, correlation id, and the text's length.
+/// The byte offset of the client id in a request frame. It follows the frame length, API key, version, correlation id
+/// and the client id's length.
 const CLIENT_ID_AT: usize = 14;
 
 /// How many bytes of a new connection are peeked at to recognise a broker. They cover the longest prefix of a broker's

@@ -16,18 +16,19 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 
-/// The maximum number of queued images. Beyond that, a newer image replaces the last one, as a snapshot would.
+/// The maximum number of metadata images that wait to be applied. Of any further images, only the newest is kept.
 const WAITING_MAX: usize = 1024;
 
 /// The thread's work items, which run in submission order. Each [`Work::Then`] belongs to an in-flight request.
 enum Work {
     Apply(Committed),
-    /// Apply [`Applier::newest`].
+    /// Apply [`Applier::newest`], the latest image that did not fit into the queue.
     CatchUp,
     Then(Box<dyn FnOnce() + Send>),
 }
 
-/// The metadata thread, if this broker has one. A standalone broker needs none.
+/// The handle of the thread that applies committed metadata to the node. A standalone broker does not start that
+/// thread.
 #[derive(Default)]
 pub(crate) struct Applier {
     thread: Mutex<Option<(Sender<Work>, JoinHandle<()>)>>,

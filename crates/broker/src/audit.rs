@@ -6,7 +6,7 @@ use tracing::Level;
 /// The name under which operators set the level of this log.
 const TARGET: &str = "headwater_audit";
 
-/// Logs the entries that are due. Pass `u64::MAX` as the time to log all of them.
+/// Writes the audit entries that are due at `now_ms` to the audit log. Pass `u64::MAX` to write all pending entries.
 pub(crate) fn write_due(node: &Node, now_ms: u64) {
     // Strings are quoted and escaped, so a client cannot forge a log line with a crafted name.
     macro_rules! write_all {

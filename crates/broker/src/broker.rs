@@ -31,7 +31,7 @@ pub enum StopError {
     },
 }
 
-/// A broker that has not started yet. Dropping it stops what was started.
+/// A broker whose startup is in progress. Dropping it stops the parts that already run.
 struct Starting {
     ready: oneshot::Receiver<Result<StartedBroker, StartError>>,
     stop: Option<oneshot::Sender<()>>,

@@ -1,4 +1,5 @@
-//! Runs the group commits of a busy log directory on one disk thread, with the delays that the node asks for.
+//! Runs the group commits (batched fsyncs) of a busy log directory on one disk thread. The node chooses the delay
+//! between two commits.
 //!
 //! The thread that finishes a commit also runs the next one, which saves waking another thread.
 
@@ -11,7 +12,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Wake, Waker};
 use std::time::{Duration, Instant};
 
-/// Returns a sink that passes disk completions to the broker, once that broker exists.
+/// Returns the callback that reports finished disk operations to the broker. It does nothing until `to` is set.
 pub(crate) fn completion_sink(to: Arc<OnceLock<Weak<Shared>>>) -> CompletionSink {
     Arc::new(move |completion: Completion| {
         let Some(broker) = to.get() else { return };

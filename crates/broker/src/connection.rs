@@ -68,7 +68,7 @@ enum CloseReason {
 }
 
 impl CloseReason {
-    /// The reason to log for operators, if the broker closed a connection that the client still wanted to use.
+    /// Returns the reason to log for operators, if the broker closed a connection that the client still wanted to use.
     fn refusal_reason(&self) -> Option<RefusalReason> {
         let kind = match self {
             CloseReason::Receive(ReceiveError::Frame(error)) => {
@@ -110,7 +110,7 @@ impl CloseReason {
 fn detect_other_protocol(error: &frame::FrameError) -> Option<&'static str> {
     let frame::FrameError::TooLarge { claimed_bytes, .. } = error else { return None };
     match &u32::try_from(*claimed_bytes).ok()?.to_be_bytes() {
-        // A handshake record of TLS, and its version.
+        // 0x16 starts a TLS handshake record, and 0x03 is its major version.
         [0x16, 0x03, ..] => Some("TLS"),
         b"GET " | b"POST" | b"PUT " | b"HEAD" | b"OPTI" | b"PRI " => Some("HTTP"),
         _ => None,
@@ -233,7 +233,7 @@ impl Drop for Connection<'_> {
 
 /// The memory reservation for the frame being received.
 enum Reservation {
-    /// No frame, or one whose length is not known yet.
+    /// No memory has been requested, because no frame is arriving or its length is not known yet.
     NotRequested,
     /// Other connections hold the memory that this frame needs. Reading pauses meanwhile.
     Requested(Pin<Box<dyn Future<Output = Option<OwnedSemaphorePermit>>>>),
@@ -384,7 +384,7 @@ impl Connection<'_> {
     }
 
     fn has_to_flush(&self) -> bool {
-        // TLS may have records of its own to send.
+        // Always flush a TLS connection, because TLS may have protocol messages to send even when there is no response.
         !self.sending.is_empty() || self.responses_ready > 0 || self.tls.is_some()
     }
 

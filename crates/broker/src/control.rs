@@ -31,10 +31,10 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::{JoinSet, LocalSet};
 
-/// How often the broker checks whether logs are due for a sync.
+/// How often the broker checks whether logs are due for an fsync.
 const TICK_EVERY: Duration = Duration::from_millis(500);
 
-/// The longest that a starting broker makes clients wait for it to become active in its cluster.
+/// How long a starting broker delays accepting connections, at most, while it waits to become active in its cluster.
 const ACTIVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How often the broker checks that all its threads still run.
@@ -67,7 +67,7 @@ pub(crate) fn run(
             return running.stop().await;
         }
         tokio::select! {
-            // Stop whether the handle sent the signal or dropped its sender.
+            // Stop when the `Broker` handle sends the stop signal or is dropped.
             _ = stopped => running.stop().await,
             cause = running.wait_for_fatal_error() => {
                 tracing::error!(cause, "the broker cannot continue and stops");
@@ -86,7 +86,7 @@ struct RunningBroker {
     stop_accepting: Arc<Notify>,
     acceptors: Vec<tokio::task::JoinHandle<()>>,
     timers: JoinSet<()>,
-    /// Timers with threads of their own. Each ends when its sender is dropped.
+    /// The timer loops that run on dedicated threads. Each thread exits when its sender is dropped.
     timer_threads: Vec<(oneshot::Sender<()>, JoinHandle<std::io::Result<()>>)>,
     workers: Vec<JoinHandle<std::io::Result<()>>>,
     controller: JoinHandle<()>,
@@ -290,7 +290,7 @@ impl RunningBroker {
     }
 }
 
-/// The timers that work on partitions.
+/// Runs the timer loops that access partitions: the periodic tick, the node's scheduled timers and log maintenance.
 async fn run_partition_timers(shared: Arc<Shared>) {
     let share = || Arc::clone(&shared);
     tokio::join!(tick(share()), run_node_timers(share()), maintenance_loop(share()));
@@ -349,7 +349,7 @@ fn run_expired_timers(shared: &Arc<Shared>, out: &mut Outbox) {
     shared.deliver(out);
 }
 
-/// Retention, deletions and checkpoints, on a thread that may block.
+/// Periodically runs retention, deletions and checkpoints, on a thread that may block.
 async fn maintenance_loop(shared: Arc<Shared>) {
     tokio::time::sleep(Duration::from_millis(shared.node.housekeeping_delay_ms())).await;
     loop {
@@ -380,7 +380,7 @@ fn run_maintenance(shared: &Arc<Shared>, done: oneshot::Sender<()>) {
     });
 }
 
-/// Runs the work that became due because the clocks were advanced. Part of it may block the calling thread.
+/// Runs the work that became due because a test advanced the clocks. Part of it may block the calling thread.
 pub(crate) fn catch_up(shared: &Arc<Shared>) -> oneshot::Receiver<()> {
     for mailbox in &shared.mailboxes {
         mailbox.send([Message::Recheck]);

@@ -44,7 +44,7 @@ pub(crate) async fn controlled_shutdown(shared: &Arc<Shared>) {
     if !view.settings.controlled_shutdown_enable {
         return;
     }
-    // The command may be repeated, because it changes nothing the second time.
+    // Retrying this command is safe, because it is idempotent.
     let leaving = Command::ChangeBrokerState(ChangeBrokerState {
         broker: own.id,
         broker_epoch: own.epoch,

@@ -29,7 +29,7 @@ const IDENTITY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The resource type of a broker in DescribeConfigs.
 const BROKER_RESOURCE: i8 = 4;
 
-/// The prefixes of the brokers' client ids.
+/// The `client.id` prefixes that identify connections from other brokers.
 pub(crate) const CLIENT_ID_PREFIXES: [&str; 5] = [
     "headwater-replica-",
     "headwater-verifications-",
@@ -187,8 +187,8 @@ impl Target {
         Err(PeerError::WrongNode { at, found })
     }
 
-    /// Whether the peer has another id than expected. A broker of release 0.1.0 does not identify itself, but it
-    /// rejects DescribeConfigs for another broker's id.
+    /// Returns whether the peer's broker id differs from the expected one. A Headwater 0.1.0 broker does not report its
+    /// id, but it rejects a DescribeConfigs request for any other broker's id.
     async fn has_wrong_id(&self, connection: &Connection) -> Result<bool, CallError> {
         let resource = DescribeConfigsResource {
             resource_type: BROKER_RESOURCE,
@@ -216,7 +216,7 @@ pub(crate) mod tests {
     use super::*;
     use crate::testing::TestBroker;
 
-    /// Broker 1 of cluster `ours`.
+    /// Returns a connection target that expects broker 1 of the cluster `ours` at `address`.
     pub fn target(address: &str) -> Target {
         Target {
             me: BrokerId(2),

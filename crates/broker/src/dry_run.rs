@@ -112,7 +112,7 @@ fn dry_run_on_copy(
     Ok((node, known, warning))
 }
 
-/// Runs the steps of startup that come before logs are opened.
+/// Runs the startup steps that come before the partition logs are opened.
 fn dry_run(
     server: Arc<ServerConfig>,
     disk: Arc<dyn Disk>,
@@ -139,7 +139,7 @@ fn dry_run(
         thread.join().map_err(|_| StartError::Panicked)?;
         (image, None)
     };
-    // The node's effects are discarded.
+    // Apply the metadata, but discard the outbox, because a dry run must not run the work that the node queues there.
     node.apply_image(Arc::clone(&image), &delta(&Image::default(), &image), &mut Outbox::new());
     if server.is_broker() && known.as_ref().is_none_or(|known| is_alone(&node, &known.quorum)) {
         start::check_directories(&node)?;

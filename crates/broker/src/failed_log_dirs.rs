@@ -1,6 +1,6 @@
 //! Gives up the replicas in a failed log directory, so that other brokers lead them.
 //!
-//! A failed sync takes a log directory offline until the next start. The broker reports its remaining directories to
+//! A failed fsync takes a log directory offline until the next start. The broker reports its remaining directories to
 //! the controller. If none remains, the broker hands over its leaderships and stops, as Apache Kafka does. A standalone
 //! broker cannot hand over, so it keeps running. A broker that cannot notify the controller within
 //! `log.dir.failure.timeout.ms` also stops, because other brokers would otherwise not take over its partitions.

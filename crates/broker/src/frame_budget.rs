@@ -10,9 +10,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The largest frame that needs no reservation, in bytes.
 pub(crate) const SMALL_FRAME_MAX: usize = 64 * 1024;
-/// Largest frame that is charged to the pool, in bytes.
+/// The largest frame, in bytes, that reserves its memory from the shared pool. A larger frame takes one of the slots
+/// for huge frames.
 pub(crate) const MEDIUM_FRAME_MAX: usize = 2 * 1024 * 1024;
-/// Size of the pool, in bytes.
+/// The size of the memory pool for partly received frames, in bytes.
 const POOL_BYTES: usize = 128 * 1024 * 1024;
 /// How many frames above [`MEDIUM_FRAME_MAX`] may be received at once.
 const HUGE_FRAMES_MAX: usize = 4;
@@ -64,8 +65,8 @@ fn frame_time_max_ms(length: usize) -> u64 {
     GRACE_MS + (length as u64).saturating_mul(1000) / MIN_RATE_BYTES_PER_S
 }
 
-/// How long the sender of a half-received frame has kept the broker waiting. Time in which the broker does
-/// not read does not count, because the sender cannot go on then.
+/// Measures how long the broker has waited for the rest of a partly received frame. Time in which the broker does not
+/// read is not counted, because the client cannot send then.
 #[derive(Debug, Default)]
 pub(crate) struct FrameClock {
     begun_ms: Option<u64>,

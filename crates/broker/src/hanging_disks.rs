@@ -11,10 +11,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The file that a probe writes. It is unlinked at once, so no backup or tool sees it.
+/// The file that the periodic test write uses to detect a hung disk. It is unlinked at once, so no backup or tool sees
+/// it.
 const PROBE_FILE: &str = ".headwater-probe";
 
-/// The state of a node's disks, as its threads share it.
+/// The state of hung-disk detection, shared by the probing thread and the monitoring thread.
 #[derive(Default)]
 pub(crate) struct HangingDisks {
     /// The sequence number and directory of the in-flight probe, a test write and sync that shows whether the disk

@@ -1,4 +1,4 @@
-//! How much of their time the workers wait for work: Kafka's RequestHandlerAvgIdlePercent.
+//! Measures the fraction of time that the worker threads are idle, which is Kafka's RequestHandlerAvgIdlePercent.
 
 use parking_lot::Mutex;
 use std::time::Duration;

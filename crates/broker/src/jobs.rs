@@ -82,7 +82,7 @@ impl JobPool {
         }
     }
 
-    /// Queues a task, and passes its effects to `done` on the task's thread.
+    /// Queues a task. When the task has run, the same thread calls `done` with the outbox that the task filled.
     pub fn run_task(&self, task: Task, done: impl FnOnce(&mut Outbox) + Send + 'static) {
         self.queue(Box::new(move || {
             let mut out = Outbox::new();
@@ -119,7 +119,7 @@ impl JobPool {
 }
 
 impl PoolState {
-    /// The body of a thread.
+    /// The main loop of a pool thread: runs queued jobs until the pool stops.
     fn run(&self) {
         while let Some(work) = self.next() {
             self.idle.fetch_sub(1, Ordering::Relaxed);

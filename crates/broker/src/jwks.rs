@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// The largest key set.
+/// The maximum size of a JSON Web Key Set, in bytes.
 const BYTES_MAX: usize = 1 << 20;
 
 /// How often the broker rereads a key file, or checks whether a fetch is due.
@@ -25,7 +25,7 @@ const EXTRA_FETCH_PAUSE: Duration = Duration::from_secs(10);
 /// The lower bound on the first backoff after a failure.
 const BACKOFF_MIN: Duration = Duration::from_millis(10);
 
-/// Loads the server's initial keys, if they are in a file.
+/// Loads the initial keys for verifying OAuth tokens, if the JWKS URL names a local file.
 pub(crate) fn read_file(server: &Server) -> Result<(), String> {
     let Some(path) = server.settings().jwks().and_then(|source| path_of(&source.url)) else {
         return Ok(());
@@ -33,7 +33,7 @@ pub(crate) fn read_file(server: &Server) -> Result<(), String> {
     install(server, read(&path))
 }
 
-/// Fetches the server's initial keys. As in Kafka, the retries end after `retry.backoff.max.ms`.
+/// Fetches the initial keys for verifying OAuth tokens. As in Kafka, the retries end after `retry.backoff.max.ms`.
 pub(crate) async fn fetch_first(server: &Server) -> Result<(), String> {
     let Some(source) = server.settings().jwks() else { return Ok(()) };
     let (begun, limit) = (Instant::now(), source.retry_backoff_max);
@@ -47,7 +47,7 @@ pub(crate) async fn fetch_first(server: &Server) -> Result<(), String> {
     }
 }
 
-/// Fetches the keys again when they are old, or when a token has named an unknown one.
+/// Refetches the JWKS when its refresh interval has passed, or when a token has named an unknown key.
 pub(crate) async fn refresh_loop(listener: String, server: Arc<Server>) {
     let Some(source) = server.settings().jwks() else { return };
     let is_file = path_of(&source.url).is_some();
@@ -92,7 +92,7 @@ async fn fetch(server: &Server, url: &str) -> io::Result<Vec<u8>> {
     if let Some(path) = path_of(url) {
         return tokio::task::spawn_blocking(move || read(&path)).await?;
     }
-    // As in Kafka, the TLS settings for the provider are options of the login module.
+    // As in Kafka, take the TLS settings for the OAuth provider from the options of the JAAS login module.
     let options =
         server.settings().modules(Mechanism::OAuthBearer).iter().flat_map(Module::options);
     let settings =

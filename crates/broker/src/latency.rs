@@ -1,4 +1,4 @@
-//! How long requests take, by API: TotalTimeMs of Kafka's RequestMetrics, and the parts that it consists of.
+//! Measures request latency per API: Kafka's TotalTimeMs from RequestMetrics, and its components.
 //!
 //! Each worker has its own counters, so recording is a few additions to memory that no other thread writes. A scrape
 //! adds them up.
@@ -9,7 +9,8 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
 /// The histogram has eight buckets per power of two, so a reported time is off by at most 6 %.
 const SUB_BUCKETS_LOG2: u32 = 3;
-/// The number of buckets for 32-bit times in us, which reach 71 minutes. Longer times go into the last bucket.
+/// The number of histogram buckets. They cover latencies up to `u32::MAX` microseconds (71 minutes), and longer ones go
+/// into the last bucket.
 const BUCKETS: usize = ((u32::BITS - SUB_BUCKETS_LOG2 + 1) << SUB_BUCKETS_LOG2) as usize;
 /// The length of a histogram's time window. Percentiles cover the current window and the previous one.
 const WINDOW_US: u64 = 120_000_000;
@@ -188,7 +189,7 @@ impl ApiLatencies {
         }
     }
 
-    /// The indexes of the entries that hold the current or the previous window.
+    /// Returns the indexes into `Histogram::windows` that hold the current or the previous time window.
     fn recent_windows(&self, now_us: u64) -> impl Iterator<Item = usize> + '_ {
         let is_late =
             move |number: &AtomicU64| number.load(Ordering::Relaxed) + 1 >= now_us / WINDOW_US;
@@ -237,7 +238,7 @@ impl HistogramSnapshot {
     }
 }
 
-/// The bucket index of a time. Up to 2^[`SUB_BUCKETS_LOG2`], each microsecond has its own bucket.
+/// Returns the histogram bucket for a latency. Up to 2^[`SUB_BUCKETS_LOG2`], each microsecond has its own bucket.
 fn bucket_of(took_us: u64) -> usize {
     let took_us = u32::try_from(took_us).unwrap_or(u32::MAX);
     let octave = took_us.checked_ilog2().unwrap_or(0).saturating_sub(SUB_BUCKETS_LOG2);

@@ -122,7 +122,7 @@ pub use volumes::use_kafka_volume;
 // Former names, kept for programs written against earlier releases.
 pub use self::check_log_dirs as check_log_folders;
 
-/// For our own crates. Any release may change it.
+/// Internal API for other Headwater crates. Any release may change it.
 #[doc(hidden)]
 pub mod internal {
     pub use crate::schemas::EmbeddedRegistry;

@@ -1,4 +1,5 @@
-//! Checks the log directories before a start, and finds a metadata log that a changed setting has left behind.
+//! Checks the log directories before startup, and detects a metadata log that is no longer where the settings expect
+//! it.
 
 use headwater_log::{Disk, LogDirError, MetadataLog, inspect_log_dir};
 use headwater_metadata::config::ServerConfig;

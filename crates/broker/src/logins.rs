@@ -1,4 +1,5 @@
-//! The SASL listeners of a node. The node runs the logins; the broker gives them settings, keys and random bytes.
+//! Sets up the SASL listeners. `headwater-node` performs the authentication, and this module supplies its settings,
+//! keys and random bytes.
 
 use crate::frame_budget::SMALL_FRAME_MAX;
 use crate::jwks;
@@ -10,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::task::JoinSet;
 
-/// How long a connection may stay without a login, in ms.
+/// How long a connection to a SASL listener may stay unauthenticated, in ms.
 pub(crate) const LOGIN_TIME_MAX_MS: u64 = 60_000;
 
 /// The largest frame before a login, whatever `sasl.server.max.receive.size` allows. With larger frames,
@@ -21,7 +22,8 @@ pub(crate) const LOGIN_FRAME_BYTES_MAX: usize = SMALL_FRAME_MAX - PREFIX_BYTES;
 pub(crate) struct Logins(BTreeMap<String, Arc<SaslListener>>);
 
 impl Logins {
-    /// Checks the settings, and reads the key sets that are files. An error is a sentence for the operator.
+    /// Validates each SASL listener's settings, and loads the OAuth key sets that are local files. Returns an error
+    /// message for the operator on failure.
     pub fn new(config: &ServerConfig) -> Result<Logins, String> {
         let of_controller =
             config.controller_listeners.iter().filter(|_| config.uses_quorum_network());
@@ -43,7 +45,7 @@ impl Logins {
             .map(Logins)
     }
 
-    /// Fetches the key sets, and starts the timers that keep them fresh.
+    /// Fetches each listener's OAuth key set (JWKS), and starts the tasks that refresh them.
     pub async fn start(&self, timers: &mut JoinSet<()>) -> Result<(), String> {
         for (name, listener) in self.all() {
             for warning in listener.server.settings().warnings() {

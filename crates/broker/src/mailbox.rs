@@ -19,7 +19,7 @@ pub(crate) enum Message {
         listener: Arc<str>,
         /// The client's address.
         peer: SocketAddr,
-        /// Its slot under the connection limits.
+        /// Counts the connection against the connection limits until it is dropped.
         slot: ConnectionSlot,
     },
     /// Wakes a parked request.

@@ -19,7 +19,8 @@ const POLL_EVERY: Duration = Duration::from_millis(5);
 /// How long a heartbeat may take.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Sends heartbeats for as long as the broker runs. The first ones make it active.
+/// Sends heartbeats to the active controller for as long as the broker runs. The first heartbeats get the broker
+/// unfenced.
 pub(crate) async fn heartbeat_loop(shared: Arc<Shared>) {
     let Some(controller) = shared.controller.get().cloned() else { return };
     let mut last = None;

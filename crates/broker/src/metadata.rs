@@ -32,7 +32,7 @@ use tokio::sync::oneshot;
 /// The backoff before a broker retries a request that the quorum could not serve.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
-/// Reads the quorum's state from the controller, once there is one.
+/// Reads the metadata quorum's state from this node's controller, once that controller has started.
 #[derive(Default)]
 pub(crate) struct QuorumView {
     source: OnceLock<Source>,
@@ -81,7 +81,7 @@ impl QuorumSource for QuorumView {
     }
 }
 
-/// The options of a broker's controller. `cluster_id` is for a new cluster.
+/// Builds the options for this node's controller. `cluster_id` is used only to bootstrap a new cluster.
 pub(crate) fn controller_options(
     server: &ServerConfig,
     disk: &Arc<dyn Disk>,
@@ -101,7 +101,8 @@ pub(crate) fn controller_options(
     }
 }
 
-/// Starts the controller and follows its metadata. Without other voters, the node has all metadata when this returns.
+/// Starts the controller, and has the node apply the metadata that it commits. Without other voters, the node has all
+/// metadata when this returns.
 pub(crate) fn start_controller(
     prepared: &mut PreparedBroker,
     quorum: &QuorumView,
@@ -159,7 +160,8 @@ fn apply_metadata(shared: &Arc<Shared>, committed: &Committed, should_log: bool)
     if should_log {
         changes::log_changes(&shared.node.view().image, &committed.image, &committed.delta);
     }
-    // Warn only once the broker has begun to register, because its metadata may be stale before that.
+    // Warn about an ignored `min.insync.replicas` only once the broker has begun to register, because its metadata may
+    // be stale before that.
     if shared.node.incarnation().is_some() {
         min_isr::warn(shared.node.server(), &shared.node.view().image, &committed.image);
     }
@@ -176,7 +178,7 @@ fn was_in_cluster(server: &ServerConfig, disk: &dyn Disk) -> Result<bool, LogDir
     })
 }
 
-/// How this node finds its quorum, and its role in it.
+/// Builds the options that say how this node finds the metadata quorum and which role it takes there.
 fn quorum_options(
     prepared: &PreparedBroker,
     listener: Option<BoundListener>,

@@ -1,5 +1,5 @@
-//! Metrics in Prometheus' text format, under the names that dashboards for Kafka use: those of the
-//! JMX beans in the spelling of the usual exporter.
+//! Renders the metrics in Prometheus' text format. They have the names that Kafka dashboards expect: Kafka's JMX bean
+//! names, as the usual Prometheus exporter spells them.
 
 mod acls;
 mod certificates;
@@ -190,7 +190,7 @@ fn cluster(page: &mut Page, shared: &Shared, statuses: &Statuses) {
     space(page, shared);
 }
 
-/// The disk space of each log directory that can report it.
+/// Adds the disk space metrics of each log directory. Skips directories that have failed or whose space cannot be read.
 fn space(page: &mut Page, shared: &Shared) {
     let log_dirs = shared.node.log_dirs();
     let known = log_dirs.iter().filter(|log_dir| !log_dir.has_failed()).filter_map(|log_dir| {
@@ -208,7 +208,7 @@ fn space(page: &mut Page, shared: &Shared) {
     }
 }
 
-/// Compaction: Kafka's LogCleaner and LogCleanerManager.
+/// Adds the compaction metrics, named after Kafka's LogCleaner and LogCleanerManager.
 fn cleaning(page: &mut Page, shared: &Shared) {
     let now = shared.clock.now();
     let stats = shared.node.cleaner_metrics();
@@ -376,8 +376,8 @@ const QUANTILES: [(&str, f64); 6] = [
     ("0.999", 0.999),
 ];
 
-/// Kafka's TotalTimeMs with its parts, and the number of waiting requests. The total runs from when a request is fully
-/// received until its response is written to the socket.
+/// Adds Kafka's TotalTimeMs, its components and the number of waiting requests. The total runs from when a request is
+/// fully received until its response is written to the socket.
 fn latencies(page: &mut Page, shared: &Shared) {
     let mut summaries = Latencies::summaries(&shared.latencies, shared.clock.elapsed_us());
     // Kafka distinguishes consumer fetches from follower fetches. Here every Fetch is reported as a consumer fetch.

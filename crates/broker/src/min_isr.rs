@@ -8,7 +8,7 @@ use headwater_metadata::image::{ConfigResource, Image};
 
 const NAME: &str = "min.insync.replicas";
 
-/// Warns if the setting is ignored under the `new` metadata, and was not under the `old`.
+/// Warns if this node's `min.insync.replicas` is ignored under the `new` metadata, but was not under the `old`.
 pub(crate) fn warn(server: &ServerConfig, old: &Image, new: &Image) {
     if let Some(warning) = ignored(server, new).filter(|_| ignored(server, old).is_none()) {
         tracing::warn!("{warning}");

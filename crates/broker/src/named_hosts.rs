@@ -4,7 +4,8 @@ use headwater_node::NetworkSettings;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// The addresses of the named hosts, looked up whenever the setting changes.
+/// The IP addresses of the host names in `max.connections.per.ip.overrides`. They are resolved again whenever the
+/// setting changes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NamedHosts {
     /// The value of `max.connections.per.ip.overrides` whose host names were last resolved.

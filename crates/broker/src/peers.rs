@@ -1,4 +1,4 @@
-//! Sends requests to other brokers. The threads for that start on demand.
+//! Sends requests to other brokers, on threads that start on demand.
 //!
 //! Each leader gets a fetcher thread, which also appends the fetched records. So an append does not delay fetches from
 //! other leaders, and records reach the log without a thread hop. One thread sends the requests of share groups,
@@ -35,7 +35,7 @@ struct Threads {
 
 type Thread = (mpsc::UnboundedSender<Box<OutboundRequest>>, JoinHandle<()>);
 
-/// The requests that one thread carries.
+/// A class of inter-broker requests. Each class has its own sender thread.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Traffic {
     Records(BrokerId),
@@ -103,7 +103,7 @@ fn run(shared: &Weak<Shared>, requests: mpsc::UnboundedReceiver<Box<OutboundRequ
     }
 }
 
-/// Gives each request to the task of its connection. All tasks end with this one.
+/// Dispatches each request to a task for its connection. Those tasks end when this function returns.
 async fn serve(shared: &Weak<Shared>, mut requests: mpsc::UnboundedReceiver<Box<OutboundRequest>>) {
     let mut queues = BTreeMap::new();
     while let Some(request) = requests.recv().await {
@@ -134,7 +134,7 @@ async fn run_connection(
         };
         let newer = next_request(&mut requests, &mut last);
         let outcome = if request.id.connection.is_for_share_groups() {
-            // The callers of these requests have deadlines, so the timeout includes the time to connect.
+            // Include the time to connect in the timeout, because the callers of share group requests have deadlines.
             let timeout = Duration::from_millis(request.timeout_ms);
             let exchanging = exchange(&mut connection, target, &request, newer);
             let outcome = tokio::time::timeout(timeout, exchanging).await;
@@ -340,7 +340,8 @@ mod tests {
         }
     }
 
-    /// Plays a leader of release 0.1.0 that answers every fetch in the same way, until the follower closes the connection.
+    /// Acts as a Headwater 0.1.0 leader that answers every fetch with `response`, until the follower closes the
+    /// connection.
     async fn fake_leader(mut socket: TcpStream, response: FetchResponse) -> std::io::Result<()> {
         let apis = [
             (ApiKey::Fetch, FETCH_VERSION),

@@ -3,7 +3,7 @@
 use crate::shared::Shared;
 use headwater_metadata::image::PartitionImage;
 
-/// Why the node is not ready, if it is not.
+/// Returns the reason why the node is not ready, or `None` if it is ready.
 pub(crate) fn not_ready_reason(shared: &Shared) -> Option<String> {
     if let Some(failure) = shared.controller.get().and_then(|controller| controller.failure()) {
         return Some(format!("the controller has stopped: {failure}"));

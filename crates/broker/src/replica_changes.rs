@@ -7,7 +7,7 @@ use headwater_types::BrokerId;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// The most partitions that one log line names. A failover changes thousands in the same way.
+/// The maximum number of partitions listed in one log line, because a failover may change thousands at once.
 const NAMED_MAX: usize = 10;
 
 /// Counts since the broker started.
@@ -29,7 +29,7 @@ enum Change {
 }
 
 impl ReplicaChanges {
-    /// Logs one line for each kind of change in new metadata.
+    /// Logs the leader, ISR and replica changes in `delta`, with one line per kind of change.
     pub fn record(&self, node: &Node, delta: &Delta) {
         let me = node.me();
         // Ignore changes until the broker has registered, because it is still replaying old metadata.

@@ -57,11 +57,11 @@ pub(crate) struct Shared {
     /// Set when the node has joined its cluster and serves.
     pub has_started: AtomicBool,
     pub jobs: JobPool,
-    /// Opens logs.
+    /// The thread pool that opens logs.
     pub opening: JobPool,
-    /// Moves replicas between log directories.
+    /// The thread pool that moves replicas between log directories.
     pub moving: JobPool,
-    /// Compacts logs.
+    /// The thread pool that compacts logs.
     pub cleaning: JobPool,
     pub certificates: Certificates,
     pub logins: Logins,
@@ -71,7 +71,7 @@ pub(crate) struct Shared {
     pub budget: FrameBudget,
     pub connection_quotas: ConnectionQuotas,
     pub timers: Timers,
-    /// Reaches other brokers.
+    /// Sends requests to other brokers.
     pub peers: Peers,
     pub peer_security: PeerSecurity,
     /// Connections that were rejected, or closed because of what the client sent.
@@ -85,7 +85,7 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// Carries out the node's effects, and any that follow from them, until none are left.
+    /// Carries out the actions that the node has queued in `out`, such as waking parked requests, until no more follow.
     pub fn deliver(self: &Arc<Self>, out: &mut Outbox) {
         self.deliver_on(None, out);
     }
@@ -142,7 +142,7 @@ impl Shared {
         }
     }
 
-    /// Logs how often earlier warnings have recurred.
+    /// Logs how many repeats of each warning the rate limiter has suppressed.
     pub fn log_suppressed(&self) {
         for (what, count) in self.warning_limiter.take_due(self.clock.monotonic_ms()) {
             tracing::warn!("{count} more {what} in the last minute");

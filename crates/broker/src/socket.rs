@@ -26,7 +26,7 @@ const SHORT_RANGE_BYTES_MAX: u32 = 32 * 1024;
 const GATHERED_BYTES_MAX: usize = 64 * 1024;
 
 thread_local! {
-    /// Holds the bytes of one write, for any connection of the thread.
+    /// A per-thread scratch buffer that combines small response parts into one socket write.
     static GATHERED: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
@@ -57,7 +57,7 @@ impl SendQueue {
         self.parts.is_empty() && self.encrypted_bytes == 0
     }
 
-    /// How much is waiting, in memory and in files.
+    /// Returns the number of unsent bytes, both in memory and in file ranges.
     pub fn bytes(&self) -> u64 {
         let bytes = |part: &ReplyPart| match part {
             ReplyPart::Memory(bytes) => bytes.len() as u64,
@@ -135,7 +135,8 @@ impl SendQueue {
         Ok(())
     }
 
-    /// Like `flush`, through TLS. Only one batch is encrypted ahead of the socket.
+    /// Like `flush`, for a TLS connection. It encrypts more data only after the socket has accepted all earlier
+    /// encrypted bytes.
     pub fn flush_encrypted(
         &mut self,
         stream: &TcpStream,
@@ -179,7 +180,7 @@ impl SendQueue {
         let sent = if file_follows && count == 1 {
             send_more(stream, pieces)?
         } else if let [only] = pieces {
-            // `send` passes fewer layers of the kernel than `writev`.
+            // Use `send` for a single buffer, because it has less kernel overhead than `writev`.
             stream.try_write(only)?
         } else {
             stream.try_write_vectored(pieces)?

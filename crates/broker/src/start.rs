@@ -42,7 +42,7 @@ const JOBS: JobOptions = JobOptions { threads: 1, name: "headwater-job", queued_
 /// would run the task on a worker. Each partition queues at most one task.
 const OPENING: JobOptions =
     JobOptions { threads: 4, name: "headwater-open", queued_max: usize::MAX };
-/// Threads for the disk's submitted operations, besides one for the commits of each log directory.
+/// The number of threads for background disk operations. Each log directory adds one more thread for its group commits.
 const DISK_THREADS: usize = 2;
 /// The thread pool for moving replicas between log directories. Each move queues one task at a time.
 const MOVING: JobOptions =
@@ -50,7 +50,7 @@ const MOVING: JobOptions =
 /// The thread pool for log compaction, whose tasks are queued one after the other.
 const CLEANING: JobOptions =
     JobOptions { threads: CLEANERS_MAX, name: "headwater-clean", queued_max: usize::MAX };
-/// More workers than this have never been measured to help.
+/// The maximum number of worker threads. No measurement has shown a benefit from more.
 const WORKERS_MAX: usize = 64;
 
 /// Why a broker does not start.
@@ -94,7 +94,7 @@ pub enum StartError {
     Panicked,
 }
 
-/// The handle's view of a running broker.
+/// The information that the `Broker` handle keeps about a running broker.
 #[derive(Debug)]
 pub(crate) struct StartedBroker {
     pub addresses: Vec<(String, SocketAddr)>,
@@ -115,7 +115,8 @@ pub(crate) struct PreparedBroker {
     pub admin: Option<BoundListener>,
     /// The controller's listeners for other nodes, if any. The first is advertised.
     pub controller_listeners: Vec<BoundListener>,
-    /// Whether this node connects to a quorum or listens for one.
+    /// Whether this node uses the metadata quorum's network: it connects to other controllers, or accepts connections
+    /// from other nodes.
     pub is_member: bool,
     pub endpoints: Vec<Endpoint>,
     /// The cluster id to use, unless the metadata already has a different one.

@@ -1,4 +1,4 @@
-//! The token bucket of a mirror, and of the uploads or the downloads of tiered storage.
+//! A token bucket that limits the byte rate of mirror fetches, and of tiered storage uploads and downloads.
 
 /// Unused quota accumulates for at most this long.
 const BURST_MS: u64 = 1_000;

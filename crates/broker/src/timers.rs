@@ -7,7 +7,7 @@ use tokio::sync::Notify;
 
 /// Times on the monotonic clock, each with the work that is due then.
 ///
-/// A timer is kept even if the same work has an earlier one, because the node relies on that.
+/// Scheduling the same work for two different times keeps both timers, because the node relies on each one firing.
 #[derive(Default)]
 pub(crate) struct Timers {
     scheduled: Mutex<BTreeSet<(u64, Timer)>>,

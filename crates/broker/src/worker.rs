@@ -1,4 +1,5 @@
-//! A worker thread: one runtime, its connections, and the node's worker behind them.
+//! Runs a worker thread: a single-threaded tokio runtime that serves its connections and passes their requests to the
+//! node's `Worker`.
 
 use crate::connection::serve;
 use crate::connection_quotas::ConnectionSlot;
@@ -30,7 +31,7 @@ use tokio::sync::Notify;
 
 /// How often connections check whether they have been idle or slow for too long.
 const SWEEP_EVERY: Duration = Duration::from_secs(5);
-/// The minimum sweep interval. A short `connections.max.idle.ms` lowers the interval to no less than this.
+/// The minimum interval between two checks for idle or slow connections, however short `connections.max.idle.ms` is.
 const SWEEP_INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// How long a stopping broker waits for ready responses to be sent.
 const STOP_TIME_MAX: Duration = Duration::from_secs(5);
@@ -262,7 +263,8 @@ impl WorkerShell {
         }
     }
 
-    /// Ends a round of requests: starts the syncs for their writes, and carries out their effects.
+    /// Finishes a batch of handled requests: starts the fsyncs for their writes, and runs the follow-up work that they
+    /// queued in the outbox.
     pub fn end_round(&self) {
         let own = self.deliver(u16::try_from(self.index).ok());
         if !own.is_empty() {
@@ -272,8 +274,8 @@ impl WorkerShell {
         }
     }
 
-    /// Ends the node's round of requests and carries out its effects. Returns the wake-ups for the parked requests of
-    /// `worker`.
+    /// Tells the node that a batch of requests is handled, and runs the work queued in the outbox. Returns the wake-ups
+    /// for the parked requests of `worker`.
     fn deliver(&self, worker: Option<u16>) -> Vec<(Ticket, Wake)> {
         let ended = catch_unwind(AssertUnwindSafe(|| {
             let mut out = self.out.borrow_mut();
@@ -367,7 +369,8 @@ impl WorkerShell {
         worker.connection(id).is_some_and(|connection| connection.may_begin(frame))
     }
 
-    /// The largest frame of a connection that has yet to log in.
+    /// Returns the frame size limit for a connection that has not completed SASL authentication, or `None` if no login
+    /// is pending.
     pub fn login_frame_bytes_max(&self, id: ConnectionId) -> Option<usize> {
         Some(
             self.worker

@@ -38,7 +38,7 @@ fn framed<R: Request>(request: &R, version: i16) -> Vec<u8> {
     [&length.to_be_bytes()[..], &frame[..]].concat()
 }
 
-/// A request that any client begins with.
+/// Returns a valid ApiVersions request frame.
 fn good_frame() -> Vec<u8> {
     framed(&ApiVersionsRequest::default(), 0)
 }

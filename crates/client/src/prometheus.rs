@@ -6,7 +6,8 @@ use std::fmt::{self, Display, Write};
 /// The HTTP content type of Prometheus' text format.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// Metric families, in the order of their names. Samples may come in any order: each family gets one header.
+/// The body of a Prometheus scrape response: metric families, sorted by name. Samples may be added in any order, and
+/// each family gets one header.
 #[derive(Debug, Default)]
 pub struct Page(BTreeMap<String, Family>);
 
@@ -36,7 +37,7 @@ impl Page {
         self.family(name).add(labels, value);
     }
 
-    /// Looks up the help of each family by its name.
+    /// Sets the help text of each metric family by calling `help` with the family's name.
     pub fn describe(&mut self, help: impl Fn(&str) -> Option<&'static str>) {
         for (name, family) in &mut self.0 {
             family.help = help(name).unwrap_or(family.help);

@@ -1,5 +1,5 @@
-//! The tokio shell against brokers in memory, on a paused clock: time passes only when nothing
-//! else can happen, so no test waits for it.
+//! Tests the tokio shell against in-memory brokers. The clock is paused and advances only when all tasks are idle, so
+//! no test waits in real time.
 
 // Tests may panic on unexpected results.
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)]
@@ -64,7 +64,8 @@ async fn open(
     Connection::open(brokers, &address("one:1"), None, config, SECOND).await
 }
 
-/// A broker that offers these APIs and answers Metadata; `answer` does the rest.
+/// Builds a fake broker that advertises `apis` and handles Metadata itself. The `answer` closure handles the other
+/// requests.
 fn broker(
     apis: &'static [ApiKey],
     answer: impl Fn(&ReceivedRequest) -> Reply + Send + Sync + 'static,

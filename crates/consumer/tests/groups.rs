@@ -103,7 +103,7 @@ async fn members_come_and_go(
     for member in members {
         soon(member).await.unwrap();
     }
-    // Everything was committed: a newcomer finds nothing to read again.
+    // Check that the group has committed every record, so that a new member would read none again.
     let reader = Consumer::new(config.clone()).unwrap();
     let partitions = (0..PARTITIONS).map(|partition| TopicPartition::new(topic, partition));
     let committed = soon(reader.committed(partitions)).await.unwrap();
@@ -250,7 +250,8 @@ async fn both_group_protocols_work_with_our_broker() {
 }
 
 async fn groups_of_both_protocols(bootstrap: &str) {
-    // The log is shown when the test fails. The other test may have installed the subscriber already.
+    // Capture the tracing output, which is shown if the test fails. Ignore the error if another test has already
+    // installed the subscriber.
     let log = tracing_subscriber::fmt().with_max_level(tracing::Level::TRACE).with_test_writer();
     let _ = log.try_init();
     // Use unique names, because a broker that was already running may have topics and groups from earlier runs.

@@ -7,7 +7,7 @@
 //! - [`core`] does no I/O. It validates a command against the newest image and proposes it to Raft. After the commit
 //!   it applies the records, publishes the image and replies. It checks each peer's message before `raft` gets it.
 //! - [`storage`] keeps the log `__cluster_metadata-0`, a two-slot file with Raft's own state, and snapshots.
-//! - [`driver`] joins the two. It has no thread, clock or source of randomness.
+//! - [`driver`] combines the core and the storage. It has no thread, clock or source of randomness.
 //! - [`first_start`] lets a node with an empty directory form or join a quorum.
 //! - [`recovery`] lets one surviving node continue after the majority is lost.
 //! - `shell` runs the driver on a thread, and `grpc` connects controllers and brokers. Both need the feature `net`.

@@ -49,7 +49,8 @@ pub enum RecoveryError {
     Core(#[from] CoreError),
 }
 
-/// The metadata of a survivor, before anything is changed. The caller must keep the node from running.
+/// A quorum recovery that has read the surviving node's metadata but is not carried out yet. The caller must keep the
+/// node from running.
 #[derive(Debug)]
 pub struct Recovery {
     disk: Arc<dyn Disk>,
@@ -149,7 +150,7 @@ impl Recovery {
     /// Makes the survivor the only voter. If this is interrupted, the node refuses to start until it is repeated.
     ///
     /// # Errors
-    /// A counter cannot jump, or the disk fails.
+    /// Advancing an epoch, the log index or the producer id would overflow, or the disk fails.
     pub fn carry_out(self, now_ms: i64) -> Result<(), RecoveryError> {
         let Self {
             disk,
@@ -162,7 +163,8 @@ impl Recovery {
             last_index,
             ..
         } = self;
-        // The counters must also jump past those of any earlier recovered quorum that this node has met.
+        // If this node has seen a quorum created by an earlier recovery, advance the epochs and ids past that quorum's
+        // too.
         let rival = rival_term(&*disk, storage.metadata_dir()).map_err(StorageError::from)?;
         let step = u64::from(EPOCH_JUMP.unsigned_abs());
         let jumps = 1 + (rival / step).saturating_sub(term / step);

@@ -132,7 +132,7 @@ impl Sessions {
         self.last_leader = Some(leader);
     }
 
-    /// Another node has sent something.
+    /// Records that a message arrived from another node, which shows that its process is alive.
     pub(crate) fn record_contact(&mut self, node: BrokerId) {
         self.nodes.insert(node, Process::default());
     }

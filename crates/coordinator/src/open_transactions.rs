@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 /// The newest record of each key and producer.
 pub(crate) struct OpenTransactions<R> {
-    /// Each record has a sequence number in log order.
+    /// The uncommitted records by producer and key, each with a sequence number that gives its order in the log.
     by_producer: BTreeMap<ProducerId, BTreeMap<Bytes, (u64, R)>>,
     count: u64,
 }

@@ -58,7 +58,7 @@ struct PendingAppend<M: Machine> {
     effects: Vec<M::Event>,
     /// The producer, if the records belong to its transaction.
     producer: Option<ProducerId>,
-    /// The step's records. Kept only if they may affect open transactions.
+    /// The records being appended. Kept only if they may add to or supersede the records of open transactions.
     records: Vec<LogRecord>,
 }
 
@@ -108,8 +108,8 @@ impl<M: Machine> Shard<M> {
         })
     }
 
-    /// Reports that the owner has appended a producer's marker, and that the log now ends at `end`. Later responses
-    /// wait for its commit.
+    /// Reports that the partition's owner has appended a producer's commit or abort marker, and that the log now ends
+    /// at `end`. Later responses wait until the high watermark passes the marker.
     pub fn transaction_ended(&mut self, producer: ProducerId, commit: bool, end: EndOffset) {
         assert!(self.pending_append.is_none(), "the last step's records come first");
         for record in self.open_transactions.end(producer, commit) {

@@ -15,7 +15,7 @@ pub struct Turn<'a, M: Machine> {
     /// The machine's view of the cluster.
     pub world: &'a M::World,
     pub(crate) records: Vec<LogRecord>,
-    /// The records that undo `records`, in the same order.
+    /// The records that restore the previous state if appending `records` fails, in the same order as `records`.
     pub(crate) undo: Vec<M::Record>,
     pub(crate) replies: Replies<M::Response>,
     pub(crate) events: Vec<M::Event>,
@@ -133,7 +133,8 @@ impl<'a, M: Machine> Turn<'a, M> {
     }
 }
 
-/// Converts between the types of an adapter and those of the machine inside it.
+/// Functions that convert between the types of a wrapping state machine (`Adapter`) and the one that it wraps
+/// (`Inner`).
 pub struct Conversions<Adapter: Machine, Inner: Machine> {
     /// Converts a record of an open transaction.
     pub pending: fn(&Adapter::Record) -> Inner::Record,

@@ -40,7 +40,7 @@ impl GroupCoordinator {
         turn.reply(ticket, Response::ListGroups(response));
     }
 
-    /// DescribeGroups, which knows classic groups only.
+    /// Handles DescribeGroups, which describes only classic groups.
     pub(crate) fn describe_groups(
         &self,
         turn: &mut Turn<'_>,

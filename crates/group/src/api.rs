@@ -213,7 +213,7 @@ impl Api {
 impl Response {
     /// Turns this response into an error response for the same request.
     pub fn failed(self, error: ErrorCode) -> Self {
-        // Rebuild a request that names the same items, and reject it.
+        // Build the error response by reconstructing a request for the same items and rejecting that request.
         let request = match self {
             Self::OffsetCommit(mut response) => {
                 for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions)
@@ -273,7 +273,7 @@ impl Response {
     }
 }
 
-/// A JoinGroup response without a generation.
+/// Builds a JoinGroup error response.
 pub(crate) fn refused_join(member_id: Str, error: ErrorCode) -> JoinGroupResponse {
     JoinGroupResponse { member_id, error_code: error.code(), ..Default::default() }
 }

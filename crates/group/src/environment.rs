@@ -60,7 +60,7 @@ pub struct GroupSettings {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StreamsSettings {
-    /// `group.coordinator.rebalance.protocols` has `streams`.
+    /// Whether `group.coordinator.rebalance.protocols` includes `streams`.
     pub is_enabled: bool,
     /// How long a member may go without a heartbeat.
     pub session_timeout_ms: i32,
@@ -134,7 +134,7 @@ pub enum MigrationPolicy {
 /// The broker's settings. They have Kafka's names, with underscores for dots, and the units that those names imply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// `group.coordinator.rebalance.protocols` has `consumer`.
+    /// Whether `group.coordinator.rebalance.protocols` includes `consumer`.
     pub consumer_protocol: bool,
     /// How long a new classic group waits for more members.
     pub group_initial_rebalance_delay_ms: i32,

@@ -139,7 +139,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Whether [`Self::find`] returns a share group. It checks the share group table first, which is usually empty.
+    /// Whether [`Self::find`] returns a share group. For speed, this checks the usually empty share group table first.
     pub(crate) fn is_share_group(&self, group_id: &str) -> bool {
         self.shares.get(group_id).is_some() && !self.groups.contains_key(group_id)
     }
@@ -245,7 +245,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// `None` if there is no group of that name.
+    /// Returns whether the group uses the classic protocol, or `None` if `groups` has no such group.
     fn is_classic_group(&self, group_id: &str) -> Option<bool> {
         self.groups.get(group_id).map(|group| matches!(group.members, Members::Classic(_)))
     }
@@ -260,7 +260,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Whether there is a consumer group of that name; an empty one only if it `may_be_empty`.
+    /// Whether a consumer group with this id exists. An empty one counts only if `may_be_empty` is set.
     fn is_consumer_group(&self, group_id: &str, may_be_empty: bool) -> bool {
         match self.groups.get(group_id).map(|group| &group.members) {
             Some(Members::Consumer(group)) => may_be_empty || !group.is_empty(),

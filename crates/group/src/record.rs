@@ -29,10 +29,12 @@ use headwater_protocol::messages::streams_group_records::{
 };
 use headwater_protocol::wire::{DecodeError, EncodeError, Reader, Writer};
 
-/// A share group type and a streams group type that the coordinator has no use for.
+/// The record types that the coordinator skips when loading: an unused share group type and an unused streams group
+/// type.
 const IGNORED_TYPES: [i16; 2] = [9, 18];
 
-/// Declares the enum and its codec: `variant(key, value) = kind`.
+/// Declares the `Record` enum with its encoder and decoder. Each entry has the form
+/// `variant(key, value) = record type`.
 macro_rules! records {
     ($($(#[doc = $doc:literal])* $variant:ident($key:ty, $value:ty) = $kind:literal,)*) => {
         /// A key with its latest value; `None` for a tombstone.
@@ -171,14 +173,14 @@ trait RecordValue: Message {
 }
 
 impl RecordValue for OffsetCommitValue {
-    /// Only version 1 has the time of expiry, which clients could once ask for.
+    /// Uses version 1 if the client set its own retention time, because only that version stores an expiry timestamp.
     fn written_version(&self) -> i16 {
         if self.expire_timestamp == -1 { 4 } else { 1 }
     }
 }
 
 impl RecordValue for GroupMetadataValue {
-    /// Kafka has read version 4 since 3.5, but does not write it yet.
+    /// Uses version 3, as Kafka does. Kafka has been able to read version 4 since 3.5, but does not write it yet.
     fn written_version(&self) -> i16 {
         3
     }

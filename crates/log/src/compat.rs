@@ -1,4 +1,4 @@
-//! The former names of released methods.
+//! Aliases that keep the former names of renamed public methods working.
 
 use crate::check::{CheckpointedState, LogDirReport};
 use crate::{

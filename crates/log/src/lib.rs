@@ -120,7 +120,7 @@ pub use log_dir::{
     LogDirSummary, MetadataLog, PartitionCheckpoint, inspect_log_dir,
 };
 
-// Former names, which released programs use.
+// Former names, kept so that programs written against earlier releases still compile.
 pub use self::CheckpointGuard as CheckpointTurn;
 pub use self::CleanShutdown as CleanStop;
 pub use self::DirEntry as FolderEntry;

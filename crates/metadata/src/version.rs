@@ -29,6 +29,6 @@ pub const SUPPORTED: FeatureRange = FeatureRange { min_level: FIRST, max_level: 
 #[doc(hidden)]
 pub const SHARE_FEATURE: &str = "share.version";
 
-/// The levels of [`SHARE_FEATURE`]. Releases without share groups name level 1 as their highest.
+/// The supported levels of [`SHARE_FEATURE`]. Releases without share groups advertise level 1 as their maximum.
 #[doc(hidden)]
 pub const SHARE_LEVELS: FeatureRange = FeatureRange { min_level: 0, max_level: 2 };

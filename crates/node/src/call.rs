@@ -51,7 +51,8 @@ pub struct Call<'a> {
     pub context: &'a RequestContext,
     /// The API version of the request.
     pub api_version: i16,
-    /// The login of a connection on a SASL listener. A resumed request does not get it.
+    /// The connection's SASL authentication state, if its listener uses SASL. It is `None` when a parked request
+    /// resumes.
     pub(crate) login: Option<&'a mut Login>,
     /// The connection's quota state. It exists only in a cluster with quotas.
     pub(crate) throttle: Option<&'a mut Throttle>,
@@ -105,8 +106,8 @@ impl<'a> Call<'a> {
         self.ticket
     }
 
-    /// Lets later requests of one API on this connection begin while this request waits. All others begin after its
-    /// response.
+    /// Lets this connection's later requests of type `api` begin while this request is parked. Requests of other APIs
+    /// still wait for its response.
     ///
     /// A handler may call this once its request has taken effect and only waits for the commit. Responses of `api` must
     /// not depend on this request's outcome, because they may be built before it is known.

@@ -39,14 +39,14 @@
 //! one is missing. It always scans a batch that it recompresses.
 //!
 //! - On a topic with schema validation, that scan happens earlier and also reads the schema ids (`clients/schemas/mod.rs`).
-//! - A produce's timeout applies to the other replicas, not to the leader's own sync. The leader keeps the records in
-//!   any case, and a producer that gets a timeout sends them again.
+//! - A produce's timeout limits the wait for other replicas, but not for the leader's own disk sync. The leader keeps
+//!   the records in any case, so a timeout would only make the producer send them again.
 //! - If replicas leave the in-sync set after a record was committed, the produce succeeds. Apache Kafka answers
 //!   `NOT_ENOUGH_REPLICAS_AFTER_APPEND`.
 //! - After a retriable error, the producer's next four batches get the same error. `clients/refused_batches.rs` says why.
-//! - On a single replica, Apache Kafka moves the high watermark before it answers a produce with `acks=1`. With
-//!   `durability=fsync` it moves one sync later. So ListOffsets and DeleteRecords wait for that sync, for at most 5
-//!   s.
+//! - On a single replica, Apache Kafka advances the high watermark before it answers a produce with `acks=1`. With
+//!   `durability=fsync`, Headwater advances it only after the next disk sync. So ListOffsets and DeleteRecords wait for
+//!   that sync, for at most 5 s.
 //!
 //! ## Logs
 //!
@@ -107,8 +107,8 @@
 //!
 //! ## Coordinators
 //!
-//! Start at `coordinators/mod.rs`. The node loads a machine on an I/O thread when it gains a partition's
-//! leadership, and drops the machine when it loses it.
+//! Start at `coordinators/mod.rs`. When the broker becomes the leader of an internal topic's partition, it loads that
+//! partition's coordinator state machine on an I/O thread. It drops the state machine when it loses the leadership.
 //!
 //! - A request's records are appended before the machine's lock is released, so the log has the order of the
 //!   decisions. The answer waits for the high watermark, like a produce with `acks=all`.

@@ -288,7 +288,7 @@ impl Node {
         NetworkSettings::of(&self.view.load().settings)
     }
 
-    /// Starts syncing the writes of the requests that were just handled.
+    /// Starts a disk sync in each log directory for the writes of the requests that were just handled.
     pub fn end_round(&self, out: &mut Outbox) {
         for log_dir in self.log_dirs() {
             log_dir.begin_sync(out);

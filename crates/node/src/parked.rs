@@ -1,4 +1,4 @@
-//! Requests that wait: the table of one worker, and the trait they implement.
+//! Parked requests: the table in which each worker keeps them, and the trait that resumes them.
 
 use crate::call::{Call, HandlerResult};
 use crate::connection::SlotNumber;

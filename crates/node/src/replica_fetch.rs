@@ -157,17 +157,17 @@ pub fn syncs(partition: &FetchPartition) -> bool {
     partition.unknown_tagged_fields.get(SYNC_TAG).is_some()
 }
 
-/// Tells the follower that the leader waits for its sync.
+/// Notifies the follower that the leader is waiting for it to fsync its log.
 pub fn set_wants_sync(data: &mut PartitionData) {
     data.unknown_tagged_fields.insert(SYNC_TAG, Bytes::new());
 }
 
-/// Whether the leader waits for the follower's sync.
+/// Whether the leader is waiting for the follower to fsync its log.
 pub fn wants_sync(data: &PartitionData) -> bool {
     data.unknown_tagged_fields.get(SYNC_TAG).is_some()
 }
 
-/// Tells the follower which markers compaction may have removed from the leader's log.
+/// Adds to the response which tombstones and transaction markers compaction may have removed from the leader's log.
 pub fn set_removed_markers(data: &mut PartitionData, removed: RemovedMarkers) {
     if removed != RemovedMarkers::default() {
         let field = [removed.end.0.to_be_bytes(), removed.count.to_be_bytes()].concat();

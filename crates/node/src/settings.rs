@@ -22,7 +22,8 @@ use std::sync::Arc;
 /// No configs.
 static NONE: Configs = Configs::new();
 
-/// The layers of settings as this broker sees them in an image.
+/// Returns this broker's config layers: its static config, and the dynamic cluster-wide and per-broker configs from the
+/// image.
 pub(crate) fn layers<'a>(server: &'a ServerConfig, image: &'a Image, me: BrokerId) -> Layers<'a> {
     let set = |resource: &ConfigResource| image.configs(resource).map_or(&NONE, |set| &**set);
     Layers {
@@ -124,7 +125,7 @@ pub(crate) fn durability(config: &TopicConfig) -> Durability {
 /// A local retention limit with this value is the same as the total retention limit.
 const AS_TOTAL: i64 = -2;
 
-/// The limits of a tiered topic: for both tiers together, and for the local one.
+/// Returns a tiered topic's retention limits: first the total retention, then the local retention.
 pub(crate) fn retentions(config: &TopicConfig) -> (Retention, Retention) {
     let limit = |value: i64| u64::try_from(value).ok();
     let total = |value| limit(value).filter(|_| config.cleanup_policy.delete);

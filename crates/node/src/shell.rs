@@ -23,15 +23,15 @@ pub trait Shell {
     /// Runs a task on an I/O thread and delivers its outbox, even after a panic. `pool` is `None` for a short job.
     fn run(&mut self, pool: Option<Pool>, task: Task);
 
-    /// Calls [`Node::run_timer`] at a time on the monotonic clock. `None` or a past time means at once. An earlier call
-    /// does not replace this one.
+    /// Calls [`Node::run_timer`] at a time on the monotonic clock. `None` or a past time means at once. The timer must
+    /// fire at that time even if it is also scheduled for an earlier time.
     fn schedule(&mut self, timer: Timer, at_ms: Option<u64>);
 
     /// Sends a request to another broker, and passes the response or the failure to [`Node::handle_peer_response`].
     fn send_to_peer(&mut self, request: Box<OutboundRequest>);
 }
 
-/// Work of the node that no request starts.
+/// Identifies scheduled work that the node runs outside of any request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 #[doc(alias = "Due")]

@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-// Former names, which released programs use.
+// Aliases for the former names, which already released programs still use.
 pub use self::OpenLogDirsError as OpenFoldersError;
 pub use self::OpenedLogDirs as OpenedFolders;
 pub use self::check_log_dirs as check_folders;
@@ -31,7 +31,7 @@ pub enum OpenLogDirsError {
     /// One log directory is unusable.
     #[error(transparent)]
     Folder(#[from] LogDirError),
-    /// They belong to different clusters.
+    /// The log directories belong to different clusters.
     #[error("the log directories belong to different clusters: {first} and {second}")]
     MixedClusters {
         /// The first cluster id.
@@ -54,7 +54,7 @@ pub struct OpenedLogDirs {
 /// Checks that this broker may use the log directories, before it changes anything in them.
 ///
 /// # Errors
-/// Apache Kafka wrote one of them, the metadata of their partitions is not there, or one is new and
+/// Apache Kafka wrote a log directory, the metadata log for its partitions is missing, or a log directory is new and
 /// `log.dirs.create.enable` is false.
 #[doc(alias = "check_folders")]
 pub fn check_log_dirs(server: &ServerConfig, disk: &dyn Disk) -> Result<(), OpenLogDirsError> {
@@ -77,7 +77,7 @@ pub fn check_log_dirs(server: &ServerConfig, disk: &dyn Disk) -> Result<(), Open
     Ok(())
 }
 
-/// `1 partition`, `2 partitions`.
+/// Formats a partition count, such as `1 partition` or `2 partitions`.
 fn counted_partitions(count: usize) -> String {
     format!("{count} partition{}", if count == 1 { "" } else { "s" })
 }
@@ -166,7 +166,7 @@ pub fn check_directories(node: &Node) -> Result<(), LogDirError> {
         }
     }
     let Some((directory, partitions)) = missing.into_iter().next() else { return Ok(()) };
-    // A log directory that the broker has not registered before has replaced the missing one.
+    // Look for a log directory that the broker has never registered, because it has probably replaced the missing one.
     let suspect = node.log_dirs().iter().find(|dir| !registered.contains(&dir.id()));
     let options = format!("--node-id {} --directory-id {directory}", node.me());
     let remedy = match suspect {
@@ -247,7 +247,8 @@ pub fn open_log_dirs(
     Ok(OpenedLogDirs { folders: log_dirs, cluster_id })
 }
 
-/// Restores the clean shutdown marker of each log directory that had one. No log in them was opened.
+/// Restores the clean shutdown marker of each log directory that had one, when startup fails. This is safe because no
+/// log was opened yet.
 fn restore_clean_shutdown(log_dirs: &[LogDir]) {
     for dir in log_dirs {
         if let Some(clean_shutdown) = dir.clean_shutdown() {

@@ -16,9 +16,9 @@ const JOB_WAIT_MAX_MS: i64 = 300_000;
 pub(crate) enum Condition {
     /// The log is open.
     Open,
-    /// A read of this many bytes from this offset hits no cold data.
+    /// A read of this many bytes from this offset needs no data that a task must first load from disk or validate.
     Warm(Offset, usize),
-    /// A search for this timestamp hits no cold data.
+    /// A search for this timestamp needs no data that a task must first load from disk or validate.
     WarmTime(i64),
     /// All records before this end are committed.
     Committed(EndOffset),

@@ -86,7 +86,7 @@ impl Worker {
         self.connections.len()
     }
 
-    /// How many requests wait.
+    /// The number of parked requests.
     pub fn parked_count(&self) -> usize {
         self.parked.in_use()
     }
@@ -311,7 +311,8 @@ impl Worker {
 
     /// Removes a connection and its parked requests.
     pub fn disconnect(&mut self, node: &Node, id: ConnectionId) {
-        // The next tick releases the record locks of its share sessions.
+        // The outbox can be dropped, because the next tick releases the record locks of the connection's share
+        // sessions.
         self.disconnect_into(node, id, &mut Outbox::new());
     }
 

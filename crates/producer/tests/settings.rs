@@ -22,7 +22,7 @@ impl Write for Log {
     }
 }
 
-/// The types inside errors and record positions can be named without another crate.
+/// An application can name the types inside `ProduceError` and `RecordMetadata` without depending on another crate.
 #[test]
 fn a_program_needs_this_crate_alone() {
     fn is_gone(error: &ProduceError) -> bool {

@@ -45,8 +45,8 @@ pub struct LogPosition {
     pub durable_end: EndOffset,
     /// The latest epoch in the log, with or without records; [`LeaderEpoch::NONE`] if there is none.
     pub latest_epoch: LeaderEpoch,
-    /// Whether the replica syncs everything that it appends. Then only its synced records count toward the high
-    /// watermark, regardless of the leader's durability.
+    /// Whether the replica fsyncs everything that it appends. If so, only its fsynced records count toward the high
+    /// watermark, regardless of the leader's durability setting.
     pub syncs: bool,
     /// Whether its disk has been full for a while.
     pub is_full: bool,
@@ -200,8 +200,8 @@ impl Follower {
         self.safe_removals != Some(removed.count)
     }
 
-    /// Truncation also lowers the high watermarks, because an unclean election may have committed different records
-    /// than this replica holds.
+    /// Returns the step that truncates the log to `end`. Also caps both high watermarks at `end`, because after an
+    /// unclean election the leader may have committed different records than this replica holds.
     fn truncate(&mut self, end: EndOffset) -> Step {
         self.high_watermark = self.high_watermark.min(end);
         self.leaders_high_watermark = self.leaders_high_watermark.min(end);

@@ -1,4 +1,4 @@
-//! The leader of one partition: how far its log is committed.
+//! Tracks the high watermark on a partition's leader.
 //!
 //! The high watermark is the lowest end offset of the replicas that are, or may be, in the ISR (see `in_sync.rs`).
 //! [`Durability`] decides whether the synced or the written end counts. The high watermark does not advance while the
@@ -29,7 +29,7 @@ pub struct LeaderStart {
     pub me: BrokerId,
     /// The epoch in which this broker leads.
     pub epoch: LeaderEpoch,
-    /// Decides whether the written or the synced end counts toward the high watermark.
+    /// Decides whether a record counts toward the high watermark once it is written, or only after an fsync.
     pub durability: Durability,
     /// The ISR that the controller confirmed. It contains `me`.
     pub in_sync: Vec<BrokerId>,
@@ -95,7 +95,7 @@ pub enum FetchRefused {
 struct EndOffsets {
     log: EndOffset,
     durable: EndOffset,
-    /// Whether the replica syncs everything that it appends: see [`LogPosition::syncs`].
+    /// Whether the replica fsyncs everything that it appends: see [`LogPosition::syncs`].
     syncs: bool,
 }
 
@@ -158,8 +158,8 @@ impl FollowerState {
         self.catch_up_target = Some(now);
     }
 
-    /// Whether the follower has fetched and caught up within the limits `max`. If it has not done so yet, the time is
-    /// measured from `since_ms`.
+    /// Whether the follower's last fetch and last caught-up time are both within the limits in `max`. `since_ms` stands
+    /// in for either time if it is not set yet.
     fn is_caught_up(
         &self,
         has_all: bool,
@@ -192,8 +192,8 @@ pub struct Leader {
     epoch: LeaderEpoch,
     /// The log end when this broker became leader. The log may have records of the same epoch before it.
     start: EndOffset,
-    /// The log start offset that a replica needs to join the ISR. A client may have been told that the records before
-    /// it are deleted.
+    /// Records before this offset are deleted, and a client may have seen that confirmed. A replica cannot join the ISR
+    /// until its log start offset reaches it.
     deleted_before: Offset,
     durability: Durability,
     local: EndOffsets,
@@ -509,12 +509,14 @@ impl Leader {
         self.advance_high_watermark()
     }
 
-    /// Decides whether the written or the synced end counts toward the high watermark.
+    /// Returns the durability mode, which decides whether written or only fsynced records count toward the high
+    /// watermark.
     pub fn durability(&self) -> Durability {
         self.durability
     }
 
-    /// Whether the leader must ask a follower to sync, because the follower uses a weaker durability.
+    /// Whether the leader must ask a follower to fsync its log: the leader requires fsync, but the follower reports
+    /// that it does not fsync its appends.
     pub fn wants_sync_of(&self, follower: &LogPosition) -> bool {
         self.durability == Durability::Fsync && !follower.syncs
     }

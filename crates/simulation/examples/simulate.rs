@@ -1,4 +1,4 @@
-//! Runs seeds and prints the findings. `cargo xtask simulate` starts it.
+//! Runs the simulation with many random seeds, and prints the failures. `cargo xtask simulate` starts this program.
 
 #![allow(clippy::print_stderr, reason = "it talks to a person")]
 

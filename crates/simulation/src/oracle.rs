@@ -78,7 +78,7 @@ pub struct Topic {
     pub id: TopicId,
     /// How many partitions it has.
     pub partitions: i32,
-    /// The changes that it may undergo.
+    /// The topic's kind, which determines how it may lose records.
     pub kind: TopicKind,
 }
 
@@ -93,7 +93,7 @@ pub struct Partition {
     pub id: TopicId,
     /// The partition index.
     pub index: i32,
-    /// The changes that it may undergo.
+    /// The topic's kind, which determines how the partition may lose records.
     pub kind: TopicKind,
 }
 
@@ -144,7 +144,7 @@ pub struct Oracle {
     flipped: BTreeSet<Key>,
     /// The topics of the partitions in `flipped`.
     flipped_topics: BTreeSet<TopicId>,
-    /// The end of the metadata that each machine has applied.
+    /// The metadata log offset up to which each machine has applied records.
     applied: BTreeMap<MachineId, EndOffset>,
     /// For each machine, the metadata images that it applied for the first time, in order and with their times.
     image_history: BTreeMap<MachineId, Vec<(Micros, Arc<Image>)>>,

@@ -143,7 +143,7 @@ pub struct Simulation {
     away: Vec<MachineId>,
     /// The time since which the machines in `away` have been unavailable.
     away_since: Micros,
-    /// The fault that waits for a follower to join an in-sync set.
+    /// A pending fault that is triggered when a leader next requests to add a follower to an ISR.
     slow_join: Option<SlowJoin>,
     /// The configured replication factor of the offsets topic.
     offsets_replicas: usize,

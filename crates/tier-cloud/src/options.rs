@@ -1,4 +1,5 @@
-//! Turns the broker's settings into options of `object_store`. It builds no client, and no error repeats a value.
+//! Converts the broker's settings into `object_store` options, without building a client. Error messages never include
+//! a value, because it may be a secret.
 
 use headwater_tier::internal::{Error, ErrorKind, StoreSettings};
 use object_store::aws::AmazonS3ConfigKey;

@@ -18,7 +18,8 @@ use tokio::runtime::{Builder, Runtime};
 /// The size of each part of an upload but the last, because some stores demand equal parts. A smaller object takes one PUT.
 pub(crate) const PART_BYTES: usize = 8 << 20;
 
-/// The deadline of a call or a part, with all its retries, pages and logins.
+/// The time limit for one store call or one part of a multipart upload, including retries, pagination and
+/// authentication.
 const CALL_TIME_MAX: Duration = Duration::from_secs(300);
 
 /// The maximum number of runtime threads. Few are needed, because they only drive connections; signing and copying
@@ -211,7 +212,8 @@ impl CloudStore {
     }
 }
 
-/// The next `PART_BYTES` without a copy, or fewer at the end. `rest` keeps the bytes that did not fit.
+/// Returns the next part of a multipart upload without copying: `PART_BYTES` bytes, or fewer at the end. `rest` keeps
+/// the bytes that did not fit.
 fn next_part(parts: &mut Parts<'_>, rest: &mut Bytes) -> Result<PutPayload, Error> {
     let (mut pieces, mut room) = (Vec::new(), PART_BYTES);
     while room > 0 {

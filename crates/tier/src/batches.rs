@@ -1,4 +1,5 @@
-//! Checks the batches of a chunk, on their way to the store and back. Adopted logs may hold Kafka's old formats.
+//! Validates record batches when they are uploaded to or read from the object store. Logs taken over from Kafka may
+//! hold its old message formats.
 
 use bytes::Bytes;
 use headwater_protocol::records::{BatchError, BatchLimits, MAGIC, ReceivedBatch, ReceivedBatches};

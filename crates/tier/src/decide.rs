@@ -1,4 +1,5 @@
-//! The leader's decisions, as functions of the manifest and the local log. They do no I/O.
+//! Decides what a partition leader uploads, truncates and deletes in tiered storage, based on the manifest and the
+//! local log. It does no I/O.
 
 use crate::local::{LocalSegment, LocalState, Retention};
 use crate::manifest::{EpochStart, Manifest, Segment, SegmentName, epoch_at};
@@ -40,7 +41,7 @@ pub(crate) fn divergence(manifest: &Manifest, local: &LocalState) -> Option<Offs
     manifest.end().covers(limit).then_some(limit)
 }
 
-/// Truncates the manifest at `limit`, and moves the removed segments to `cut`.
+/// Truncates the manifest at `limit`. The removed segments move to `manifest.cut`, which keeps them for the operator.
 ///
 /// The remaining segments keep their lists of aborted transactions. The coordinator's decision to abort stands even if
 /// the new log has lost the marker.

@@ -146,7 +146,7 @@ impl Index {
         Ok(index)
     }
 
-    /// Whether the chunks cover the segment's bytes and offsets, each once.
+    /// Whether the index's chunks cover the segment's bytes and offsets without gaps or overlaps.
     fn fits(&self, segment: &Segment) -> bool {
         let (mut position, mut end) = (0u64, segment.base.as_end());
         for entry in &self.entries {

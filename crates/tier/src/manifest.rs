@@ -124,7 +124,7 @@ pub struct EpochStart {
     pub start: Offset,
 }
 
-/// The remote part of a partition, with all that a restore needs.
+/// Describes a partition's segments in the object store, with all the metadata needed to restore the partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manifest {
     /// The partition's location in the store.

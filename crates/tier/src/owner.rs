@@ -1,4 +1,5 @@
-//! The object `cluster.json`, which names the one cluster that may use a prefix, and the check of a store.
+//! Manages `cluster.json`, which names the only cluster that may use an object store prefix, and verifies that the
+//! store supports conditional writes.
 
 use crate::error::{Error, ErrorKind, if_found};
 use crate::store::{Store, Version};

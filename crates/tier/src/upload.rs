@@ -16,7 +16,7 @@ use std::io::{self, Read};
 /// grow.
 const SPARE_BYTES: usize = 1 << 20;
 
-/// Writes the objects of the segment `name`, and returns its entry.
+/// Uploads the batches, index and producer snapshot of the segment `name`, and returns its manifest entry.
 pub(crate) fn upload(
     store: &dyn Store,
     location: &RemoteLocation,

@@ -17,7 +17,7 @@ use headwater_types::{EndOffset, LeaderEpoch, Offset};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// One step deletes the objects of this many segments.
+/// The maximum number of segments whose objects one uploader step deletes.
 const DELETIONS_MAX: usize = 16;
 
 /// The result of [`Uploader::step`].
@@ -53,7 +53,8 @@ pub struct Uploader {
     claim: Option<Claim>,
     /// The manifest's revision after the last confirmed write, or 0.
     revision: u64,
-    /// The manifest's start and end offsets and the `local_start` that the last successful step returned.
+    /// The offsets last reported to the broker: the remote log's start and end, and the offset before which the local
+    /// log may be deleted.
     reported: Option<(Offset, EndOffset, Offset)>,
     /// Whether to delete orphaned objects before the next upload. Each upload sets it, so that neither a backlog nor a
     /// failing upload holds up deletions.

@@ -1,4 +1,4 @@
-//! The requests to a coordinator, whichever API and version they came in.
+//! The transaction coordinator's requests and responses, in a form that is independent of the Kafka API and version.
 
 use crate::{Filter, Partitions, Producer, Protocol, State, Transaction};
 use headwater_protocol::wire::Str;

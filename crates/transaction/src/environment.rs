@@ -1,4 +1,4 @@
-//! A coordinator's inputs and outputs other than requests and responses.
+//! The types through which the transaction coordinator interacts with its broker: settings, notifications and events.
 
 use crate::{Partitions, Producer, Protocol};
 use headwater_protocol::wire::Str;

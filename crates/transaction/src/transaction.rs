@@ -170,7 +170,8 @@ impl Transaction {
         self.has_markers
     }
 
-    /// The producer of the next transaction.
+    /// Returns the producer id and epoch for the next transaction: the new id with epoch 0 if the current id's epochs
+    /// are exhausted, otherwise the current ones.
     pub(crate) fn next_producer(&self) -> Producer {
         self.next_id.map_or(self.producer, |id| Producer::new(id.0, 0))
     }

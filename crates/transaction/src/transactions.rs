@@ -88,7 +88,8 @@ impl Transactions {
         self.open.iter().filter_map(|id| self.by_id.get_key_value(id))
     }
 
-    /// Decides a change, and either responds or holds it until the markers are written.
+    /// Handles a producer's request for a transactional id. Either responds, or holds the request until the previous
+    /// transaction's markers are written.
     fn handle_change(&mut self, turn: &mut Turn<'_>, id: &Str, held: HeldChange) {
         let current = self.by_id.get(id);
         let outcome = match decide(current, &held.change, turn.world, turn.now.wall_ms) {
@@ -141,7 +142,8 @@ impl Transactions {
         }
     }
 
-    /// Records the next state of an id, and begins the work that follows from it.
+    /// Writes a transactional id's next state to the log, updates its timer, and requests the markers if it is a
+    /// Prepare state.
     fn transition_to(&mut self, turn: &mut Turn<'_>, id: &Str, next: Transaction) {
         let state = next.state;
         match state {
@@ -342,8 +344,8 @@ impl Machine for Transactions {
             current.has_markers = true;
             return self.advance(turn, id);
         }
-        // The markers were stale, so exhaust the epochs to force a new producer id. Otherwise the next producer could
-        // commit a transaction whose records are lost.
+        // A partition rejected the marker's producer epoch, so the transaction log has lost records. Exhaust the epochs
+        // to force a new producer id. Otherwise the next producer could commit a transaction whose records are lost.
         let producer = Producer::new(current.producer.id.0, i16::MAX);
         let retired =
             Transaction { producer, previous_epoch: None, ..current.completed(turn.now.wall_ms) };
@@ -352,7 +354,8 @@ impl Machine for Transactions {
     }
 
     fn tick(&mut self, turn: &mut Turn<'_>) {
-        // Run one timer per step, because a rejected append drops all effects of its step.
+        // Run only one timer per tick, because a failed append drops all actions that the tick requested from the
+        // broker, such as writing markers.
         match self.timers.pop_due(turn.now.monotonic_ms) {
             Some(Timer::Open(id)) => self.advance(turn, &id),
             Some(Timer::Held(id)) => self.retry_held(turn, &id),

@@ -83,7 +83,7 @@ fn entries(list: &str) -> impl Iterator<Item = &str> {
     list.split(';').map(str::trim).filter(|entry| !entry.is_empty())
 }
 
-/// The other end of a connection.
+/// The client of a connection to the admin port.
 pub(super) struct Caller {
     pub address: IpAddr,
     /// The principal from its client certificate.

@@ -57,7 +57,7 @@ pub(super) fn check_files(settings: &Settings, allowed: &str) -> Result<(), Stri
 /// Whether a setting names no file, or an allowed one.
 fn may_read(name: &str, text: &str, allowed: &str) -> bool {
     let path = match (name, text) {
-        // `probe` stands for the system's certificates.
+        // The special value `probe` selects the system's CA certificates, so it is not a path.
         (_, "") | ("ssl.ca.location" | "https.ca.location", "probe") => None,
         (TOKEN_URL, _) => text.strip_prefix("file:").map(|it| it.strip_prefix("//").unwrap_or(it)),
         _ => name.ends_with(".location").then_some(text),

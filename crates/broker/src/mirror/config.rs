@@ -1,4 +1,4 @@
-//! A mirror's settings, and the client for its source.
+//! Parses a mirror's settings, and builds the client for its source cluster.
 
 use super::allowed;
 use crate::shared::Shared;
@@ -16,7 +16,7 @@ const INTERVAL: &str = "mirror.sync.interval.ms";
 const ACLS: &str = "mirror.sync.acls";
 const QUOTAS: &str = "mirror.sync.quotas";
 
-/// The mirror's own settings. All others are passed to the client.
+/// The settings that the mirror itself interprets. All others configure the client for the source cluster.
 const OWN_SETTINGS: [&str; 10] = [
     "topics.include",
     "topics.exclude",
@@ -48,7 +48,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const BOOTSTRAP_ATTEMPTS_MAX: u32 = 3;
 const CLIENT_ID: &str = "headwater-mirror";
 
-/// A mirror's own settings.
+/// A mirror's parsed settings, without those that configure the client for the source cluster.
 #[derive(Clone)]
 pub(super) struct Config {
     /// The replication rate limit of each broker, in bytes per second.
@@ -63,7 +63,8 @@ pub(super) struct Config {
 }
 
 impl Config {
-    /// Parses the mirror's own settings. [`connect`] checks the client's.
+    /// Parses the settings that control mirroring. [`connect`] checks those that configure the client for the source
+    /// cluster.
     pub fn parse(settings: &MirrorSettings) -> Result<Self, String> {
         if value(settings, BOOTSTRAP).is_none() {
             return Err(format!("{BOOTSTRAP} must name the source"));
@@ -201,7 +202,7 @@ fn client(mut settings: BTreeMap<String, String>) -> Result<AdminClient, ConfigE
     Ok(AdminClient::with_security(config, security))
 }
 
-/// A client for our own cluster, with the principal of the brokers.
+/// Returns an admin client for the local cluster, which authenticates with the inter-broker credentials.
 pub(super) fn connect_locally(shared: &Shared) -> Result<AdminClient, String> {
     let address = shared.node.address_of(shared.node.me());
     let (host, port) = address.ok_or("this broker has no address for other brokers")?;

@@ -28,9 +28,9 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::{LocalSet, spawn_local};
 
-/// Our leader epoch is raised to this much above the source's.
+/// When a mirrored partition's local leader epoch is raised, it is set this far above the source's leader epoch.
 const EPOCH_HEADROOM: i32 = 100;
-/// Our leader epoch is raised when it exceeds the source's by less than this.
+/// A mirrored partition's local leader epoch is raised when it is less than this far above the source's.
 const EPOCH_HEADROOM_MIN: i32 = 10;
 /// How long the controller may take for a command.
 const SUBMIT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -65,7 +65,8 @@ impl Mirrors {
     }
 }
 
-/// Arranges for the thread to start with the first mirror, or the first probe (a check of a source cluster).
+/// Sets up the mirror thread to start on demand: when a mirror exists, or when a check of a source cluster is
+/// requested.
 pub(crate) fn start(shared: &Arc<Shared>) {
     let weak = Arc::downgrade(shared);
     shared.node.mirror_state().on_change(Box::new(move || {
@@ -113,7 +114,7 @@ fn run(shared: &Arc<Shared>, stopped: oneshot::Receiver<()>) -> io::Result<()> {
     Ok(())
 }
 
-/// A task that ends when this is dropped.
+/// A mirror's background task. Dropping this value cancels the task.
 struct Task {
     /// The mirror's definition when the task started.
     mirror: Mirror,
@@ -198,7 +199,7 @@ fn end_tasks(tasks: &mut BTreeMap<String, Task>, image: &Image, are_wanted: bool
     ended
 }
 
-/// Whether the partition is read-only, and this broker leads it.
+/// Returns whether this broker leads the partition, and the partition belongs to a read-only mirrored topic.
 fn leads_copy(image: &Image, me: BrokerId, key: TopicPartition) -> bool {
     let partition = image.topic(key.topic).and_then(|topic| topic.partition(key.partition));
     partition.is_some_and(|partition| partition.leader == Some(me))

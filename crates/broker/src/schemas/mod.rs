@@ -14,13 +14,13 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
-/// Lookups that run at once.
+/// The maximum number of concurrent schema registry lookups.
 const LOOKUPS_MAX: usize = 16;
 
-/// The broker's settings for its registry begin with this.
+/// The prefix of the broker settings that configure its schema registry client.
 const PREFIX: &str = "confluent.";
 
-/// `schema.registry.url`, `basic.auth.user.info` and `ssl.*`.
+/// The schema registry client's settings, such as `schema.registry.url`, `basic.auth.user.info` and `ssl.*`.
 type Settings = BTreeMap<String, String>;
 
 /// Returns the settings for a registry in the same process, once that registry has its port.
@@ -34,7 +34,8 @@ pub(crate) struct Lookups {
     pub failures: AtomicU64,
 }
 
-/// The broker's own settings for a registry, if they name one. An error is a sentence for the operator.
+/// Validates and returns the broker's schema registry settings, or `None` if no registry URL is set. The error is a
+/// message for the operator.
 pub(crate) fn checked_settings(server: &ServerConfig) -> Result<Option<Settings>, String> {
     let given = server.given().iter();
     let settings: Settings = given
@@ -107,7 +108,7 @@ async fn look_up(shared: Arc<Shared>, settings: EmbeddedRegistry) {
     }
 }
 
-/// Logs the rejections that are due. Pass `u64::MAX` as the time to log all of them.
+/// Logs the schema validation rejections whose warning is due at `now_ms`. Pass `u64::MAX` to log all pending ones.
 pub(crate) fn log_rejections(node: &Node, now_ms: u64) {
     for rejection in node.schema_rejections().take_due(now_ms) {
         let Rejection { topic, unlogged, client, message, .. } = rejection;

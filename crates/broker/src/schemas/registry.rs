@@ -10,7 +10,7 @@ use std::time::Duration;
 
 pub(super) const URL: &str = "schema.registry.url";
 
-/// The time for one request to one server.
+/// The timeout of one request to one schema registry server.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The largest response: a schema, or the list of subjects that hold one.
@@ -92,8 +92,8 @@ impl Registry {
         Ok(holds(text(&config, "alias")))
     }
 
-    /// Returns null if the registry lacks the object. A 404 without the registry's error code is an error, because it
-    /// comes from some other server.
+    /// Sends a GET request to the registry and returns its JSON body, or null if the object does not exist. A 404
+    /// without a registry error code is an error, because it comes from some other server.
     async fn get(&self, path: &str) -> Result<Value, String> {
         let mut call = Call::get(path);
         (call.timeout, call.bytes_max) = (TIMEOUT, RESPONSE_BYTES_MAX);
@@ -126,7 +126,7 @@ fn encoded(text: &str) -> String {
     utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
 }
 
-/// A subject without its `:.CONTEXT:`.
+/// Strips the `:.CONTEXT:` prefix from a subject name.
 fn unqualified(subject: &str) -> &str {
     subject.strip_prefix(":.").and_then(|rest| rest.split_once(':')).map_or(subject, |it| it.1)
 }

@@ -13,7 +13,8 @@ use std::time::{Duration, Instant};
 
 /// The size limit of a store file. A trust store with all public CAs has about 250 KiB.
 const STORE_BYTES_MAX: u64 = 16 << 20;
-/// Rejected stores are retried after this time, because a certificate may have become valid.
+/// How long to wait before loading a rejected key or trust store again. Even unchanged files are retried, because a
+/// certificate may have become valid.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 /// The broker warns if a certificate expires within this many days.
 const WARNING_DAYS: f64 = 14.0;
@@ -130,7 +131,8 @@ impl Stores {
         self.last_load.lock().refused_at.is_some()
     }
 
-    /// Loads the stores again if their settings or files have changed. Bad ones leave the old ones in use.
+    /// Reloads the key and trust stores if their settings or files have changed. If the new stores are invalid, the old
+    /// ones stay in use.
     pub(super) fn refresh(&self, layers: Layers<'_>) {
         let mut last = self.last_load.lock();
         let has_new_settings = self.differ(&last, layers);

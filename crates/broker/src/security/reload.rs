@@ -10,8 +10,8 @@ use headwater_types::ErrorCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often the broker compares the files' content. Modification times and file events miss a swapped symlink, as in
-/// Kubernetes.
+/// How often the broker rereads the TLS store files to detect changes. It compares their content, because modification
+/// times and file events miss a swapped symlink, as in Kubernetes.
 const WATCH_EVERY: Duration = Duration::from_secs(1);
 
 pub(crate) async fn watch(shared: Arc<Shared>) {
@@ -21,7 +21,7 @@ pub(crate) async fn watch(shared: Arc<Shared>) {
     }
 }
 
-/// Updates all listeners from the current metadata and files.
+/// Reloads each listener's TLS stores if their dynamic configs or files have changed.
 pub(crate) fn refresh(shared: &Shared) {
     // Run one refresh at a time. Otherwise a thread with older metadata could finish last and install outdated stores.
     let _turn = shared.certificates.refreshing.lock();

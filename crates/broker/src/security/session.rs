@@ -1,4 +1,4 @@
-//! TLS on one connection, inside the worker's loop.
+//! Encrypts and decrypts one connection's TLS traffic, on the worker's thread.
 //!
 //! rustls reads 4 KiB at a time. So the session reads the socket itself, in large pieces, into a buffer of its thread.
 //! An idle connection keeps only the state of rustls.
@@ -23,7 +23,8 @@ use tokio_rustls::server::TlsStream;
 
 /// Bytes that are decrypted or encrypted for one system call. They fit into the processor's cache.
 const BATCH_BYTES: usize = 128 << 10;
-/// A read takes this much beyond the wanted bytes, for the headers and tags of the TLS records.
+/// The extra bytes that a socket read requests beyond the wanted plaintext, to cover the headers and authentication
+/// tags of the TLS records.
 const OVERHEAD_BYTES: usize = 4 << 10;
 /// How long a rejected client has to read its TLS alert.
 const LINGER_TIME: Duration = Duration::from_secs(1);
@@ -193,7 +194,7 @@ impl Session {
         self.tls.wants_write()
     }
 
-    /// Writes encrypted bytes once.
+    /// Writes pending encrypted bytes to the socket in a single call, and returns how many were written.
     pub fn send(&mut self, stream: &TcpStream) -> io::Result<usize> {
         self.tls.write_tls(&mut Socket(stream))
     }

@@ -166,8 +166,8 @@ impl TestCluster {
         self.wait_until("agree on who is active", |image| {
             (1..).zip(&self.brokers).all(|(node, broker)| {
                 let runs = broker.image().is_some();
-                // Also wait until the node is listed as a member, because the quorum records a controller's address up
-                // to a second after its broker becomes active.
+                // Also wait until the metadata lists the node as a quorum member, because a controller's address is
+                // recorded up to a second after its broker becomes active.
                 let is_known = self.brokers.len() == 1 || image.member(BrokerId(node)).is_some();
                 image.broker(BrokerId(node)).is_some_and(|own| !own.fenced) == runs
                     && (is_known || !runs)

@@ -1,7 +1,7 @@
 //! The real disk, with faults that a test injects.
 //!
-//! Syncs are skipped, because they would take most of a small test's time. A written file outlives the process anyway,
-//! and no test ends in a power failure.
+//! This disk skips fsyncs, because they would take most of a small test's time. A written file outlives the process
+//! anyway, and no test ends in a power failure.
 
 use headwater_log::{
     DirEntry, Disk, DiskError, DiskFile, DiskTask, LockError, LockGuard, OpenMode, QueueFull, Space,
@@ -29,7 +29,7 @@ pub enum DiskState {
 #[derive(Debug, Default)]
 pub(super) struct DiskFaults {
     state: Mutex<State>,
-    /// Wakes the syncs that hang.
+    /// Wakes the fsync calls that an injected hang has blocked.
     changed: Condvar,
 }
 
@@ -38,7 +38,7 @@ struct State {
     injected: DiskState,
     /// Whether every sync blocks.
     hangs: bool,
-    /// The process counts as killed: nothing that it still does reaches the disk.
+    /// Whether the test has killed the broker. If so, all its further writes fail.
     is_killed: bool,
 }
 
@@ -145,7 +145,8 @@ impl Disk for FaultyDisk {
     fn submit(&self, token: u64, task: DiskTask) -> Result<(), QueueFull> {
         let task = match self.faults.allow_task(&task) {
             Ok(()) => without_dir_syncs(task),
-            // Only the inner disk reports completions, so give it a task that fails with the same error.
+            // Submit a dummy task that fails with the injected error, because only the wrapped disk can report a
+            // completion.
             Err(error) => {
                 DiskTask::Sync { files: vec![Arc::new(FailingFile(error))], folders: vec![] }
             }

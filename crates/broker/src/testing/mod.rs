@@ -168,7 +168,7 @@ impl TestBroker {
         self.disk.set(state);
     }
 
-    /// Makes every sync hang until the next [`TestBroker::set_disk`]. In a cluster the other brokers take over after a
+    /// Makes every fsync hang until the next [`TestBroker::set_disk`]. In a cluster the other brokers take over after a
     /// few seconds. A clean shutdown hangs too.
     pub fn hang_disk(&self) {
         self.disk.hang();

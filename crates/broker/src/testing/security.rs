@@ -6,7 +6,7 @@ use headwater_security::jaas::quote;
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-/// The user, and the common name, with which the brokers connect to each other.
+/// The SASL user name and certificate common name with which the brokers connect to each other.
 const NODE: &str = "broker";
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 
@@ -66,7 +66,7 @@ impl TestSecurity {
         self.tls()
     }
 
-    /// Adds a user, and demands a login from each client.
+    /// Adds a SASL/PLAIN user, and requires every client to authenticate.
     pub fn user(mut self, name: &str, password: &str) -> Self {
         self.passwords.insert(name.to_owned(), password.to_owned());
         let own = quote(

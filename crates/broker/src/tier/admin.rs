@@ -1,5 +1,5 @@
-//! The actions of the Tier API. The node has already checked the permissions. All actions except status call the store,
-//! and block.
+//! Handles requests of the Tier API, which administers tiered storage. The node has already authorized them. Every
+//! action except status makes blocking calls to the object store.
 
 use super::{Tier, stopping};
 use crate::shared::Shared;
@@ -144,8 +144,8 @@ fn list(shared: &Shared, tier: &Tier, request: &TierRequest) -> ActionResult {
     Ok(TierResponse { store_cluster_id, topics, ..success(tier) })
 }
 
-/// The id of the cluster that owns the store. Empty if there is none, or if `cluster.json` is damaged, which a
-/// take-over repairs.
+/// Returns the id of the cluster that owns the object store. The id is empty if there is no owner or `cluster.json` is
+/// damaged; taking over the store repairs that file.
 fn readable_owner(store: &dyn Store) -> Result<String, Error> {
     match owner(store) {
         Err(error) if error.kind == ErrorKind::Damaged => Ok(String::new()),
@@ -308,7 +308,7 @@ fn check_replication_factor(image: &Image, factor: i16) -> Result<(), CommandErr
     Err(CommandError::new(ErrorCode::InvalidReplicationFactor, text))
 }
 
-/// The stored configs that this cluster accepts.
+/// Returns the configs for a restored topic: those saved in the object store, without any that this cluster rejects.
 fn restored_configs(
     topic: &str,
     stored: &BTreeMap<String, String>,
@@ -399,7 +399,8 @@ mod tests {
             restored("delete", "leader.replication.throttled.replicas=0:1 unknown=1"),
             "remote.storage.enable=true retention.bytes=-1 retention.ms=-1"
         );
-        // `local.retention.ms` is above the default of `retention.ms`.
+        // This `local.retention.ms` exceeds the default `retention.ms`, so it is valid only together with the topic's
+        // own `retention.ms`.
         assert_eq!(
             restored("delete", "local.retention.ms=700000000 retention.ms=800000000"),
             "local.retention.ms=700000000 remote.storage.enable=true retention.bytes=-1 \

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, VecDeque};
 const FIRST_READ_MS: u64 = 5_000;
 /// How long a partly read chunk is protected from eviction, for the reader's next fetch.
 const NEXT_READ_MS: u64 = 500;
-/// How long a failure stays cached, so that all waiting readers see it.
+/// How long a download error stays cached, so that all waiting readers see it.
 const FAILURE_MS: u64 = 1_000;
 
 #[derive(Clone, Copy)]
@@ -123,7 +123,8 @@ impl<K: Clone + Ord, J, V: Clone> Cache<K, J, V> {
         self.order.insert(ready.rank, key.clone());
     }
 
-    /// Requests an object that [`Cache::get`] did not find. `finish` returns the ticket when the reader should retry.
+    /// Queues the download of an object that [`Cache::get`] did not find. `ticket` identifies the reader's parked
+    /// request, and `finish` returns it when the reader should retry.
     pub fn demand(&mut self, download: Download<K, J>, ticket: Option<Ticket>) {
         let is_new = !self.pending.contains_key(&download.key);
         let waiting = ticket.map(|ticket| ((ticket.worker, ticket.place), ticket));
@@ -141,7 +142,8 @@ impl<K: Clone + Ord, J, V: Clone> Cache<K, J, V> {
         }
     }
 
-    /// The next download that may start. [`Cache::finish`] must follow.
+    /// Returns the next queued download, if a thread and cache space are available. The caller must report its result
+    /// with [`Cache::finish`].
     pub fn start_next(&mut self, now_ms: u64) -> Option<Download<K, J>> {
         let next = self.queue.front().filter(|_| self.running < self.limits.downloads)?;
         let (bytes, is_forced) = (next.bytes, next.is_index);
@@ -241,7 +243,8 @@ impl<K: Clone + Ord, J, V: Clone> Cache<K, J, V> {
         self.running += 1;
     }
 
-    /// Evicts objects so that the bytes fit. An object that is larger than the cache fits if it is the only one.
+    /// Evicts objects to make room for `bytes` more bytes. An object that is larger than the whole cache is admitted if
+    /// the cache holds nothing else.
     fn evict_for(
         &mut self,
         bytes: usize,

@@ -9,7 +9,7 @@ use headwater_types::Uuid;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 
-/// Objects of one topic that are deleted before the next topic has its turn.
+/// The maximum number of one topic's remote objects that are deleted before moving on to the next topic.
 const OBJECTS_PER_PASS: usize = 1_000;
 /// How many remote storage task intervals to wait after a topic's objects are all deleted, before checking once more. A
 /// former leader may still upload during that time.

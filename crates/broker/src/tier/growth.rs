@@ -1,4 +1,4 @@
-//! Estimates how long the disks last, from the growth of the tiered replicas on them.
+//! Estimates the time until a log directory is full, from the growth of the tiered replicas in it.
 
 use super::Tier;
 use super::pool::Pool;
@@ -65,7 +65,8 @@ impl Growth {
 }
 
 impl Tier {
-    /// The time until the first log directory is full, if its tiered replicas go on growing as they did.
+    /// Returns the estimated seconds until a log directory is full, if its tiered replicas keep growing at their recent
+    /// rate.
     pub(super) fn seconds_until_full(&self) -> Option<u64> {
         self.disks.state.lock().seconds_until_full
     }

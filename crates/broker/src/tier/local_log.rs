@@ -1,4 +1,4 @@
-//! An uploader's access to its partition.
+//! Gives a tiered storage uploader access to its partition's local log.
 
 use super::{Tier, stopping};
 use headwater_metadata::image::TopicImage;

@@ -1,4 +1,4 @@
-//! The shell of tiered storage: the threads that call the store.
+//! The I/O shell of tiered storage: it runs the threads that call the remote object store.
 //!
 //! One timer thread schedules the work, and never calls the store. All other threads start on demand.
 //!
@@ -125,7 +125,7 @@ impl Tier {
         }
     }
 
-    /// When this returns, no upload or read uses the node any more.
+    /// Stops tiered storage. When this returns, no upload or remote read accesses the node any more.
     pub fn stop(&self) {
         self.is_stopped.store(true, Ordering::Release);
         self.tick_soon();
@@ -136,7 +136,7 @@ impl Tier {
         self.cluster_id.get().map_or("", String::as_str)
     }
 
-    /// Submits a change, and waits until this node's view has the result.
+    /// Submits a tiered storage change to the controller, and waits until this node has applied the resulting metadata.
     fn change(&self, shared: &Arc<Shared>, change: TierChange) -> Result<(), CommandError> {
         wait_for_controller(&submit(shared, change))
     }
@@ -181,7 +181,7 @@ impl Tier {
             .unwrap_or(false)
     }
 
-    /// Queues work for a pool that may have this many threads.
+    /// Queues `work` on `pool`, which may grow to `threads_max` threads. A panic in `work` stops the broker.
     fn run(&self, pool: &Pool, threads_max: usize, work: impl FnOnce(&Self) + Send + 'static) {
         let Some(tier) = self.me.upgrade() else { return };
         pool.run(threads_max, move || {
@@ -329,7 +329,7 @@ impl RemoteTier for Tier {
     }
 }
 
-/// Whether the cluster has data in a store.
+/// Returns whether the cluster needs the object store: it has tiered topics, or remote data that awaits deletion.
 fn needs_store(image: &Image) -> bool {
     image.tier_topics().next().is_some() || image.tier_deletions().next().is_some()
 }

@@ -1,4 +1,5 @@
-//! Threads that exist only while there is work. They are never joined, because a store may hang.
+//! A thread pool whose threads exit when there is no work. They are never joined, because a call to the object store
+//! may hang.
 
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -37,7 +38,7 @@ impl Pool {
         self.0.lock().threads == 0
     }
 
-    /// The work that no thread has taken yet.
+    /// Returns the number of queued jobs that have not started yet.
     pub fn waiting(&self) -> usize {
         self.0.lock().queue.len()
     }

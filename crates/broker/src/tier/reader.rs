@@ -21,7 +21,7 @@ use std::sync::atomic::Ordering::Relaxed;
 const AHEAD_CHUNKS: usize = 4;
 /// The read-ahead distance once the reader has finished a chunk, if the cache has spare room and no quota applies.
 const FAR_AHEAD_CHUNKS: usize = 8;
-/// The memory of the cache's own entry for an object.
+/// The cache's bookkeeping overhead per object, in bytes.
 const ENTRY_BYTES: usize = 512;
 
 pub(super) struct Reader {
@@ -32,7 +32,7 @@ pub(super) struct Reader {
     throttle: Mutex<Throttle>,
 }
 
-/// The index of a segment, or one of its chunks.
+/// A cache key. It identifies a remote segment's index, or one chunk of the segment's data.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key {
     base: Offset,
@@ -289,7 +289,8 @@ impl Tier {
         std::iter::from_fn(next).for_each(|download| self.spawn_download(vec![download]));
     }
 
-    /// Reads an index or adjacent chunks. The cache limits the number of downloads.
+    /// Starts downloading a segment index or adjacent chunks on a background thread. The pool needs no thread limit,
+    /// because the cache limits concurrent downloads.
     fn spawn_download(&self, objects: Vec<Download<Key, Job>>) {
         self.run(&self.reader.downloads, usize::MAX, move |tier| {
             let mut left = objects.iter();

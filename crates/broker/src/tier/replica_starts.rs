@@ -1,4 +1,5 @@
-//! Looks up where a new replica starts its log. The follower polls until the result is ready.
+//! Looks up, in the remote tier, the offset at which a new replica should start its local log. The follower polls until
+//! the result is ready.
 
 use super::Tier;
 use super::pool::Pool;
@@ -9,9 +10,9 @@ use headwater_types::Offset;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 
-/// Lookups that run at once.
+/// The maximum number of concurrent lookups of a new replica's start offset.
 const LOOKUPS_MAX: usize = 4;
-/// How long a result is kept for its follower.
+/// How long a finished lookup's result is kept for the follower to collect.
 const KEPT_MS: u64 = 60_000;
 
 /// A start offset, and the producer snapshot at that offset.

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum StepKind {
-    /// A step that uploads nothing.
+    /// A step that uploads no segments, but may take ownership of the manifest or advance the start offset.
     Quick,
     /// A step that may also upload.
     Upload,
@@ -53,7 +53,7 @@ pub(super) enum ProblemChange {
 #[derive(Default)]
 pub(super) struct Schedule {
     entries: BTreeMap<TopicPartition, Entry>,
-    /// Whether steps may begin.
+    /// Whether uploader steps may start. `pause` clears it, and `resume` sets it once the object store works.
     is_open: bool,
 }
 
@@ -188,12 +188,12 @@ impl Schedule {
         }
     }
 
-    /// No step begins until [`Schedule::resume`].
+    /// Keeps uploader steps from starting until [`Schedule::resume`] is called.
     pub fn pause(&mut self) {
         self.is_open = false;
     }
 
-    /// Resumes once the store works. Each partition takes a step soon, regardless of its backoff.
+    /// Resumes scheduling once the object store works. Each partition's uploader runs soon, regardless of its backoff.
     pub fn resume(&mut self, out: &mut QueuedSteps) {
         self.is_open = true;
         for (&key, entry) in &mut self.entries {

@@ -13,7 +13,7 @@ use std::sync::Arc;
 /// The interval between health checks of a working store, and also a check's timeout.
 const CHECK_EVERY_MS: u64 = 60_000;
 
-/// The broker's store, if it has one.
+/// The broker's object store for tiered storage, if one is configured, and its health state.
 #[derive(Default)]
 pub(crate) struct Bucket {
     url: String,
@@ -33,7 +33,7 @@ struct Health {
     running_since_ms: Option<u64>,
 }
 
-/// Checks the store's settings as a start does. Sends no request.
+/// Validates the object store's settings as startup does, without contacting the store.
 ///
 /// # Errors
 /// The error with which a start would fail.
@@ -80,7 +80,7 @@ impl Bucket {
         Ok(Self { url, node_id, store: Some(store), ..Self::default() })
     }
 
-    /// The error of the last check.
+    /// Returns the error from the object store's last health check, if it failed.
     pub(super) fn problem(&self) -> Option<Error> {
         self.health.lock().problem.clone()
     }

@@ -30,13 +30,13 @@ pub(super) struct Uploads {
     quick: Pool,
     copiers: Pool,
     throttle: Mutex<Throttle>,
-    /// Partitions with segments in the store that the metadata does not know of yet.
+    /// The partitions that have uploaded segments, which the controller has not yet recorded in the metadata.
     unreported: Mutex<BTreeSet<(TopicId, Uuid, i32)>>,
     reports: Pool,
 }
 
 impl Tier {
-    /// Calls the schedule, and queues the steps that it asks for.
+    /// Runs `call` on the locked upload schedule, then submits the uploader steps that it queued to the thread pools.
     pub(super) fn schedule<T>(&self, call: impl FnOnce(&mut Schedule, &mut QueuedSteps) -> T) -> T {
         let mut out = QueuedSteps::new();
         let result = call(&mut self.uploads.schedule.lock(), &mut out);

@@ -1,4 +1,5 @@
-//! The controller's side of a new connection: TLS, the login, and the CLUSTER_ACTION permission.
+//! Admits new connections to a controller listener: performs the TLS handshake and SASL authentication, and checks the
+//! CLUSTER_ACTION permission.
 
 use crate::shared::Shared;
 use headwater_client::Streams;
@@ -42,7 +43,7 @@ struct ListenerGuard {
     own_users: Vec<OwnUser>,
 }
 
-/// A SCRAM user as which this node logs in.
+/// A SCRAM user name and credential with which this node authenticates to other nodes.
 type OwnUser = (ScramHash, String, ScramCredential);
 
 impl Guard for ListenerGuard {

@@ -1,4 +1,5 @@
-//! How nodes authenticate each other: this node's credentials, and the guards of its controller listeners.
+//! Authentication between nodes: builds this node's credentials for outgoing connections, and checks incoming
+//! connections on its controller listeners.
 //!
 //! As in Kafka, a node connects with the settings of the listener that it connects to.
 
@@ -48,8 +49,8 @@ impl PeerSecurity {
                 match with_login(security.clone(), server, &listener, setting, logins) {
                     Ok(with_login) => security = with_login,
                     Err(why) if server.names_other_controllers() => return Err(problem(why)),
-                    // On a single node this is at most a warning, because the node logs in nowhere until another one
-                    // joins it.
+                    // On a single node, unusable SASL credentials cause at most a warning, because the node needs them
+                    // only once another node joins.
                     Err(why) => peer_security
                         .warnings
                         .extend(server.uses_quorum_network().then(|| problem(why))),

@@ -63,7 +63,8 @@ async fn write(cluster: &TestCluster, client: &str) {
     producer.send(Record::to("t").value("v")).await.unwrap().await.unwrap();
 }
 
-/// Sends a command as a tool does for a stopped node. Returns the reason if the controllers reject the tool.
+/// Sends a command to the controllers as an offline recovery tool does, using the log directory of `stopped`. Returns
+/// the reason if they reject the tool.
 fn rejection(stopped: &TestBroker, client: &str) -> Option<String> {
     let disk = Arc::new(RealDisk::start(DiskOptions::default()).unwrap());
     let recovery = Recovery::open(disk, stopped.log_dir(), BrokerId(3), Uuid([1; 16]), 0).unwrap();

@@ -42,7 +42,7 @@ impl Ports {
         Self((1..=3).map(take).collect())
     }
 
-    /// A node that finds its quorum by the addresses of the first `servers` controllers.
+    /// Returns the config of a node that discovers its quorum through the addresses of the first `servers` controllers.
     fn dynamic(&self, node: i32, roles: &str, servers: i32, dir: &TempDir) -> ServerConfig {
         let address = |node| format!("127.0.0.1:{}", self.0[&node].0);
         let listeners = roles.split(',').map(|role| match role {
@@ -160,7 +160,7 @@ async fn a_broker_that_waits_for_the_others_can_be_stopped() {
     }
 }
 
-/// Waits until exactly these nodes vote, and one of them leads.
+/// Waits until the quorum's voters are exactly `expected`, and one of them is the leader.
 async fn wait_for_voters(admin: &AdminClient, expected: &[i32]) -> QuorumDescription {
     let is_reached = |quorum: &QuorumDescription| {
         let voters: Vec<i32> = quorum.voters.iter().map(|voter| voter.id.0).collect();

@@ -1,4 +1,4 @@
-//! How a broker stops after a fatal error, and how far a partial failure spreads.
+//! Tests that a fatal error stops the broker, and that a partial failure stays contained.
 
 #![allow(clippy::expect_used, clippy::panic, clippy::indexing_slicing, reason = "helpers of tests")]
 

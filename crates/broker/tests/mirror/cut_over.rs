@@ -9,14 +9,14 @@ use headwater_producer::{Record, TransactionalProducer};
 use headwater_protocol::extension::mirror::finding;
 use std::time::Duration;
 
-/// Starts a cut-over that is expected to be blocked.
+/// Starts a cut-over that is expected to stay blocked, and waits until `orders` is in the `Stopping` state.
 async fn begin_stop(pair: &Pair) {
     let report = pair.try_stop(|options| options.timeout = Some(Duration::from_millis(300))).await;
     assert!(!report.is_complete, "{report:#?}");
     pair.until_state("orders", State::Stopping).await;
 }
 
-/// Leaves a transaction open at the end of `orders`, and waits for its copy.
+/// Leaves a transaction open at the end of the source's `orders`, and waits until its record is mirrored.
 async fn open_transaction(pair: &Pair) -> TransactionalProducer {
     let mut producer = pair.source.transactional().await;
     let transaction = producer.begin();
@@ -27,7 +27,8 @@ async fn open_transaction(pair: &Pair) -> TransactionalProducer {
     producer
 }
 
-/// Forces the stop of a topic with two records and an open transaction.
+/// Forces the mirror to stop while `orders` has two records and an open transaction, and checks that the transaction is
+/// aborted.
 async fn force_stop(pair: &Pair) {
     let report = pair.stop_with(|options| options.is_forced = true).await;
     let aborts =
@@ -41,7 +42,7 @@ async fn read_past_the_abort(pair: &Pair) {
     pair.until("the abort", async || pair.target.has("orders", COMMITTED, &committed).await).await;
 }
 
-/// Mirrors `orders`, while the name of the source's `_schemas` is taken in the target.
+/// Starts mirroring with a topic name conflict: `orders` is copied, but both clusters have their own `_schemas` topic.
 async fn mirror_with_conflict(pair: &Pair) {
     pair.source.create_topic("_schemas", 1, &[]).await;
     pair.source.write("_schemas", 0..2).await;

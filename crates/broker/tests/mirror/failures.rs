@@ -1,4 +1,4 @@
-//! A source that loses records stops the copying, and our copy is kept.
+//! Tests that mirroring stops when the source loses records, and that the target keeps the records it has copied.
 
 use crate::support::{MIRROR, Pair, UNCOMMITTED, start};
 use headwater_client::EndOffset;

@@ -1,4 +1,4 @@
-//! Configs, groups' offsets, ACLs and quotas follow the source.
+//! Tests that a mirror copies configs, group offsets, ACLs and quotas from the source.
 
 use crate::support::{MIRROR, Pair, same, start, start_with};
 use headwater_client::acl::{Acl, AclFilter, Operation, Resource, ResourceType};

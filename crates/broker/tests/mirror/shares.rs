@@ -1,4 +1,4 @@
-//! The start offsets of share groups follow the source.
+//! Tests that a mirror copies the start offsets of share groups from the source.
 
 use crate::support::{CheckResult, Pair, Side, same, start};
 use headwater_client::admin::{CommittedOffset, PartitionKey, UpdateFeatures, UpgradeType};

@@ -1,4 +1,5 @@
-//! Clients of a source and a target, and waits that describe the mirror when they fail.
+//! Helpers for mirror tests: clients for the source and target clusters, and wait functions that print the mirror's
+//! state when they fail.
 
 use headwater_broker::testing::{TestBroker, TestCluster};
 use headwater_client::AdminClient;
@@ -335,7 +336,7 @@ impl Pair {
         .await
     }
 
-    /// Plans and executes a stop, which may end incomplete.
+    /// Plans and executes a mirror stop (cut-over), and returns its report even if the stop did not complete.
     pub async fn try_stop(&self, choose: impl FnOnce(&mut StopOptions)) -> StopReport {
         let (admin, mut options) = (&self.target.admin, StopOptions::default());
         choose(&mut options);

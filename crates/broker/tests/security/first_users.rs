@@ -1,4 +1,4 @@
-//! The users of `--add-scram`.
+//! Tests of the initial SCRAM users given with `--add-scram`.
 
 use headwater_broker::{Broker, ServerConfig};
 use headwater_client::{AdminClient, Client, ClientConfig, parse_bootstrap};

@@ -1,4 +1,4 @@
-//! The input that a SASL listener accepts before a login, and the key sets that fail startup.
+//! Tests which input a SASL listener accepts before authentication, and that an unusable OAuth key set fails startup.
 
 use headwater_broker::testing::TestBroker;
 use headwater_broker::{Broker, BrokerOptions};

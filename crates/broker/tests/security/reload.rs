@@ -1,4 +1,4 @@
-//! New certificates in a running broker.
+//! Tests that a running broker reloads its TLS certificates.
 
 use crate::tls::{METRICS, PATIENCE, Stream, connect, metric, round_trip};
 use headwater_broker::testing::TestBroker;

@@ -1,4 +1,4 @@
-//! Resets, deletions, the feature's level, and the lag that operators see.
+//! Tests of share group administration: offset resets, deletions, the `share.version` feature level and lag metrics.
 
 use crate::member::{ACCEPT, Member};
 use crate::support::{
@@ -54,7 +54,7 @@ async fn a_recreated_topic_starts_without_share_state() {
     let request = DeleteTopicsRequest { topic_names, timeout_ms: TIMEOUT_MS, ..Default::default() };
     fixture.change(5, &request).await;
     assert_eq!(a.try_acknowledge(&[(2, 2, ACCEPT)]).await, ErrorCode::UnknownTopicId);
-    // Wait for the coordinator's tombstone.
+    // Wait until the share coordinator has written a tombstone for the deleted topic's share state.
     until(
         async || fixture.read(STATE_TOPIC).await,
         |all| all.iter().any(|one| one.value.is_none()),

@@ -1,4 +1,4 @@
-//! A member's share session.
+//! A share group member for tests, which tracks its share session and sends raw requests.
 
 use crate::support::{GROUP, WAIT_MAX, error_in, records_in};
 use headwater_client::Connection;

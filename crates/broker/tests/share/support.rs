@@ -253,7 +253,7 @@ impl Fixture {
         records_in(response.responses.remove(0).partitions.remove(0).records.unwrap_or_default())
     }
 
-    /// The log's start for the timestamp -2, and its end for -1.
+    /// Sends ListOffsets. Returns the earliest offset for timestamp -2, and the latest offset for -1.
     pub async fn list_offset(&self, topic: &str, timestamp: i64) -> i64 {
         use list_offsets::*;
         let partitions = vec![ListOffsetsPartition { timestamp, ..Default::default() }];

@@ -1,4 +1,4 @@
-//! A directory as a store, behind a wrapper that fails or freezes calls.
+//! An object store for tests, backed by a local directory. A test can make its calls fail or block.
 
 use crate::clients;
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! Leaders and replicas of a tiered partition change.
+//! Tests of leader changes and replica reassignments for a tiered partition.
 
 use crate::bucket::{Bucket, State};
 use crate::clients::{Settings, Side, same, write};

@@ -6,7 +6,7 @@ use crate::support::{TIERED, TOPIC, metric, numbered, start, until};
 use headwater_client::admin::{DeleteTopics, OffsetSpec, TopicKey};
 use headwater_operations::tier;
 
-/// The key prefix of the topic's only tier id.
+/// Returns the key prefix of the topic's objects in the store. Asserts that the store has exactly one manifest.
 fn topic_prefix(bucket: &Bucket) -> String {
     let manifests = bucket.keys("topics/", "manifest.json");
     assert_eq!(manifests.len(), 1, "{manifests:?}");

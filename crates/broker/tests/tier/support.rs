@@ -131,7 +131,7 @@ impl Side {
     }
 }
 
-/// The records of [`Side::fill`].
+/// Returns the offsets and values that [`Side::fill`] writes for `numbers`.
 pub fn numbered(numbers: Range<i64>) -> Vec<(i64, String)> {
     numbers.map(|number| (number, number.to_string())).collect()
 }

@@ -1,4 +1,5 @@
-//! Drives a [`Run`]: sends its requests and performs its waits. Dropping the future drops the in-flight requests.
+//! Drives a [`Run`], the retry state machine of one operation: sends the requests and sleeps for the delays that it
+//! asks for. Dropping the future drops the in-flight requests.
 
 use super::{Brokers, InFlightCalls, Link, connection, find_coordinators, mark_suspect, refresh};
 use crate::core::{

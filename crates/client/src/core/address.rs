@@ -1,4 +1,4 @@
-//! `host:port`, as bootstrap servers are given.
+//! Parses bootstrap server addresses of the form `host:port`.
 
 use std::fmt;
 

@@ -247,7 +247,7 @@ pub enum CallError {
         broker: Broker,
         /// The API.
         api: ApiKey,
-        /// The version of the exchange.
+        /// The API version of the request and its response.
         version: i16,
         /// The decoder's error message.
         reason: String,
@@ -276,7 +276,7 @@ pub enum CallError {
     Inexpressible {
         /// The API.
         api: ApiKey,
-        /// The version of the exchange.
+        /// The API version chosen for the request.
         version: i16,
         /// The feature that this version lacks.
         reason: &'static str,
@@ -473,8 +473,8 @@ impl Refusal {
         if code == ErrorCode::None.code() {
             return None;
         }
-        // Treat an empty message as missing. A broker with no further details sends either that or the code's generic
-        // text.
+        // Treat an empty message as missing. A broker that has no details sends either an empty message or the error
+        // code's generic text.
         let message = message.filter(|text| !text.is_empty()).map(str::to_owned);
         Some(Self { api, broker: None, subject: subject(), code, message })
     }

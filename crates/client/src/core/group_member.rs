@@ -35,8 +35,9 @@ impl GroupMember {
         }
     }
 
-    /// Records the leader epoch of the record before an offset. A transaction that commits this offset stores the epoch
-    /// with it, so that the next consumer detects a truncation (KIP-320). A consumer records its own positions.
+    /// Records the leader epoch of the record before `offset`. A transaction that commits this offset stores the epoch
+    /// with it, so that the next consumer detects a truncation (KIP-320). A consumer does this automatically for its
+    /// current positions.
     pub fn set_position(&mut self, partition: PartitionKey, offset: i64, epoch: LeaderEpoch) {
         self.positions.insert(partition, (offset, epoch));
     }

@@ -11,7 +11,7 @@ use headwater_protocol::frame::{FrameError, FrameLen, PREFIX_BYTES};
 #[derive(Debug)]
 pub struct Inbox {
     buffer: BytesMut,
-    /// Length of the frame whose prefix was read already.
+    /// The length of the incomplete frame, once its length prefix has been read.
     expected: Option<usize>,
     limit_bytes: usize,
 }

@@ -12,8 +12,8 @@ pub enum MetadataRequestFor {
     AllTopics,
     /// These topics, by name.
     Topics(Vec<String>),
-    /// These topics, by name. Missing ones are created if the brokers allow it (`auto.create.topics.enable`). Kafka's
-    /// producers send this form.
+    /// These topics, by name. Missing topics are created if the brokers allow it (`auto.create.topics.enable`). Kafka's
+    /// producers request metadata this way.
     TopicsToWrite(Vec<String>),
 }
 

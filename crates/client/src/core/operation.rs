@@ -51,7 +51,7 @@ pub trait Operation: Sized + Send + Sync + 'static {
     /// Builds the request for some keys in a version.
     ///
     /// # Errors
-    /// Names the feature that the version lacks for these keys.
+    /// This API version cannot express the request. The error names the missing feature.
     fn request(&self, keys: &[Self::Key], version: i16) -> Result<Self::Request, &'static str>;
 
     /// Extracts each requested key's result from a response.
@@ -94,7 +94,7 @@ macro_rules! single_key {
 }
 pub(crate) use single_key;
 
-/// The outcome of a key: `value`, unless `code` is an error.
+/// Pairs `key` with its result: `value` on success, or an error built from `code` and `message`.
 pub(crate) fn key_result<O: Operation>(
     operation: &O,
     key: O::Key,
@@ -349,8 +349,8 @@ impl<O: Operation> Run<O> {
         self.policy.deadline_ms
     }
 
-    /// Takes a batch of waiting keys that share a broker. If no key has a route, requests a refresh and counts an
-    /// attempt for each.
+    /// Returns a `Send` action for a batch of waiting keys that go to the same broker. If no key can be routed,
+    /// requests a metadata refresh and counts a failed attempt for each key.
     fn send_batch(&mut self, now_ms: u64, cluster: &Cluster) -> Option<Action<O::Key>> {
         let mut route = None;
         let mut keys = Vec::new();
@@ -453,7 +453,7 @@ impl<O: Operation> Run<O> {
         }
     }
 
-    /// The lookup that the waiting keys need for routing: coordinators, or topic leaders.
+    /// Returns the action that finds the brokers for the waiting keys: a coordinator lookup or a metadata refresh.
     fn needed_lookup(&self) -> Action<O::Key> {
         let mut topics = BTreeSet::new();
         let mut groups = BTreeSet::new();

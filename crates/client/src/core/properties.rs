@@ -42,8 +42,8 @@ pub const CLIENT_SETTINGS: &[(&str, SetClient)] = &[
     ("retry.backoff.max.ms", |config, value| number(value).map(|ms| config.backoff.max_ms = ms)),
 ];
 
-/// Settings that all Java clients have but that have no effect here, each with the value that matches this client's
-/// fixed behaviour.
+/// Java client settings that have no effect here. Each is paired with the value that matches this client's fixed
+/// behaviour; any other value causes a warning.
 const IGNORED_SETTINGS: &[(&str, &str)] = &[
     ("client.dns.lookup", "use_all_dns_ips"),
     ("enable.metrics.push", "false"),
@@ -100,7 +100,7 @@ pub fn reconnects_evenly<K: AsRef<str>, V>(properties: &[(K, V)]) -> bool {
 /// Reads `connections.max.idle.ms`; a negative number leaves connections open, as in Java.
 ///
 /// # Errors
-/// A description of the valid values.
+/// The value is not a number. The error describes the valid values.
 pub fn idle_ms(value: &str) -> Result<u64, &'static str> {
     let ms: i64 = number(value)?;
     Ok(u64::try_from(ms).unwrap_or(u64::MAX))

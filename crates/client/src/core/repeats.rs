@@ -12,8 +12,8 @@ use headwater_types::{BrokerId, ErrorCode};
 /// The number of consecutive responses without a change before the client asks another broker.
 const REPEATS_MIN: u32 = 2;
 
-/// The minimum time from the first unchanged response until the client asks another broker, in ms. Switching must stay
-/// rare, because the other broker may be the one that has failed.
+/// How long the metadata must stay unchanged before the client asks another broker for it, in ms. Switching must stay
+/// rare, because the other broker may itself have failed.
 const REPEATS_MS_MIN: u64 = 2_000;
 
 /// How long a client avoids a suspect broker, in ms. This is longer than the default retry backoff.

@@ -95,7 +95,7 @@ impl AdminClient {
 
     /// Creates topics.
     ///
-    /// If the future is dropped, some or all of the topics may still be created.
+    /// If the future is dropped, the cluster may still create some or all of the topics.
     pub async fn create_topics(&self, mut call: CreateTopics) -> Outcomes<String, CreatedTopic> {
         self.fill_timeout(&mut call.timeout_ms);
         self.client.run(call).await

@@ -1,4 +1,5 @@
-//! The client's backoff for code that has a clock: services, connectors and the supervisor.
+//! Exponential backoff that returns a `Duration`, for services, connectors and the supervisor. It wraps the client
+//! core's backoff.
 
 use super::environment;
 use crate::core::{Backoff, BackoffPolicy};

@@ -34,7 +34,7 @@ struct Inner {
     slots: Mutex<BTreeMap<Peer, Arc<Slot>>>,
 }
 
-/// The state that clients share even when each has its own connections.
+/// The state that a client shares with the clients created from it by `with_own_connections`.
 struct Common {
     config: ClientConfig,
     transport: Box<dyn Transport>,

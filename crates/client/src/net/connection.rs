@@ -1,4 +1,5 @@
-//! One open connection: callers put requests into the core and wait; one task moves bytes.
+//! Runs one open broker connection. Callers queue requests in the core and wait for the responses, while a background
+//! task reads and writes the socket.
 //!
 //! A caller encodes its request under a short lock. If the request is small and no other write is in progress, the
 //! caller also writes it, which saves a task switch. Otherwise the connection's task writes the accumulated requests.
@@ -459,7 +460,8 @@ struct CloseGuard {
 
 impl Drop for CloseGuard {
     fn drop(&mut self) {
-        // The core keeps the first error that closed it, so callers only see `Closed` if the task was aborted.
+        // If an error has already closed the core, this call keeps that error. So callers only see `Closed` if the task
+        // was aborted.
         self.shared.state.lock().core.close(ConnectionError::Closed);
         *self.shared.write_side.lock() = WriteSide { writer: None, unwritten: VecDeque::new() };
         deliver_responses(&self.shared, &mut self.ready);

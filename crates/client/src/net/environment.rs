@@ -1,4 +1,4 @@
-//! The one place where the clients' shells get their network, wall clock and seeds.
+//! Provides the network, the wall clock and random seeds to all client shells, so that a simulator can replace them.
 //!
 //! The network, clock and seeds come from the system, unless a simulator has entered an [`Environment`] on the current
 //! thread. So a program runs in simulation without changes. Timers need no replacement, because tokio can pause its own

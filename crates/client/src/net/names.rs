@@ -28,7 +28,8 @@ static NAMES: Mutex<BTreeMap<Address, watch::Sender<CacheEntry>>> = Mutex::new(B
 pub enum Fallback {
     /// Use a recent result if the lookup is slow.
     Recent,
-    /// Use a result of any age if the lookup is slow or fails. The caller must verify the node that answers.
+    /// Use a cached address of any age if the lookup is slow or fails. The caller must verify the identity of the node
+    /// that it reaches.
     Any,
 }
 

@@ -41,7 +41,7 @@ pub trait Transport: Send + Sync + 'static {
     }
 }
 
-/// Plain TCP. In a program that `headwater-simulation` runs, it leads to the simulated brokers.
+/// Plain TCP. In a program that `headwater-simulation` runs, it connects to the simulated brokers instead.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TcpTransport;
 

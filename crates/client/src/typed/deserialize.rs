@@ -3,7 +3,7 @@
 use super::{FormatError, Part};
 use bytes::Bytes;
 
-/// Something that the key or the value of a record can be read as. It may borrow from the record.
+/// A type that can be deserialized from a record's key or value. It may borrow from the record.
 ///
 /// ```
 /// use headwater_client::typed::{Deserialize, FormatError};

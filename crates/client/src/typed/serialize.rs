@@ -3,7 +3,7 @@
 use super::FormatError;
 use bytes::Bytes;
 
-/// Something that can be the key or the value of a record.
+/// A type that can be serialized as a record's key or value.
 ///
 /// ```
 /// use headwater_client::typed::{Encoded, FormatError, Serialize};

@@ -108,7 +108,7 @@ where
     }
 }
 
-/// Brokers behind pipes in memory, by address.
+/// A transport that connects to fake brokers over in-memory pipes, selecting the broker by its address.
 #[derive(Clone, Default)]
 pub struct MemoryTransport {
     brokers: Arc<Mutex<BTreeMap<String, Handler>>>,

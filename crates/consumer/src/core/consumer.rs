@@ -65,9 +65,9 @@ struct LeavingMember {
     /// The request to leave the group. `None` if no request is needed, e.g. for a static member that is expected to
     /// return.
     leave_request: Option<Call>,
-    /// The member's serial number while its joining heartbeat is in flight, otherwise `None`. The leave request waits
-    /// for that heartbeat. If the coordinator saw the leave before the join, it would keep a dead member until its
-    /// session times out.
+    /// Holds the `member_serial` of a join heartbeat that is still in flight, if any. The leave request waits for its
+    /// response: if the coordinator saw the leave before the join, it would keep a dead member until its session times
+    /// out.
     joining: Option<u64>,
 }
 
@@ -87,7 +87,8 @@ pub struct Consumer {
     /// Identifies the current group membership, and grows each time the consumer leaves. It is used to ignore responses
     /// for an earlier membership.
     member_serial: u64,
-    /// The consumer's previous group member, until it has left the group.
+    /// The membership that the consumer is ending. It is kept until its pending commits have completed and the leave
+    /// request can be sent.
     leaving: Option<LeavingMember>,
     /// The serial number of the leave request that has no response yet.
     leave_in_flight: Option<u64>,

@@ -34,7 +34,7 @@ fn accepted(epoch: i32, given: Option<&[i32]>) -> ConsumerGroupHeartbeatResponse
     }
 }
 
-/// A member at epoch 1 whose application has confirmed these partitions. Auto-commit is off.
+/// Builds a group member at epoch 1 that owns `partitions`, with the rebalance already confirmed. Auto-commit is off.
 fn member_with(partitions: &[i32]) -> Harness {
     let settings = Settings { auto_commit_ms: None, poll_interval_max_ms: 20_000, ..settings() };
     let mut harness = Harness::new(settings);

@@ -288,7 +288,8 @@ proptest! {
                 break;
             }
             harness.pump();
-            // The fake broker answers a fetch at the log end at once, so advance the clock by hand.
+            // Advance the clock by hand. The fake broker answers even an empty fetch at once, so no time would pass
+            // otherwise.
             harness.now_ms += 5;
             harness.end(0, true);
             harness.take(5);

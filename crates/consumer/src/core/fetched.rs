@@ -262,7 +262,7 @@ impl Fetched {
         Ok(())
     }
 
-    /// Opens the next batch that has something to read; false where there is none.
+    /// Opens the next batch that has records to deliver. Returns `false` if there is none.
     fn begin_batch(&mut self) -> Result<bool, BatchError> {
         while let Some(batch) = self.batches.front() {
             let end = end_of(batch)?;

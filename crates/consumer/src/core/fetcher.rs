@@ -49,7 +49,8 @@ pub(super) struct Fetcher {
     /// Records that wait for the application, with the broker they came from, oldest first.
     buffered: VecDeque<(BrokerId, Box<Fetched>)>,
     errors: VecDeque<ConsumerError>,
-    /// Recreated topics that the shell has yet to log.
+    /// The names of topics that were found to be deleted and recreated. They stay here until the shell takes them to
+    /// write a log message.
     pub(super) recreated: BTreeSet<String>,
 }
 
@@ -211,8 +212,9 @@ impl Fetcher {
                 &mut changes,
             );
         }
-        // Record the topic id for each partition of the fetch session that has no error. An incremental response omits
-        // unchanged partitions, which means that the broker accepted their ids too.
+        // Record the topic id of each error-free partition in the fetch session, so that a recreated topic can be
+        // detected later. This includes partitions that an incremental response omits, because the broker has accepted
+        // their ids too.
         let source = self.brokers.get(&broker).filter(|it| it.fetches_by_id);
         for (at, params) in source.into_iter().flat_map(|it| it.session.partitions()) {
             if let Some(assigned) = positions.current(at, params.generation)

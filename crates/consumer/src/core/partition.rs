@@ -1,4 +1,4 @@
-//! A partition as applications name it.
+//! Defines `TopicPartition`, which identifies a partition by topic name and index.
 
 use headwater_client::core::admin::PartitionKey;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! Where the consumer is in each of its partitions.
+//! Tracks the consumer's position in each assigned partition.
 //!
 //! A partition has three positions: the next offset to fetch, the next to deliver, and how far the application has
 //! processed. Each trails the one before, and only a seek moves them back. A seek starts a new *generation*, and
@@ -44,7 +44,7 @@ pub(super) enum FetchState {
     AwaitingSeek,
 }
 
-/// One partition of the consumer.
+/// The consumer's positions and fetch state for one assigned partition.
 #[derive(Clone, Debug)]
 pub(super) struct PartitionState {
     pub generation: u64,
@@ -211,8 +211,9 @@ impl Positions {
         }
     }
 
-    /// Rewinds to a delivered but unprocessed record, unless the position was moved since `generation`. Processed and
-    /// held records are unaffected. Returns the new generation.
+    /// Rewinds to a record that was delivered but not processed, and returns the partition's new generation. Does
+    /// nothing if the position was moved since `generation`. The processed position and the records still being
+    /// processed are unaffected.
     pub(super) fn rewind(
         &mut self,
         source: &TopicPartition,
@@ -245,8 +246,8 @@ impl Positions {
         }
     }
 
-    /// Stores each topic's id from the metadata, so that a deleted topic's offsets are not committed. A commit
-    /// identifies its topic by name, so they would apply to a recreated topic.
+    /// Stores each topic's current id from the metadata, so that offsets read from a deleted topic are not committed.
+    /// OffsetCommit identifies topics by name, so those offsets would be applied to a recreated topic.
     pub(super) fn record_topic_ids(&mut self, cluster: &Cluster) {
         for (source, assigned) in &mut self.partitions {
             let id = cluster.topic(&source.topic).map(|topic| topic.id);
@@ -262,7 +263,7 @@ impl Positions {
         }
     }
 
-    /// Nothing more is read of the partition until the application seeks.
+    /// Stops reading the partition until the application seeks.
     pub(super) fn require_seek(&mut self, source: &TopicPartition) {
         let generation = self.next_number();
         if let Some(assigned) = self.partitions.get_mut(source) {

@@ -1,4 +1,4 @@
-//! A record that arrived whole and is not in the format that the application expects.
+//! The error for a record that was fetched intact, but whose key or value cannot be deserialized.
 
 use super::record::Record;
 use headwater_client::typed::{FormatError, Part};

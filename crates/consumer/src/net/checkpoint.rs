@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep};
 const VERSION: &str = "1";
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// One topic of one cluster. A topic that is created again has another identity.
+/// Identifies a topic by its cluster and topic id. A recreated topic has a different identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopicIdentity {
     /// A checksum of the cluster's id.
@@ -49,7 +49,8 @@ impl TopicIdentity {
         Ok(Self::new(cluster.cluster_id().unwrap_or_default(), found.id))
     }
 
-    /// Adopts the cluster id of `stored` if the topic was mirrored from that cluster.
+    /// If the topic was mirrored from the cluster in `stored`, returns this identity with that cluster's id, so that
+    /// checkpoints from the source cluster still match.
     async fn or_source(
         self,
         stored: Self,

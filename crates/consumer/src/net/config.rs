@@ -1,4 +1,4 @@
-//! How to reach the cluster and how to read from it.
+//! The consumer's configuration: its connection, fetch and group settings.
 
 use super::properties;
 use crate::core::{

@@ -1,4 +1,4 @@
-//! The handle that an application holds.
+//! The public API of the async consumer.
 
 use super::ack::{Ack, Committing};
 use super::config::ConsumerConfig;
@@ -233,8 +233,8 @@ impl Consumer {
     /// Cancel-safe: it changes nothing.
     ///
     /// # Errors
-    /// [`ConsumerError::Rebalanced`] if the partitions were lost since the last records: abort the transaction.
-    /// [`ConsumerError::NoGroup`] without a `group.id`.
+    /// [`ConsumerError::Rebalanced`] if the partitions were lost since a poll last returned records: abort the
+    /// transaction. [`ConsumerError::NoGroup`] without a `group.id`.
     pub async fn group_member(&mut self) -> Result<GroupMember, ConsumerError> {
         poll_fn(|cx| {
             let mut state = self.handle.shared.state.lock();
@@ -246,8 +246,8 @@ impl Consumer {
         .await
     }
 
-    /// Seeks back after an aborted transaction. Does nothing if the partitions were lost since the last records,
-    /// because they then resume at the committed offsets.
+    /// Seeks back after an aborted transaction. Does nothing if the partitions were lost since a poll last returned
+    /// records, because they then resume at the committed offsets.
     pub fn seek_unless_lost(&self, positions: impl IntoIterator<Item = (TopicPartition, StartAt)>) {
         self.handle.change(|core| core.seek_unless_lost(positions));
     }
@@ -259,7 +259,7 @@ impl Consumer {
         self.handle.change(|core| core.seek_to_committed_or(offsets));
     }
 
-    /// `isolation.level`
+    /// Returns the configured `isolation.level`.
     pub fn isolation(&self) -> Isolation {
         self.isolation
     }

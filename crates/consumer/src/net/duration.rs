@@ -1,4 +1,4 @@
-//! Durations as ISO 8601 and Java's `Duration.parse` write them: `P7D`, `PT1H30M`, `P1DT0.5S`.
+//! Parses ISO 8601 durations, as Java's `Duration.parse` does: `P7D`, `PT1H30M`, `P1DT0.5S`.
 
 use std::time::Duration;
 

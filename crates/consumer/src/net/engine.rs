@@ -56,7 +56,7 @@ pub(super) struct State {
     pub(super) awaits_member: Option<Waker>,
     /// The result channel of each pending commit.
     pub(super) commits: BTreeMap<CommitId, oneshot::Sender<Result<(), ConsumerError>>>,
-    /// The task has ended.
+    /// Whether the consumer's background task has ended.
     pub(super) finished: bool,
     /// The waker of a `close` call that waits for the task to end.
     pub(super) closer: Option<Waker>,
@@ -277,7 +277,7 @@ async fn yield_to_application(has_few_records: bool) {
     .await;
 }
 
-/// Logs an outcome. Errors that the core cannot recover from also reach the application.
+/// Logs the outcome of a request. Errors that the core cannot recover from also reach the application.
 fn log_outcome(outcome: &Outcome) {
     match outcome {
         Outcome::Refreshed(Err(error)) => tracing::warn!(%error, "no metadata"),

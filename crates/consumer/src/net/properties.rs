@@ -1,4 +1,4 @@
-//! The Java client's configs by name.
+//! Parses consumer properties, which have the same names as in the Java client.
 
 use super::config::ConsumerConfig;
 use super::duration;
@@ -123,7 +123,7 @@ pub(super) fn read<K: AsRef<str>, V: AsRef<str>>(
     properties: impl IntoIterator<Item = (K, V)>,
 ) -> Result<ConsumerConfig, ConfigError> {
     let mut config = ConsumerConfig {
-        // A consumer keeps idle connections longer than an admin client.
+        // Use the default connection settings, because a consumer keeps idle connections longer than an admin client.
         client: ClientConfig { connection: Default::default(), ..ClientConfig::new(Vec::new()) },
         settings: Settings::default(),
         pending_group: None,

@@ -1,4 +1,4 @@
-//! Records one by one, as a stream.
+//! Exposes a consumer's records as an async stream.
 
 use super::ack::Ack;
 use super::consumer::Consumer;

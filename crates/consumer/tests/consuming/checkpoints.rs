@@ -14,7 +14,7 @@ async fn a_checkpoint_is_valid_only_after_its_own_record() {
     create(&client, "log", 1).await;
     let config = TransactionalConfig::new(ProducerConfig::new(""), "writer");
     let mut writer = TransactionalProducer::on(client.clone(), config).await.unwrap().begin_owned();
-    // The log has a, b, a commit marker, c and an abort marker.
+    // Write a log that holds records `a` and `b`, a commit marker, record `c` and an abort marker.
     let time = headwater_client::environment::wall_time().as_millis() as i64;
     let record = |value: &'static str| Record::to("log").value(value).timestamp_ms(time);
     drop(writer.send(record("a")).await.unwrap());

@@ -31,7 +31,7 @@ pub enum Effect<T> {
     /// Write a snapshot of an image, then call [`Core::handle_snapshot_written`] or
     /// [`Core::handle_snapshot_failed`]; meanwhile everything else may go on.
     Snapshot {
-        /// The snapshot's position and members.
+        /// The last log entry that the snapshot covers, and the quorum members at that point.
         mark: SnapshotMark,
         /// The image to write.
         image: Arc<Image>,

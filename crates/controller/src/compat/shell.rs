@@ -1,4 +1,4 @@
-//! The released ways to submit a command to a running controller.
+//! The public API of earlier releases for submitting a command to a running controller.
 
 use crate::shell::handle::CommandCallback;
 use crate::shell::{ControllerHandle, OtherControllers};

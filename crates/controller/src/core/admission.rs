@@ -15,7 +15,7 @@ use headwater_metadata::record::Kind;
 use headwater_metadata::version;
 use raft::eraftpb::ConfChangeType;
 
-/// Ticks within which a running member answers a heartbeat.
+/// The number of ticks within which a running quorum member responds to a Raft heartbeat.
 const RESPONSE_TICKS: usize = 2 * HEARTBEAT_TICKS;
 
 /// Why the leader does not confirm a node as a member.
@@ -132,7 +132,8 @@ impl<T> Core<T> {
         Err(Refusal::Unfit(reason))
     }
 
-    /// Raises `headwater.version` before the first record about a member.
+    /// Upgrades `headwater.version` to the level that allows quorum member records in the metadata log. Call it before
+    /// proposing such a record.
     pub(super) fn allow_member_records(&mut self) -> Result<(), CommandError> {
         let proposed = self.proposed.as_ref().ok_or_else(not_controller)?;
         // Upgrade only from the first level. The level is 0 if a program that embeds the controller runs it without

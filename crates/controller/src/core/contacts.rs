@@ -1,4 +1,4 @@
-//! When the leader has last heard each member, and when each last had all committed entries.
+//! Tracks when each quorum member last responded to the leader, and when it last had all committed entries.
 //!
 //! The crate `raft` has the flag `recent_active`, but clears it for all members once per election timeout. So the flag
 //! cannot tell a living member from a dead one.
@@ -28,7 +28,7 @@ struct Contact {
 }
 
 impl Contacts {
-    /// Tracks exactly these members, and drops the data of an earlier term.
+    /// Sets the quorum members to track. Discards all contact times if the Raft term has changed.
     pub(super) fn track(&mut self, term: u64, members: impl Iterator<Item = u64>, committed: u64) {
         if term != self.term {
             *self = Self { term, ..Self::default() };

@@ -16,7 +16,8 @@ const _: () = assert!(
         < DiskWatch::CHECK_EVERY.as_millis() * (GAP_CHECKS as u128 - 1)
 );
 
-/// An ordinary sync may take this many times as long as a probe, because it may write a lot.
+/// An ordinary fsync may take this many times as long as a probe (a small test write) before the disk counts as
+/// hanging, because it may flush much more data.
 const SYNC_ALLOWANCE: u32 = 2;
 
 /// A disk counts as faster than another if it is this many times as fast. Disks that stalled together differ by less.
@@ -34,7 +35,7 @@ pub struct DiskWatch {
     waits: VecDeque<u32>,
 }
 
-/// An in-flight operation's number, and the number of checks since it was first seen.
+/// The id of an in-flight disk operation, and the number of checks since it was first seen.
 #[derive(Debug, Default)]
 struct Age(Option<u64>, u32);
 
@@ -66,8 +67,8 @@ impl DiskWatch {
         }
     }
 
-    /// Runs one check, given the numbers of the in-flight probe and of the oldest in-flight sync. A number is never
-    /// reused.
+    /// Returns the disk's health, given the ids of the in-flight probe and of the oldest in-flight fsync. The caller
+    /// must never reuse an id.
     #[doc(alias = "look")]
     pub fn check(&mut self, probe: Option<u64>, sync: Option<u64>) -> DiskHealth {
         let wait = self.probe.update(probe).max(self.sync.update(sync) / SYNC_ALLOWANCE);

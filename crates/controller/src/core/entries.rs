@@ -18,8 +18,8 @@ pub(crate) struct Entries {
     hard_state: HardState,
     conf_state: ConfState,
     snapshot: SnapshotMark,
-    /// A member needs a snapshot, and cannot use the current one. It is atomic because Raft requests snapshots through
-    /// a shared reference.
+    /// Whether a quorum member needs a snapshot and cannot use the current one. It is atomic because Raft requests
+    /// snapshots through a shared reference.
     snapshot_wanted: AtomicBool,
 }
 

@@ -5,8 +5,8 @@ use super::{Core, DiskHealth, node_of};
 use raft::StateRole;
 use std::cmp::Reverse;
 
-/// How often a node campaigns early after it learns that the leader's process is gone. It then waits for the usual
-/// election timeout, because the other voters evidently still hear the leader.
+/// The maximum number of early election attempts after a node learns that the leader's process is gone. The node then
+/// waits for the usual election timeout, because the other voters evidently still hear from the leader.
 const ATTEMPTS_MAX: usize = 5;
 
 /// The schedule for campaigning before the usual election timeout expires.

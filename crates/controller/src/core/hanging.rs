@@ -47,7 +47,7 @@ impl<T> Core<T> {
         unfenced.map(|one| one.id).filter(must_go).collect()
     }
 
-    /// Whether a fenced broker must stay so because of its disks.
+    /// Whether a fenced broker must stay fenced, because its disks are not yet known to have recovered.
     pub(crate) fn waits_for_disk(&self, broker: BrokerId) -> bool {
         // A new leader may not know the members' disk health yet. During its first lease period, a member stays fenced
         // unless its disk is known to work.

@@ -8,7 +8,7 @@ use headwater_metadata::image::{ApplyError, Delta, Image};
 use headwater_metadata::internal::OpenOutcome;
 use std::sync::Arc;
 
-/// Entries after which a snapshot is due.
+/// The number of new log entries after which the controller writes a snapshot.
 pub const SNAPSHOT_ENTRIES: u64 = 10_000;
 
 /// Bytes of entries after which a snapshot is due, as in Kafka.
@@ -36,9 +36,9 @@ pub struct CoreOptions {
     pub voters: Vec<u64>,
     /// The seed for random election timeouts.
     pub seed: u64,
-    /// The first command of a new cluster's first leader.
+    /// The command with which the first leader initializes a new cluster.
     pub initialize: InitializeCluster,
-    /// The policy for deciding commands.
+    /// The policy that the controller applies when it validates commands.
     pub policy: Policy,
     /// When a snapshot is due.
     pub snapshot_every: SnapshotEvery,

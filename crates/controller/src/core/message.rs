@@ -82,7 +82,7 @@ impl MessageError {
     }
 }
 
-/// Whether a message is for this node, from a member of its quorum, and of its cluster.
+/// Checks that a message is addressed to this node, and comes from a quorum peer in the same cluster.
 fn check_address(message: &wire::RaftMessage, local: &LocalState<'_>) -> Result<(), MessageError> {
     // Accept an empty cluster id unless the id was agreed in advance, because a new voter does not know it until the
     // first leader has set it.

@@ -1,4 +1,5 @@
-//! The controller without I/O: a Raft node, the images, and the commands that wait.
+//! The controller's state machine, without I/O. It holds the Raft node, the metadata images, and the commands that wait
+//! for a commit.
 //!
 //! Pass inputs to the `handle_*` functions, then call [`Core::poll`] for the effects to carry out, in order. Messages
 //! that must wait for the disk are inside [`Effect::Persist`], and only one such write is in flight at a time.
@@ -99,7 +100,7 @@ pub struct Core<T> {
     proposed: Option<ProposedState>,
     /// The responses that wait for a commit, ordered by log index.
     waiting: VecDeque<PendingResponse<T>>,
-    /// Responses that need not wait, and other pending effects.
+    /// The effects that the next poll returns, such as responses that need not wait for a commit.
     ready: Vec<OpenEffect<T>>,
     writes: Writes,
     snapshots: Snapshots,
@@ -121,7 +122,7 @@ struct ProposedState {
     index: u64,
 }
 
-/// How far the log was snapshotted.
+/// Tracks the last two snapshots and the log's growth since the latest, to decide when to write the next one.
 #[derive(Debug, Default)]
 struct Snapshots {
     latest: u64,
@@ -386,7 +387,8 @@ impl<T> Core<T> {
         }
     }
 
-    /// Decides a command and proposes its records. Returns the outcome, and the last index that it depends on.
+    /// Validates a command and proposes its records to Raft. Returns the log index that must be committed before
+    /// responding, and the command's outcome.
     fn decide_and_propose(
         &mut self,
         command: OpenCommand,
@@ -423,7 +425,7 @@ impl<T> Core<T> {
             return Ok((proposed.index, Ok(decision.reply)));
         }
         let entries = parts::split(decision.records).map_err(too_large)?;
-        // Propose in one step, so that Raft accepts all entries of the decision or none.
+        // Propose all of the command's entries in one message, so that Raft accepts all of them or none.
         match self.node.raft.step(proposal(self.options.raft_id, entries)) {
             Ok(()) => {}
             Err(raft::Error::ProposalDropped) => return Err(overloaded()),

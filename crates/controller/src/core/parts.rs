@@ -9,7 +9,7 @@ use super::ENTRY_BYTES_MAX;
 use headwater_metadata::record::{MetadataEntry, MetadataRecord};
 use prost::Message as _;
 
-/// Bytes of records after which an entry is full.
+/// Once a Raft entry holds this many bytes of records, further records go into the next entry.
 const FULL_BYTES: usize = 8 * 1024 * 1024;
 
 /// The maximum size of one record. A full entry plus such a record still fits into a message to a peer.
@@ -29,7 +29,7 @@ struct Limits {
     full_bytes: usize,
     /// Bytes of one record.
     record_bytes: usize,
-    /// Bytes of all records of a decision.
+    /// The maximum total size of one command's records.
     decision_bytes: usize,
 }
 
@@ -39,11 +39,11 @@ const LIMITS: Limits = Limits {
     decision_bytes: ENTRY_BYTES_MAX,
 };
 
-/// Encodes the records of a decision as entries.
+/// Encodes one command's records as one or more Raft entries.
 ///
 /// # Errors
 ///
-/// The decision or one of its records is too large. Gives its bytes and the limit.
+/// One record, or the total of all records, is too large. The error holds the size in bytes and the limit.
 pub(super) fn split(records: Vec<MetadataRecord>) -> Result<Vec<Vec<u8>>, (usize, usize)> {
     split_within(LIMITS, records)
 }
@@ -92,7 +92,8 @@ impl PartialDecision {
     /// Adds the next committed entry. Returns the records that take effect with it.
     pub(super) fn push(&mut self, term: u64, entry: MetadataEntry) -> Vec<MetadataRecord> {
         if term != self.term {
-            // The leader has changed, so the remaining entries of the decision will never arrive.
+            // Discard the buffered records. The leader has changed, so the remaining entries of their command will
+            // never arrive.
             self.records.clear();
             self.term = term;
         }
@@ -132,7 +133,7 @@ mod tests {
         assert_eq!(partial_decision.push(1, decoded(last)), records);
         assert!(!partial_decision.is_incomplete());
 
-        // The leader fails in the middle of a decision.
+        // The leader fails after only the first of a command's entries is committed.
         partial_decision.push(1, decoded(&entries[0]));
         assert!(partial_decision.push(2, MetadataEntry::default()).is_empty());
         assert!(!partial_decision.is_incomplete());

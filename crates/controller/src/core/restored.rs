@@ -61,7 +61,7 @@ impl Restored {
     }
 }
 
-/// Applies the records of an entry. Gives its change of Raft's members, if it has one.
+/// Applies an entry's records to the image. Returns the entry's Raft membership change, if it has one.
 pub(super) fn apply_entry(
     entry: &LogEntry,
     partial_decision: &mut PartialDecision,

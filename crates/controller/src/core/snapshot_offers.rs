@@ -1,4 +1,4 @@
-//! Snapshots that this leader has offered to members which lack too much of its log.
+//! Tracks the snapshots that the leader has offered to quorum members that are too far behind to catch up from its log.
 //!
 //! Raft sends such a member nothing more until it learns the result of the snapshot transfer. The member may have
 //! stopped, or the offer may be lost. So the leader repeats the offer if the member has fetched nothing for a while.

@@ -63,7 +63,7 @@ pub struct RaftMetrics {
     pub high_watermark: EndOffset,
     /// The term of its last entry.
     pub log_end_epoch: LeaderEpoch,
-    /// Whether it leads, and a change of the members is not committed yet.
+    /// Whether this node is the leader and has an uncommitted membership change.
     pub is_changing_members: bool,
 }
 

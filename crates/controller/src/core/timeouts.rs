@@ -97,7 +97,8 @@ impl Timeouts {
         node.raft.set_randomized_election_timeout(self.current.max(self.lease_ticks()));
     }
 
-    /// Ticks after a leader's last message in which its followers vote for nobody else.
+    /// The leader lease: the number of ticks after a leader's last message during which its followers vote for no other
+    /// node.
     pub(super) fn lease_ticks(&self) -> usize {
         self.follower.0
     }

@@ -1,4 +1,4 @@
-//! Changes of the quorum's members: one at a time, and each is committed before the next is proposed.
+//! Changes the quorum's membership. Each change is committed before the next is proposed.
 //!
 //! One log entry holds both Raft's membership change and the member's metadata record, so they take effect together. A
 //! new member starts as an observer, and becomes a voter only after it has caught up.
@@ -12,10 +12,11 @@ use headwater_types::{BrokerId, ErrorCode, Uuid};
 use prost::Message as _;
 use raft::eraftpb::{ConfChange, ConfChangeType};
 
-/// Ticks of silence after which the leader forgets an observer that is only a controller: five minutes, as in Kafka.
+/// The leader removes a controller-only observer from the quorum after this many ticks without a response: five
+/// minutes, as in Kafka.
 const OBSERVER_TICKS_MAX: usize = 3_000;
 
-/// The Raft id of a metadata directory that joined its quorum after the first start.
+/// Derives the Raft id of a node that joins an existing quorum from its node id and its metadata directory's id.
 pub(crate) fn raft_id_of_directory(node: BrokerId, directory_id: Uuid) -> u64 {
     let directory_id = crc32fast::hash(&directory_id.0).max(1);
     u64::from(directory_id) << 32 | raft_id_of(node)
@@ -144,7 +145,7 @@ impl<T> Core<T> {
         self.node.raft.prs().conf().voters().contains(raft_id)
     }
 
-    /// The Raft id with which a node is a member.
+    /// Returns the node's Raft id, if the node is a quorum member.
     pub(super) fn member_of(&self, node: BrokerId) -> Option<u64> {
         self.node.raft.prs().iter().map(|(id, _)| *id).find(|id| node_of(*id) == node)
     }
@@ -155,7 +156,7 @@ impl<T> Core<T> {
         self.is_member(raft_id) || (raft_id != 0 && self.agreed_cluster.is_some())
     }
 
-    /// Whether a member answers this leader.
+    /// Whether a quorum member has recently responded to this leader. Always true for this node itself.
     pub(super) fn is_alive(&self, raft_id: u64) -> bool {
         let is_recent = |ticks| ticks < self.timeouts.lease_ticks();
         raft_id == self.options.raft_id
@@ -195,7 +196,7 @@ impl<T> Core<T> {
         self.change_members(ConfChangeType::RemoveNode, raft_id, record)
     }
 
-    /// Proposes one change of Raft's members together with its record.
+    /// Proposes a Raft membership change and the matching metadata record in one log entry.
     pub(super) fn change_members(
         &mut self,
         kind: ConfChangeType,

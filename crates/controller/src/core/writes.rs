@@ -40,7 +40,7 @@ impl Writes {
         self.in_flight.is_none() && self.waiting.is_none()
     }
 
-    /// Whether a Raft step is durable.
+    /// Whether the data of the `Step` with this number is durable.
     pub(super) fn is_durable(&self, number: u64) -> bool {
         number <= self.durable
     }

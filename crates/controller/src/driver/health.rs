@@ -8,7 +8,7 @@ use headwater_metadata::image::Vote;
 /// controller.
 const FOREIGN_QUORUM_TICKS: u32 = 100;
 
-/// The part of readiness that this node can only learn from other controllers.
+/// The information from other controllers that determines whether this node reports itself as ready.
 #[derive(Debug, Default)]
 pub(super) struct Readiness {
     /// The index that this node must apply to be ready: the active controller's applied index when it first confirmed
@@ -69,7 +69,7 @@ impl<T> Driver<T> {
         }
     }
 
-    /// Whether the image has all that was committed before this process began.
+    /// Whether this node has applied all metadata that was committed before this process started.
     pub(crate) fn has_caught_up(&self) -> bool {
         let applied = u64::try_from(self.image().position().end.0).unwrap_or(0);
         let must_apply = self.introductions.readiness.must_apply;

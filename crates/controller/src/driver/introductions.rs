@@ -13,7 +13,8 @@ use headwater_metadata::image::{Image, Vote};
 use headwater_types::BrokerId;
 use std::collections::BTreeMap;
 
-/// The state of a member's introductions.
+/// The state of the handshake in which this node introduces itself to the controllers until the leader confirms its
+/// quorum membership.
 #[derive(Debug, Default)]
 pub(super) struct Introductions {
     /// The `Report` with which this node introduces itself, with `view` left unset. `None` for a sole voter without a
@@ -111,9 +112,9 @@ impl<T> Driver<T> {
             None => request.profile.cluster_id.as_ref().is_none_or(|id| *id == own.cluster_id),
         };
         let Some(raft_id) = request.raft_id().filter(|_| belongs) else {
-            // If the sender is still in its first start, the leader tells it to wait. The sender may be a voter by the
-            // time the response arrives, and would take a response without a rejection as confirmation of its
-            // membership.
+            // If the sender has not finished forming the initial quorum, the leader responds with `Wait`. The sender
+            // may be a voter by the time the response arrives, and would take a response without a rejection as
+            // confirmation of its membership.
             let is_early = belongs && response.is_leader();
             response.refusal = is_early
                 .then(|| Refusal::Wait("the first start is not over on this node".to_owned()));

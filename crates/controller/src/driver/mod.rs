@@ -57,7 +57,8 @@ use std::sync::Arc;
 pub use self::ChunkJob as PieceJob;
 pub use self::DriverEnvironment as Surroundings;
 
-/// The maximum number of partitions for writing a snapshot inline. Such a snapshot takes a few milliseconds.
+/// A sole voter writes a snapshot on the controller's own thread if the cluster has at most this many partitions. Such
+/// a snapshot takes a few milliseconds.
 const SNAPSHOT_INLINE_PARTITIONS: usize = 5_000;
 
 /// The maximum number of deferred commands.
@@ -96,14 +97,14 @@ pub struct Membership {
     pub raft_id: u64,
     /// The Raft ids of the quorum's initial voters. Each snapshot stores the voters as of its own index.
     pub voters: Vec<u64>,
-    /// The report with which the node introduces itself. A lone voter without a listener has none.
+    /// The description of itself that the node sends to other controllers. `None` for a sole voter without a listener.
     pub report: Option<Report>,
     /// The timeouts of elections.
     pub timeouts: QuorumTimeouts,
 }
 
 impl Membership {
-    /// The only voter of its quorum.
+    /// Returns the membership of a node that is its quorum's only voter.
     pub fn alone(node: BrokerId) -> Self {
         let raft_id = raft_id_of(node);
         Self { raft_id, voters: vec![raft_id], report: None, timeouts: QuorumTimeouts::default() }

@@ -9,7 +9,8 @@ use crate::storage::{Chunk, ChunkError, IncomingSnapshot, SnapshotSource};
 /// Ticks without a chunk after which it is requested again.
 const CHUNK_TICKS_MAX: usize = 5;
 
-/// The number of requests for the same chunk after which the transfer is abandoned. The leader then repeats its offer.
+/// The snapshot transfer is abandoned after this many requests for the same chunk. The leader then offers the snapshot
+/// again.
 const ATTEMPTS_MAX: usize = 10;
 
 impl<T> Driver<T> {
@@ -52,7 +53,7 @@ pub(super) struct SnapshotFetcher(Option<SnapshotFetch>);
 #[derive(Debug)]
 struct SnapshotFetch {
     from: u64,
-    /// `None` while a job writes a chunk.
+    /// The partly received snapshot. `None` while a disk job is writing a chunk to it.
     incoming: Option<IncomingSnapshot>,
     /// Ticks since the last request.
     ticks: usize,

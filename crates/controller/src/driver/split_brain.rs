@@ -46,7 +46,7 @@ pub(super) struct SplitBrainGuard {
 }
 
 impl SplitBrainGuard {
-    /// `snapshot` is the one from which the node starts.
+    /// Creates the guard from this node's own report and the snapshot that it loaded at startup.
     pub(super) fn new(own: Option<&Report>, snapshot: &SnapshotMark) -> Self {
         let is_of_recovery =
             own.and_then(Report::quorum).is_some_and(|set| set.recovered_term == snapshot.term);
@@ -109,7 +109,8 @@ impl SplitBrainGuard {
     }
 }
 
-/// Why a recovered node must not run, if the other node shows that the former quorum works.
+/// Returns an error message if this node was recovered with `headwater quorum recover`, but `other` shows that the
+/// former quorum still has a leader. This node must then stop.
 pub(crate) fn refusal_of_survivor(own: &Report, other: &Report) -> Option<String> {
     replaces(own, other).filter(|_| has_elected_leader(&other.view))?;
     Some(format!(

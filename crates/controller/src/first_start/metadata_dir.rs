@@ -1,4 +1,4 @@
-//! The metadata directory at a first start: loads its record, or creates one.
+//! Opens the metadata directory before the node forms or joins a quorum, and loads or creates its `voter-set` file.
 
 use super::{MetadataDirRecord, RecordError, Stage, Voter, VoterSet};
 use crate::core::{CoreError, raft_id_of};
@@ -18,7 +18,7 @@ pub struct MetadataDir {
     path: PathBuf,
 }
 
-/// The reason why a metadata directory cannot take part in a first start.
+/// The reason why a metadata directory cannot be used to form or join a quorum.
 #[derive(Debug, thiserror::Error)]
 #[doc(alias = "FolderError")]
 pub enum MetadataDirError {
@@ -118,7 +118,7 @@ impl MetadataDir {
         }
     }
 
-    /// Whether the metadata directory was recovered, and has committed nothing since.
+    /// Whether `headwater quorum recover` has rewritten the metadata directory, and no entry has been committed since.
     #[cfg(feature = "net")]
     pub(crate) fn is_newly_recovered(&self, set: &VoterSet) -> Result<bool, MetadataDirError> {
         Ok(set.recovered_term > 0

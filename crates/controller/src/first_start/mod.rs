@@ -50,7 +50,7 @@ pub enum FirstVoters {
     None,
 }
 
-/// The next step of a node at a first start.
+/// The next action for a node that is forming or joining a quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next {
     /// The caller must write this record durably, then call [`FirstStart::written`].
@@ -96,7 +96,7 @@ pub(crate) fn list(nodes: &BTreeSet<BrokerId>) -> String {
     nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// The first start as one node sees it.
+/// One node's state machine for forming a new quorum or joining an existing one.
 #[derive(Clone, Debug)]
 pub struct FirstStart {
     node: BrokerId,
@@ -170,13 +170,14 @@ impl FirstStart {
         Membership { report: Some(self.report()), ..set.membership(self.node, self.record.folder) }
     }
 
-    /// The controllers that other nodes know. They must be asked too, because one of them may lead.
+    /// Returns the controller addresses that other nodes have reported. The caller must query these too, because one of
+    /// them may be the leader.
     pub fn controllers(&self) -> BTreeMap<BrokerId, String> {
         let newest = self.reports.values().max_by_key(|report| report.view.applied);
         newest.map(|report| report.view.controllers.clone()).unwrap_or_default()
     }
 
-    /// The other voters that must be asked.
+    /// Returns the other initial voters, which the caller must query for their reports.
     pub fn others(&self) -> impl Iterator<Item = BrokerId> {
         self.listed.iter().copied().filter(|&node| node != self.node)
     }

@@ -70,7 +70,7 @@ impl VoterSet {
     }
 }
 
-/// A metadata directory's progress through the first start.
+/// A metadata directory's progress in forming or joining a quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stage {
     /// It belongs to no cluster.
@@ -103,7 +103,7 @@ pub struct MetadataDirRecord {
     pub folder: Uuid,
     /// The id that its node proposes for a new cluster.
     pub cluster_id: String,
-    /// Its progress through the first start.
+    /// The directory's progress in forming or joining a quorum.
     pub stage: Stage,
 }
 

@@ -28,7 +28,7 @@ pub struct Report {
     pub record: MetadataDirRecord,
     /// Its settings.
     pub profile: Profile,
-    /// Its view of its quorum; empty until its first start completes.
+    /// The node's view of its quorum. Empty until the node has formed or joined one.
     pub view: View,
     /// In a leader's response: the reason why the requesting node is not confirmed as a member.
     pub refusal: Option<Refusal>,
@@ -131,7 +131,7 @@ impl Report {
         self.view.leader.is_some() && self.view.leader == self.raft_id()
     }
 
-    /// The node as the metadata should describe it.
+    /// Converts this report to the node's quorum member entry in the metadata image.
     pub(crate) fn member(&self, raft_id: u64) -> MemberImage {
         let Profile { directory, is_broker, vote, version_max, .. } = self.profile;
         let directory = if directory.is_zero() { self.record.folder } else { directory };

@@ -1,4 +1,4 @@
-//! First starts with restarts, replaced disks and late responses, in seeded random order.
+//! Tests quorum formation with restarts, replaced disks and late responses, in seeded random order.
 
 use super::*;
 use headwater_log::{Disk, MemoryDisk};

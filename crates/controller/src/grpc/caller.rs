@@ -1,4 +1,4 @@
-//! The caller's side of TLS and the login on a controller listener.
+//! Performs the TLS handshake and SASL login when a node connects to a controller listener.
 //!
 //! While a quorum moves to another listener, its members advertise different ones. So the address decides which
 //! listener's settings a connection gets.
@@ -54,7 +54,8 @@ impl std::fmt::Debug for Credentials {
     }
 }
 
-/// Makes the TLS handshake and logs in, as far as `security` asks for that. Also returns the session's lifetime.
+/// Performs the TLS handshake and the SASL login, if `security` requires them. Returns the streams and the SASL
+/// session's lifetime.
 pub(super) async fn authenticate(
     stream: TcpStream,
     address: &str,

@@ -18,7 +18,7 @@ pub(crate) struct Connection {
     streams: Streams,
     /// Whether the other side may still use the connection.
     pub(super) is_allowed: Box<dyn Fn() -> bool + Send>,
-    /// Set by the first read. It holds the reason if the peer has rejected this connection.
+    /// The peer's reason for rejecting this connection, or `None` if it did not. The first read sets it.
     pub(super) refusal: Arc<OnceLock<Option<String>>>,
     _permit: OwnedSemaphorePermit,
 }

@@ -27,7 +27,7 @@ const ADMISSION_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause after a failed accept, for example without file handles.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
-/// Gives the newest committed metadata.
+/// A callback that returns the newest committed metadata.
 pub(crate) type Metadata = Arc<dyn Fn() -> Arc<Image> + Send + Sync>;
 
 /// Checks whether an authenticated caller may use its connection under this metadata, and returns the reason if not. A
@@ -38,7 +38,7 @@ pub type PermissionCheck = Box<dyn Fn(&Image) -> Result<(), String> + Send + Syn
 pub type Admission<'a> =
     Pin<Box<dyn Future<Output = io::Result<(Streams, PermissionCheck)>> + Send + 'a>>;
 
-/// Protects one controller listener.
+/// Authenticates and authorizes the connections to one controller listener.
 pub trait Guard: std::fmt::Debug + Send + Sync {
     /// Authenticates the caller.
     fn admit(&self, stream: TcpStream, peer: IpAddr, image: Arc<Image>) -> Admission<'_>;
@@ -50,7 +50,7 @@ pub fn plain(stream: TcpStream) -> Streams {
     Streams { reader: Box::new(reader), writer: Box::new(writer) }
 }
 
-/// The rules of one listener.
+/// Accepts connections on one controller listener, and enforces its authentication, authorization and connection limit.
 pub(crate) struct Acceptor<F> {
     /// Authenticates and authorizes callers. If it is `None`, every caller may do everything.
     pub guard: Option<Arc<dyn Guard>>,
@@ -108,7 +108,8 @@ impl<F: Fn(&'static str, &str) + Send + Sync + 'static> Acceptor<F> {
         let (streams, rights) = match outcome.unwrap_or_else(|late| Err(late.into())) {
             Ok(admitted) => admitted,
             Err(error) => {
-                // Do not count a plain disconnect, because a health check only opens the port and closes it.
+                // Do not count a plain disconnect as an authentication failure, because health checks open the port and
+                // close it at once.
                 if matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::TimedOut) {
                     (self.on_refused)("authentication", &format!("{peer}: {error}"));
                 }

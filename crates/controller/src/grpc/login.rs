@@ -80,7 +80,7 @@ pub async fn refuse(mut streams: Streams, why: &str) {
     let _ = tokio::time::timeout(DISCONNECT_TIMEOUT, told).await;
 }
 
-/// The reason, if the first bytes from a controller are a refusal.
+/// Returns the controller's reason if the first bytes that it sent are a `Refused` frame.
 pub(super) fn refusal_in(first: &[u8]) -> Option<String> {
     let rest = first.strip_prefix(&[Frame::Refused as u8])?;
     Some(reason(rest.get(size_of::<u32>()..).unwrap_or_default()))

@@ -63,7 +63,7 @@ pub trait Service: Send + Sync + 'static {
     fn metadata(&self, request: MetadataRequest, out: mpsc::Sender<Result<MetadataChunk, Status>>);
 }
 
-/// Both services, ready to be served on a listener.
+/// Returns a router that serves the `Quorum` and `Cluster` gRPC services.
 pub fn router<S: Service>(service: Arc<S>) -> tonic::transport::server::Router {
     let shared = Shared(service);
     tonic::transport::Server::builder()

@@ -112,7 +112,7 @@ pub(super) struct Shared {
     pub(super) stopwatch: Mutex<Stopwatch>,
     pub(super) refused: RefusalCounts,
     pub(super) image: Mutex<Arc<Image>>,
-    /// Set once `image` has all that was committed before this process began.
+    /// Set once `image` includes all metadata that was committed before this process started.
     pub(super) caught_up: OnceLock<()>,
     /// The end offset of the metadata that this process has applied.
     pub(super) applied: watch::Sender<i64>,

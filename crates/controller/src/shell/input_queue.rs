@@ -56,7 +56,8 @@ impl RefusalCounts {
     }
 }
 
-/// Input from a controller's peers and its disk. A permit reserves the input's bytes in the queue.
+/// An event for the controller's thread, from a peer or a disk job. The semaphore permit in a variant counts its bytes
+/// against the queue's size limit.
 pub(super) enum Input {
     /// A Raft message.
     Message(RaftMessage, OwnedSemaphorePermit),

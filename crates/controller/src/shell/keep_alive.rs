@@ -39,7 +39,8 @@ struct ThreadState {
 }
 
 impl KeepAlive {
-    /// Must be called within the network's runtime.
+    /// Starts the task that sends heartbeats while the controller's thread is busy. Must be called within the network
+    /// thread's runtime.
     pub(super) fn start(links: Links, shared: &Arc<Shared>) -> Arc<Self> {
         let (links, state) = (Mutex::new(links), Mutex::default());
         let keep_alive = Arc::new(Self { links, state, runtime: Handle::current() });

@@ -49,7 +49,7 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The backoff before a command is forwarded again, after the other node did not accept it.
 const FORWARD_BACKOFF: Duration = Duration::from_millis(50);
 
-/// The controllers that a node's settings name, as `host:port`, and the settings of connections.
+/// The configured controller addresses (`host:port`), and the settings for connecting to them.
 #[derive(Debug, Default)]
 pub(super) struct LinkConfig {
     /// The addresses from `controller.quorum.voters`. They override the addresses in the metadata.
@@ -94,7 +94,7 @@ struct Link {
     _tasks: JoinSet<()>,
 }
 
-/// The connection for introductions to one address.
+/// A connection over which this node exchanges `Report`s with the controller at one address.
 struct Introducer {
     connection: LazyConnection,
     /// Allows one introduction in flight at a time, so that responses arrive in order.
@@ -202,7 +202,7 @@ impl Links {
         })
     }
 
-    /// The addresses that get this node's introductions.
+    /// Returns each address to which this node sends its `Report`, with the connection to use.
     fn introducers(&self) -> impl Iterator<Item = (&String, &Introducer)> {
         let others = self.links.values().filter(|link| !self.bootstrap.contains_key(&link.address));
         others.map(|link| (&link.address, &link.introducer)).chain(&self.bootstrap)

@@ -1,4 +1,4 @@
-//! The thread that connects the core to storage.
+//! Runs the controller on its own thread, and connects it to storage and the network.
 
 pub(crate) mod handle;
 mod input_queue;

@@ -31,7 +31,7 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause between two searches for the active controller.
 const SEARCH_PAUSE: Duration = Duration::from_millis(200);
 
-/// The other controllers that a stopped node knows. All calls block.
+/// A blocking client for the other controllers that a stopped node's metadata lists.
 #[derive(Debug)]
 pub struct OtherControllers {
     own: Report,

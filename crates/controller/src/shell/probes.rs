@@ -70,7 +70,7 @@ impl Probe {
             let Some(at) = search(&addresses, &mut changes).await else { return };
             while changes.wait_for(|has_stream| !has_stream).await.is_ok() {
                 if matches!(connect(at, PROBE_TIMEOUT).await, Err(DialError::Refused)) {
-                    // If the queue is full, the next attempt reports it.
+                    // Ignore a full input queue, because the next probe reports the dead broker again.
                     let _ = inputs.try_send(Input::BrokerGone(raft_id));
                 }
                 tokio::time::sleep(INTRODUCE_EVERY).await;

@@ -1,4 +1,4 @@
-//! Measures commits and elections, by comparing the states that the controller passes through.
+//! Measures commit and election latencies by watching the controller's Raft state change.
 
 use crate::core::RaftMetrics;
 use headwater_types::EndOffset;

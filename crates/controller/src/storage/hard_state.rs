@@ -18,14 +18,14 @@ use std::sync::Arc;
 pub const RAFT_STATE_FILE: &str = "raft-state";
 /// First bytes of a slot; the last one is the format's version.
 const MAGIC: [u8; 8] = *b"HWRAFT\0\x01";
-/// Magic, number, term, vote, commit, checksum.
+/// The size of one slot: magic bytes, sequence number, term, vote, commit index and checksum.
 const SLOT_BYTES: usize = 8 + 4 * 8 + 4;
 /// The number of slots in the file.
 const SLOTS: usize = 2;
 /// The distance between the slots, so that they never share a disk sector.
 const SLOT_DISTANCE: u64 = 4096;
 
-/// The open file.
+/// The open `raft-state` file, which stores Raft's term, vote and commit index.
 #[derive(Debug)]
 pub(super) struct HardStateFile {
     file: Arc<dyn DiskFile>,
@@ -99,7 +99,7 @@ pub(super) fn committed(disk: &dyn Disk, dir: &Path) -> Result<u64, StorageError
     Ok(content.as_deref().and_then(newest).map_or(0, |(_, state)| state.commit))
 }
 
-/// Creates the file durably, unless it is there.
+/// Durably creates the `raft-state` file, unless it already holds a state.
 pub(crate) fn create_hard_state(disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
     if let (mut file, None) = HardStateFile::open(disk, dir)? {
         file.write(HardState::default())?;

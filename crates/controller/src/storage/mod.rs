@@ -161,7 +161,7 @@ pub struct Storage {
     metadata_dir: PathBuf,
     log: EntryLog,
     hard_state: HardStateFile,
-    /// Oldest first.
+    /// The stored snapshot files, oldest first.
     snapshots: Vec<SnapshotFile>,
     /// Whether the directory and the hard state file are new, and their directory entries are not synced yet.
     fresh: bool,

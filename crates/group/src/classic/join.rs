@@ -70,7 +70,7 @@ impl GroupCoordinator {
         }
         self.make_classic_if_empty(turn, &group_id);
         if !self.groups.contains_key(&group_id) {
-            // The group exists from now on, even if no member completes its join.
+            // Write the new group's record now, so that the group exists even if no member completes its join.
             turn.emit(self, ClassicGroup::new_record(&group_id, turn.now));
         }
         let known = self.classic_step(turn, &group_id, |group, step| {
@@ -167,7 +167,7 @@ impl ClassicGroup {
     ) -> Result<(), ErrorCode> {
         let member_id = &request.member_id;
         if self.pending_members.contains_key(member_id) {
-            // Only dynamic members get pending ids.
+            // Reject a static member, because pending member ids are issued only to dynamic members.
             if request.group_instance_id.is_some() {
                 return Err(ErrorCode::UnknownMemberId);
             }
@@ -425,7 +425,7 @@ fn is_too_large(request: &JoinGroupRequest) -> bool {
     request.protocols.len() > PROTOCOLS_MAX || metadata_bytes > METADATA_BYTES_MAX
 }
 
-/// Version 0 has no rebalance timeout, and uses the session timeout instead.
+/// Returns the request's rebalance timeout. JoinGroup version 0 has none, so its session timeout is used instead.
 pub(crate) fn rebalance_timeout_ms(request: &JoinGroupRequest) -> i32 {
     match request.rebalance_timeout_ms {
         -1 => request.session_timeout_ms,

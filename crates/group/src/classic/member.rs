@@ -69,7 +69,7 @@ impl ClassicMember {
     }
 }
 
-/// A SyncGroup response without an assignment.
+/// Builds a SyncGroup error response.
 pub(super) fn refused_sync(error: ErrorCode) -> SyncGroupResponse {
     SyncGroupResponse { error_code: error.code(), ..Default::default() }
 }

@@ -78,7 +78,8 @@ enum Phase {
         /// members even after all known ones have joined.
         initial: Option<InitialDelay>,
     },
-    /// The group waits for the leader's assignment. Members that have not synced by `sync_deadline_ms` are removed.
+    /// The group waits for the leader's assignment. Members that have not sent SyncGroup by `sync_deadline_ms` are
+    /// removed.
     CompletingRebalance { sync_deadline_ms: u64 },
     /// Members have their assignments. A group that was loaded from the log has no sync deadline.
     Stable { sync_deadline_ms: Option<u64> },

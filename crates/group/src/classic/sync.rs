@@ -115,7 +115,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Handles the sync timer: after the deadline, removes the members that have not synced.
+    /// Handles the sync timer: after the deadline, removes the members that have not sent SyncGroup.
     pub(super) fn handle_sync_timer(&mut self, step: &mut Step<'_, '_>) {
         let deadline_ms = match self.phase {
             Phase::CompletingRebalance { sync_deadline_ms } => sync_deadline_ms,

@@ -48,7 +48,7 @@ impl Groups {
         Self::default()
     }
 
-    /// Every group, by id.
+    /// Returns the statistics of every group, ordered by group id.
     pub fn figures(&self) -> impl Iterator<Item = GroupStats<'_>> {
         self.inner.stats()
     }

@@ -35,7 +35,7 @@ impl GroupCoordinator {
                 ..Default::default()
             },
             found => {
-                // Kafka's texts, which its tools print.
+                // Use Kafka's exact error messages, because its tools print them.
                 let reason = match found {
                     Some(_) => format!("Group {group_id} is not a consumer group."),
                     None => format!("Group {group_id} not found."),

@@ -1,4 +1,4 @@
-//! A group that is in use changes its protocol (KIP-848, "Online migration").
+//! Converts a live group between the classic and the consumer protocol (KIP-848, "Online migration").
 //!
 //! A classic group is upgraded when the first member with the consumer protocol joins. The others remain as classic
 //! members of the consumer group. The group is downgraded when the last member with the consumer protocol leaves.

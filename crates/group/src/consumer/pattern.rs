@@ -23,7 +23,7 @@ pub(crate) struct InvalidPattern {
     reason: String,
 }
 
-/// A regular expression for whole names of topics.
+/// A compiled regular expression that must match a whole topic name.
 #[derive(Clone, Debug)]
 pub(crate) struct TopicPattern(Regex);
 
@@ -53,7 +53,8 @@ impl TopicPattern {
                 }
             })
         };
-        // Compile it alone first, because the invalid `a)|(b` would become valid inside the added parentheses.
+        // Validate the expression before wrapping it in anchors, because the invalid `a)|(b` would become valid inside
+        // the added parentheses.
         compile(expression)?;
         compile(&format!(r"\A(?:{expression})\z")).map(Self)
     }

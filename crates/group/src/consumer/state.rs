@@ -25,7 +25,7 @@ const PENDING_IDS_MAX: usize = 1_000;
 /// One group of KIP-848, with members of both protocols.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ConsumerGroup {
-    /// The group's epoch and the hash of its topics.
+    /// The group epoch, and the hash of the subscribed topics' metadata.
     metadata: Option<ConsumerGroupMetadataValue>,
     /// The epoch of the latest target assignment, and when it was computed.
     target: Option<ConsumerGroupTargetAssignmentMetadataValue>,
@@ -201,7 +201,7 @@ impl ConsumerGroup {
         before
     }
 
-    /// Whether no record is left.
+    /// Whether all of the group's records have been deleted.
     pub(crate) fn has_no_records(&self) -> bool {
         self.metadata.is_none()
             && self.target.is_none()

@@ -189,7 +189,8 @@ pub(super) fn assignment_due_in_ms(group: &ConsumerGroup, group_id: &str, turn: 
     let interval_ms =
         i64::from(own.unwrap_or(turn.world.settings().group_consumer_assignment_interval_ms));
     let age_ms = turn.now.wall_ms.saturating_sub(group.assignment_wall_ms());
-    // Do not delay the first members of an empty group, or wait for a clock that was set back.
+    // Assign without delay if no member has a target assignment yet, or if the wall clock was set back since the last
+    // assignment.
     if age_ms < 0 || group.members().all(|(_, member, _)| !member.has_target()) {
         return 0;
     }

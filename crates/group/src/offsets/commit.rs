@@ -85,7 +85,8 @@ impl GroupCoordinator {
             Some(GroupRef::Consumer(group)) => group.check_commit(request, caller.api_version),
             Some(GroupRef::Streams(group)) => group.check_commit(request, caller.api_version),
             Some(GroupRef::Share(_)) => Err(ErrorCode::GroupIdNotFound),
-            // The first commit of a client that uses the group only to store offsets.
+            // Accept a commit without a generation even though the group does not exist yet. Such a client uses the
+            // group only to store offsets.
             None if request.generation_id_or_member_epoch < 0 => Ok(()),
             None if caller.api_version >= GROUP_ID_NOT_FOUND_FROM => {
                 Err(ErrorCode::GroupIdNotFound)
@@ -123,7 +124,7 @@ fn check_metadata(
     turn: &Turn<'_>,
     partition: &OffsetCommitRequestPartition,
 ) -> Result<(), ErrorCode> {
-    // Java counts UTF-16 units here, whatever the setting's name says.
+    // Measure the metadata in UTF-16 code units, as Kafka does, although the setting's name says bytes.
     let limit = turn.world.settings().offset_metadata_max_bytes;
     match &partition.committed_metadata {
         Some(text) if text.len() > limit && text.encode_utf16().count() > limit => {

@@ -1,4 +1,4 @@
-//! OffsetDelete.
+//! Handles OffsetDelete requests.
 
 use super::PendingOffsets;
 use crate::api::{Api, Response};

@@ -67,8 +67,8 @@ impl GroupCoordinator {
         self.timers.schedule(Timer::DeletedTopics, now.deadline_after(0));
     }
 
-    /// Removes the offsets of deleted topics, one batch at a time, until a scan finds none. So a rejected append is
-    /// retried.
+    /// Writes one batch of tombstones for the offsets of deleted topics. The scan repeats until it finds no such
+    /// offsets, which also retries a failed append.
     pub(crate) fn remove_deleted_topic_offsets(&mut self, turn: &mut Turn<'_>) {
         let deleted = &self.deleted_topics;
         let is_gone = |topic: &str, id: TopicId| {
@@ -113,7 +113,8 @@ impl GroupCoordinator {
 }
 
 impl Group {
-    /// Collects the records that remove the offsets that are too old, and the group when nothing of it is left.
+    /// Adds tombstones for the group's expired offsets to `batch`, and for the group itself if it has no members or
+    /// offsets left.
     fn find_expired(
         &self,
         group_id: &Str,

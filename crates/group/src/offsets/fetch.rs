@@ -1,4 +1,4 @@
-//! OffsetFetch.
+//! Handles OffsetFetch requests.
 //!
 //! A response is sent only after all earlier records are committed. So an offset is stable in the sense of
 //! `RequireStable`, unless an open transaction has a newer one.
@@ -35,7 +35,7 @@ impl GroupCoordinator {
         turn.reply(ticket, Response::OffsetFetch(response));
     }
 
-    /// A missing group has no offsets, and is not an error.
+    /// Returns one group's part of an OffsetFetch response. An unknown group has no offsets, and is not an error.
     fn fetch_group_offsets(
         &self,
         cluster: &dyn ClusterView,

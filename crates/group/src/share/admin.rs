@@ -84,7 +84,8 @@ impl GroupCoordinator {
         turn.reply(ticket, Response::ShareGroupPartitions(groups.collect()));
     }
 
-    /// AlterShareGroupOffsets. It creates a missing group. An offset of -1 leaves the start to `share.auto.offset.reset`.
+    /// Handles AlterShareGroupOffsets, and creates the group if it does not exist. With an offset of -1,
+    /// `share.auto.offset.reset` decides the start offset.
     pub(crate) fn alter_share_group_offsets(
         &mut self,
         turn: &mut Turn<'_>,
@@ -322,7 +323,7 @@ fn deletions<'a>(cluster: &dyn ClusterView, topics: impl Iterator<Item = &'a Top
     partitions.map(|partition| (partition, Step::Delete)).collect()
 }
 
-/// The assignment leaves out topics that no longer exist.
+/// Describes a member for ShareGroupDescribe. Its assignment omits topics that no longer exist.
 fn describe(cluster: &dyn ClusterView, member_id: &Str, member: &Member) -> DescribedMember {
     let topics = by_topic(&member.assigned()).into_iter().filter_map(|(topic_id, partitions)| {
         let topic_name = cluster.topic_name(topic_id)?;

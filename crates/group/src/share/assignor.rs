@@ -1,4 +1,4 @@
-//! The assignor `simple`.
+//! The `simple` assignor, which distributes partitions among the members of a share group.
 //!
 //! Topics with the same subscribers form a pool. Each partition of a pool gets `ceil(members / partitions)` members.
 //! The members' shares of a pool differ by at most one partition, and none is empty. Within these rules, members keep

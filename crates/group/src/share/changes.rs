@@ -118,7 +118,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// Writes the group's partitions, if `update` or a deleted topic has changed them.
+    /// Applies `update` to the group's list of partitions with share state, and drops deleted topics from it. Writes a
+    /// ShareGroupStatePartitionMetadata record if the list changed.
     pub(super) fn update_state_partitions(
         &mut self,
         turn: &mut Turn<'_>,
@@ -211,7 +212,7 @@ impl GroupCoordinator {
 }
 
 impl ShareGroups {
-    /// Whether a reset or a deletion is in flight.
+    /// Whether an admin request to reset or delete the group's share state is waiting for the share coordinator.
     pub(super) fn has_admin_change_in_flight(&self, group: &ShareGroup) -> bool {
         let change = group.change.and_then(|number| self.changes.get(&number));
         change.is_some_and(|change| change.request.is_some())

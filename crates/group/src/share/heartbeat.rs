@@ -328,7 +328,7 @@ fn check(request: &ShareGroupHeartbeatRequest) -> Result<(), Refusal> {
     Err(Refusal::Invalid(problem))
 }
 
-/// Fields that the request leaves out stay as they were.
+/// Returns the member's metadata after this heartbeat. Omitted fields keep their values.
 fn metadata_after(
     before: Option<&ShareGroupMemberMetadataValue>,
     caller: &Caller,

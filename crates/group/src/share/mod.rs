@@ -155,7 +155,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// The share group, or `None` if the id is free. Offsets in an open transaction also reserve their group id.
+    /// Returns the share group, or `None` if no group uses the id. An id with offset commits in an open transaction
+    /// counts as used by another kind of group.
     fn share_group_or_free(
         &self,
         turn: &Turn<'_>,

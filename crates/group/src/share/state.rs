@@ -16,7 +16,7 @@ use headwater_types::{PartitionIndex, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::replace;
 
-/// The epoch of a group without a record, as in Kafka.
+/// The group epoch before the group's metadata record is first written, as in Kafka.
 const FIRST_EPOCH: i32 = 1;
 
 pub(super) type Partitions = BTreeSet<TopicPartition>;
@@ -181,7 +181,7 @@ impl StatePartitions {
         self.deleting.extend(topics);
     }
 
-    /// The value of the record. It leaves out topics that no longer exist.
+    /// Builds the value of the ShareGroupStatePartitionMetadata record, without topics that no longer exist.
     pub fn value(&self, cluster: &dyn ClusterView) -> ShareGroupStatePartitionMetadataValue {
         let write = |all: &Partitions| -> Vec<TopicPartitionsInfo> {
             let named = by_topic(all).into_iter().filter_map(|(topic_id, partitions)| {

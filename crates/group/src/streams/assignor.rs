@@ -45,7 +45,7 @@ pub(super) fn assign(
 }
 
 struct Plan {
-    /// One for each member.
+    /// The tasks planned for each member, by member index.
     assignments: Vec<MemberAssignment>,
     processes: Vec<Process>,
     /// The indexes of the members that previously had each task.

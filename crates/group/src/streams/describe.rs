@@ -1,4 +1,4 @@
-//! StreamsGroupDescribe.
+//! Handles StreamsGroupDescribe requests.
 
 use super::refusal::Refusal;
 use super::state::StreamsGroup;

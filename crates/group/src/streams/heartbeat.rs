@@ -310,8 +310,8 @@ fn owned_tasks(request: &StreamsGroupHeartbeatRequest) -> Option<Tasks> {
     )
 }
 
-/// The previous epoch is accepted too if the member owns only tasks that are assigned to it, because a response may
-/// have been lost.
+/// Checks the member epoch in a heartbeat. The previous epoch is accepted too if the member owns only tasks that are
+/// assigned to it, because the response with the new epoch may have been lost.
 fn check_epoch(
     current: &CurrentAssignment,
     received: i32,
@@ -325,7 +325,7 @@ fn check_epoch(
     is_known.then_some(()).ok_or(Refusal::FencedEpoch { received, expected: current.epoch })
 }
 
-/// The member's record after this request. A field that the request leaves out stays.
+/// Returns the member's metadata after this heartbeat. Omitted fields keep their values.
 fn metadata_after(
     before: Option<&StreamsGroupMemberMetadataValue>,
     caller: &Caller,

@@ -65,7 +65,7 @@ impl GroupCoordinator {
             return 0;
         };
         let last_ms = group.target.as_ref().map_or(0, |target| target.assignment_timestamp);
-        // If the wall clock was set back, the interval is over.
+        // If the wall clock was set back since the last assignment, treat the assignment interval as elapsed.
         let passed_ms = u64::try_from(turn.now.wall_ms.saturating_sub(last_ms)).unwrap_or(u64::MAX);
         let interval_left_ms =
             u64::from(settings.assignment_interval_ms.unsigned_abs()).saturating_sub(passed_ms);

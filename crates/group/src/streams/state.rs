@@ -47,7 +47,7 @@ pub(super) struct TransientState {
 /// One member's state, from its metadata, target assignment and current assignment records.
 #[derive(Debug, Default)]
 pub(crate) struct Member {
-    /// An entry without this record is not a member.
+    /// The member's metadata record. An entry without it does not count as a group member.
     metadata: Option<StreamsGroupMemberMetadataValue>,
     target: Option<Tasks>,
     current: Option<CurrentAssignment>,
@@ -105,7 +105,7 @@ impl StreamsGroup {
         before
     }
 
-    /// Whether no record is left.
+    /// Whether all of the group's records have been deleted.
     pub(super) fn has_no_records(&self) -> bool {
         self.metadata.is_none()
             && self.target.is_none()

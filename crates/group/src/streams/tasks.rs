@@ -48,7 +48,7 @@ pub(super) fn tasks_of<'a>(
     })
 }
 
-/// The partitions of each subtopology in one role. The tasks come in order.
+/// Groups the partitions of the tasks with `role` by subtopology. `tasks` must be sorted.
 pub(super) fn by_subtopology<'a>(
     role: Role,
     tasks: impl IntoIterator<Item = &'a Task>,

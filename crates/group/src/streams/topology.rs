@@ -50,7 +50,7 @@ pub(super) struct ConfiguredTopology {
     pub metadata_hash: i64,
     /// The reason why the group is not ready.
     pub problem: Option<wire::Status>,
-    /// Empty unless the group is ready.
+    /// The number of tasks in each subtopology. Empty unless the group is ready.
     pub tasks: Vec<TaskCount>,
     /// Internal topics that have to be created, with their numbers of partitions.
     pub missing: Vec<TopicInfo>,
@@ -58,7 +58,7 @@ pub(super) struct ConfiguredTopology {
 
 /// Why a topology has no tasks.
 enum TopologyError {
-    /// A change to the cluster's topics can fix it.
+    /// The cluster's topics do not fit the topology yet. Creating or changing topics can fix that.
     NotReady(wire::Status),
     Refused(Refusal),
 }
@@ -80,7 +80,7 @@ fn internal_topics(one: &Subtopology) -> impl Iterator<Item = &TopicInfo> {
     one.repartition_source_topics.iter().chain(&one.state_changelog_topics)
 }
 
-/// The record of a member's topology. It shares no memory with the request.
+/// Validates the topology in a heartbeat, and converts it to a record value that shares no memory with the request.
 pub(super) fn parse(topology: &wire::Topology) -> Result<StreamsGroupTopologyValue, Refusal> {
     let refuse = |text: String| Err(Refusal::InvalidTopology(text));
     let mentions = |one: &wire::Subtopology| {
@@ -386,7 +386,7 @@ impl<'a> PartitionCounts<'a> {
     }
 }
 
-/// `None` if an index is out of range.
+/// Returns the items of `all` at `indexes`, or `None` if an index is out of range.
 fn select_by_index<'a, T>(all: &'a [T], indexes: &[i16]) -> Option<Vec<&'a T>> {
     indexes.iter().map(|index| all.get(usize::try_from(*index).ok()?)).collect()
 }

@@ -34,7 +34,7 @@ fn commit(offset: i64) -> Api {
     Api::OffsetCommit(request)
 }
 
-/// The stable offset of the group `g`, and its error code.
+/// Fetches the committed offset of group `g` with `require_stable`, and returns it with the error code.
 fn fetch(shard: &mut Shard) -> (i64, i16) {
     let internal::Api::OffsetFetch(mut request) = fetching("g") else { panic!("another API") };
     request.require_stable = true;

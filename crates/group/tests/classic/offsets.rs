@@ -48,7 +48,7 @@ fn commit_of(
     }
 }
 
-/// Asks for partition 0 of `orders`.
+/// Builds an OffsetFetch request for partition 0 of `orders`.
 pub fn fetching(group: &str) -> Api {
     fetching_of(group, Uuid::ZERO)
 }

@@ -38,7 +38,8 @@ fn current_kafka_records_are_encoded_to_the_same_bytes() {
         let read = decode(&record).expect("a record of ours");
         assert_eq!(read.encode().expect("written"), record, "{read:?}");
     }
-    // Of the other samples, only the versions that we write come out unchanged.
+    // `EVERY_RECORD` also has versions that the coordinator does not write. Only records in the versions that it writes
+    // re-encode to the same bytes.
     let same = records(EVERY_RECORD).filter(|record| {
         decode(record).is_some_and(|read| read.encode().expect("written") == *record)
     });

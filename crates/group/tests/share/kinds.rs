@@ -26,7 +26,7 @@ fn committing(group: &str) -> Api {
     Api::OffsetCommit(OffsetCommitRequest { group_id: group.into(), topics, ..Default::default() })
 }
 
-/// The stable offset of partition 0 of `t`.
+/// Fetches the group's committed offset for partition 0 of `t`, with `require_stable`.
 fn committed(it: &mut Coordinator, group: &str) -> Result<i64, ErrorCode> {
     let topic = OffsetFetchRequestTopics {
         name: "t".into(),

@@ -67,7 +67,7 @@ fn having(member: &str, epoch: i32, active: &[i32], standby: &[i32]) -> Beat {
     }
 }
 
-/// The first heartbeat of a member. The first letter of its name is its process.
+/// Builds a member's first heartbeat. The first letter of `member` is used as its process id.
 fn joining(member: &str) -> Beat {
     Beat {
         rebalance_timeout_ms: 10_000,
@@ -109,7 +109,7 @@ impl Coordinator {
         answer.status.unwrap().iter().map(|status| status.status_code).collect()
     }
 
-    /// The error of a heartbeat, which must write nothing.
+    /// Sends a heartbeat that must be rejected without writing any record, and returns its error.
     fn refusal(&mut self, request: Beat) -> ErrorCode {
         let writes = self.writes();
         let answer = self.heartbeat(request).response;

@@ -1,4 +1,5 @@
-//! Finds partitions that another program wrote, or that were moved aside, and copies them.
+//! Finds partition directories to import into a broker, and copies them. They were written by another program, or
+//! renamed with a suffix such as `-stray`.
 
 use super::log_dir::{CheckpointedState, check_log_dir, parse_dir_name};
 use super::repair::{copy, sync_all};

@@ -22,7 +22,7 @@ pub enum Meaning {
     KeptAside,
     /// A directory of an unknown topic, or of a topic that is being deleted.
     Stray,
-    /// A file that a removal or a rewriting left behind.
+    /// A file left over from an earlier deletion or rewrite.
     Leftover,
     /// The end of a write that was never finished.
     TornTail,
@@ -32,7 +32,7 @@ pub enum Meaning {
     WrongHeader,
     /// The checksum is valid but the records are malformed, so they were appended that way.
     Unreadable,
-    /// Bytes that are not what was once written.
+    /// Bytes that were corrupted after they were written.
     Damaged,
     /// Data that was on stable storage is missing.
     Missing,

@@ -14,7 +14,8 @@ use std::path::Path;
 /// The state of a log directory's logs according to its journal.
 #[derive(Debug)]
 pub struct JournalReport {
-    /// For each log, its known offsets and whether the journal holds records of it.
+    /// For each log, the durable offsets that the journal recorded, and whether the journal holds any of the log's
+    /// records.
     logs: BTreeMap<Key, (DurableOffsets, bool)>,
 }
 

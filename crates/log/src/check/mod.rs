@@ -33,7 +33,7 @@ pub use repair::{NewEnd, RepairPlan, RepairStep, plan_repair};
 use crate::disk::{Disk, DiskError};
 use std::path::Path;
 
-// Former names, which released programs use.
+// Former names, kept so that programs written against earlier releases still compile.
 pub use self::CheckpointedState as Surroundings;
 pub use self::LogDirIdentity as FolderIdentity;
 pub use self::LogDirReport as FolderReport;

@@ -96,7 +96,7 @@ impl fmt::Display for RepairStep {
     }
 }
 
-/// Where a log continues after it has lost its tail, or all of its files.
+/// The offset at which appends resume after a log has lost its tail or all of its files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NewEnd {
     /// The next record gets this offset.

@@ -53,7 +53,7 @@ pub(super) struct CorruptRange {
     pub followed: bool,
 }
 
-/// A walk through one segment.
+/// Scans one segment batch by batch, and classifies each part as intact, repairable or corrupt.
 pub(super) struct Walker<'a> {
     file: &'a dyn DiskFile,
     scanner: Scanner<'a>,

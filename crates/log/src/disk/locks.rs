@@ -7,7 +7,8 @@
 use rustix::fs::FlockOperation::{self, NonBlockingLockExclusive, NonBlockingUnlock};
 use rustix::io::{Errno, Result};
 
-/// Takes the locks with these two system calls. After a success the caller always holds the `flock`.
+/// Locks the file with `flock` and, where the file system allows both, with `fcntl`. On success the caller always holds
+/// the `flock`.
 pub(super) fn acquire(
     flock: impl Fn(FlockOperation) -> Result<()>,
     fcntl: impl Fn(FlockOperation) -> Result<()>,

@@ -217,7 +217,7 @@ pub struct DirEntry {
     pub modified_ms: Option<i64>,
 }
 
-/// Work that may take long.
+/// A slow file operation, such as an fsync or a deletion, that can be run on an I/O thread.
 #[derive(Clone, Debug)]
 pub enum DiskTask {
     /// Syncs files, then the directories whose entries changed.

@@ -92,7 +92,7 @@ struct SharedFileState {
     syncs: Mutex<BTreeMap<u64, Arc<SyncTracker>>>,
     /// Counts the syncs of files.
     syncs_begun: AtomicU64,
-    /// The files being synced, keyed by their number from `syncs_begun`.
+    /// The paths of the files being synced, keyed by each sync's sequence number, so that the oldest sync comes first.
     syncing: Mutex<BTreeMap<u64, PathBuf>>,
 }
 

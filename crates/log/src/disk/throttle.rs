@@ -49,7 +49,8 @@ pub(crate) struct IoThrottle(Arc<State>);
 #[derive(Debug, Default)]
 struct State {
     is_disabled: AtomicBool,
-    /// The last observed value of [`DiskFile::syncs_count`].
+    /// The last observed value of [`DiskFile::syncs_count`]. A different value means that the disk has run an fsync
+    /// since then, or is running one.
     seen: AtomicU64,
     /// The number of reads or writes that are still throttled, unless another sync happens.
     parts_left: AtomicU32,

@@ -45,7 +45,7 @@ pub struct BatchRow {
     pub is_log_append_time: bool,
     /// Largest timestamp.
     pub max_timestamp: i64,
-    /// Format.
+    /// The record format version.
     pub magic: u8,
     /// Codec.
     pub codec: &'static str,

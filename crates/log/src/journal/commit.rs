@@ -16,7 +16,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// Journaled bytes of one segment after which it is synced in the background.
+/// A segment is synced in the background each time that journaled appends grow it by this many bytes.
 const WRITE_BACK_BYTES: u64 = 2 << 20;
 
 /// Where a commit makes data durable.
@@ -86,7 +86,8 @@ impl Commit {
         Self { journal: Arc::clone(journal), plans, strategy: SyncStrategy::Cheapest }
     }
 
-    /// Makes a plan durable in its log's own files.
+    /// Creates a commit that makes one log's appends durable by syncing the log's own files instead of copying the
+    /// appends to the journal.
     pub(crate) fn in_own_files(journal: &Arc<Journal>, plan: SyncPlan) -> Self {
         Self { journal: Arc::clone(journal), plans: vec![plan], strategy: SyncStrategy::OwnFiles }
     }

@@ -96,7 +96,7 @@ pub(super) fn header(generation: u64, seed: u64) -> Vec<u8> {
     bytes
 }
 
-/// Generation and seed.
+/// Parses a journal file's header, and returns its generation and checksum seed.
 fn parse_header(bytes: &[u8]) -> Option<(u64, u64)> {
     let (generation, rest) = bytes.get(MAGIC.len()..)?.split_first_chunk()?;
     let generation = u64::from_be_bytes(*generation);

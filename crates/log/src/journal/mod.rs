@@ -118,7 +118,7 @@ struct Writer {
     /// Opened when first needed.
     files: Halves<Option<Arc<dyn DiskFile>>>,
     current: Half,
-    /// The current file's generation; 0 if no file has been started.
+    /// Counts the journal files started so far, which lets replay order the two files. 0 if none has been started.
     generation: u64,
     /// The seed of the current file's checksums.
     seed: u64,
@@ -145,7 +145,8 @@ struct JournalState {
     /// A sequence number that increases whenever files are added to `covered`. It shows whether a file was written
     /// again after its sync began.
     additions: u64,
-    /// The value of `additions` at the last check for idle files.
+    /// The value of the `additions` counter at the last check for idle log files. A file registered at or before this
+    /// value has not been written since.
     additions_at_idle_check: u64,
     /// The journal file that is being written.
     current: Half,
@@ -184,7 +185,8 @@ pub(crate) struct Entry<'a> {
 struct PendingSyncs {
     files: Vec<Arc<dyn DiskFile>>,
     dirs: Vec<PathBuf>,
-    /// The value of `additions` when these lists were collected.
+    /// The value of the `additions` counter when these lists were collected. A file registered again after that still
+    /// needs another sync.
     latest: u64,
 }
 
@@ -216,7 +218,7 @@ impl Journal {
         self.state.lock().durable_offsets.get(&key).cloned()
     }
 
-    /// Recovery points are about to be collected for a checkpoint.
+    /// Starts tracking which logs are truncated during a checkpoint. Call it before collecting the recovery points.
     pub fn begin_checkpoint(&self) {
         self.state.lock().truncated.clear();
     }

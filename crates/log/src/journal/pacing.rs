@@ -81,7 +81,8 @@ mod tests {
 
     const FILE_BYTES: u64 = 32 << 20;
 
-    /// Writes until no sync is left. Gives the size of the file, and the most syncs that followed one write.
+    /// Simulates journal writes until no sync is left. Returns the journal file's size, and the most syncs that
+    /// followed one write.
     fn run(syncs: usize, write_bytes: u64) -> (u64, usize) {
         let (mut pacing, mut left, mut position, mut most) = (Pacing::default(), syncs, 0, 0);
         pacing.begin_file(FILE_BYTES, syncs);

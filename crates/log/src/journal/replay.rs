@@ -123,7 +123,7 @@ impl ReplayState {
     }
 }
 
-/// The journal's files, from which a replay copies.
+/// The journal files from which a replay copies data back into the segments.
 #[derive(Clone, Copy)]
 struct Source<'a> {
     files: &'a Halves<Option<Arc<dyn DiskFile>>>,
@@ -464,7 +464,8 @@ fn claim_dir(
     Ok(true)
 }
 
-/// Whether a segment has other data in the place of an extent. A power cut leaves only zeros there.
+/// Whether the segment holds different, non-zero bytes where this journaled write belongs. Zeros do not count, because
+/// a power loss leaves them in place of unsynced data.
 fn contradicts(
     source: &dyn DiskFile,
     extent: &Extent,

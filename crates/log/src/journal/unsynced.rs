@@ -32,7 +32,7 @@ pub(crate) struct UnsyncedAppends {
 }
 
 impl UnsyncedAppends {
-    /// Notes an append; `pieces` are kept until [`take`](Self::take).
+    /// Records an append, and keeps its bytes (`pieces`) for the journal until [`take`](Self::take) is called.
     pub fn push(
         &mut self,
         segment: i64,

@@ -1,4 +1,4 @@
-//! Appending.
+//! Appends record batches to the log's active segment.
 //!
 //! The steps are: validate each batch, assign offsets, stage the producer state changes, roll the segment if needed,
 //! write, and only then update the state in memory. A set of batches is appended entirely or not at all. Record bytes

@@ -336,7 +336,7 @@ impl<'a> RecordCheck<'a> {
         }
     }
 
-    /// Gives the largest timestamp of the records, if all are good.
+    /// Returns the records' largest timestamp, or an error if any record is invalid.
     fn finish(self, summary: Result<RecordsSummary, BatchError>) -> Result<i64, AppendError> {
         let summary = summary.map_err(corrupt)?;
         self.errors.into_result().map(|()| summary.max_timestamp)

@@ -156,7 +156,7 @@ impl Log {
             None if self.damage().is_some() => Ok(()),
             None => self.find_gaps()?.map_or(Ok(()), |gaps| self.begin_coverage(first, gaps)),
         };
-        // On a full disk the log opens all the same. The next start tries again.
+        // Open the log even if the disk is too full to write the coverage file. The next startup retries the write.
         settled.or_else(|error| if error.is_retriable_full() { Ok(()) } else { Err(error) })
     }
 

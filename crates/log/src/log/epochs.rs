@@ -132,7 +132,8 @@ impl Log {
         if stored == self.epochs || self.quarantine.found_at_open {
             return Ok(());
         }
-        // On a full disk the log opens all the same. Its next sync tries again.
+        // Open the log even if the disk is too full to write the epoch checkpoint. The log's next fsync retries the
+        // write.
         self.write_epochs()
             .or_else(|error| if error.is_retriable_full() { Ok(()) } else { Err(error) })
     }

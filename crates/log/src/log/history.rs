@@ -1,4 +1,4 @@
-//! A producer's last five batches, found in the log.
+//! Searches the log for a producer's last five batches, to detect duplicates after a restart.
 //!
 //! A producer snapshot holds only the newest batch. After a restart, a producer with five requests in flight may retry
 //! an older one, and must get its original offset. So if a batch seems out of order and the producer's state came from

@@ -11,7 +11,7 @@ use super::{Log, offset_index, time_index, txn_index};
 use crate::disk::{DiskError, DiskFile, DiskTask, OpenMode, write_whole_durably};
 use std::sync::Arc;
 
-/// How the indexes of a segment end.
+/// Whether the indexes being written belong to an active or a closed segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum IndexEnd {
     /// The segment is still active.

@@ -1,4 +1,4 @@
-//! The one record of a control batch.
+//! Parses the single record of a control batch, such as a transaction marker.
 
 use super::head::{HEAD_BYTES, i16_at, i32_at};
 use super::varint::{take_bytes, take_varint};
@@ -26,7 +26,8 @@ impl Marker {
         Some(Self { kind, coordinator_epoch: i32_at(value, 2).unwrap_or(-1) })
     }
 
-    /// Whether it ends a transaction, and if so whether by aborting it.
+    /// Returns `Some(true)` for an abort marker, `Some(false)` for a commit marker, and `None` for other control
+    /// records.
     pub fn ends_transaction(self) -> Option<bool> {
         match self.kind {
             0 => Some(true),

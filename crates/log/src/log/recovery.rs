@@ -264,7 +264,7 @@ impl Log {
         }
     }
 
-    /// Counts a segment that is removed whole.
+    /// Adds the size of a segment that recovery removes entirely to the truncated bytes in the recovery summary.
     fn count_removed_segment(&mut self, inventory: &Inventory, base: i64) {
         let (size, _) = inventory.logs.get(&base).copied().unwrap_or_default();
         self.recovered.get_or_insert_default().cut_bytes += size;

@@ -1,4 +1,5 @@
-//! Where in a segment a recovery may begin: at the last index entry before the last checkpoint.
+//! Finds where crash recovery can start scanning a segment: at the last index entry before the newest intact producer
+//! snapshot that is not beyond the recovery point.
 //!
 //! A checkpoint writes the indexes and a producer snapshot at one offset, and the recovery point passes it only after
 //! all of that is synced. Earlier batches are not read again. The index is still only a hint: if the entry does not

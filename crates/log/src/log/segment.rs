@@ -186,7 +186,7 @@ impl ActiveSegment {
         self.size += head.size as u64;
     }
 
-    /// Gives the time index its last entry, before the segment is closed.
+    /// Adds the segment's largest timestamp to the time index, unless the index already has it.
     pub fn index_largest_timestamp(&mut self) {
         let Some((timestamp, offset)) = self.largest else { return };
         if let Some(relative) = self.relative(offset) {

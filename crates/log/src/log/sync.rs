@@ -42,7 +42,8 @@ pub(crate) struct SyncState {
     /// Files that need a sync, besides the active segment.
     pub files: Vec<Arc<dyn DiskFile>>,
     pub dirs: BTreeSet<PathBuf>,
-    /// See [`Log::adopt_unsynced_changes`].
+    /// Whether the next fsync is the first after crash recovery, and so must cover changes that the killed process left
+    /// unsynced. See [`Log::adopt_unsynced_changes`].
     pub follows_recovery: bool,
     /// The offset up to which [`Log::prepare_close`] has synced the indexes.
     pub indexed_end: Option<EndOffset>,
@@ -210,7 +211,7 @@ impl Log {
         Ok(())
     }
 
-    /// Whether the recovery point is the log's end, or may be when the running sync ends.
+    /// Whether the recovery point has reached the log end, or may reach it when the fsync in flight completes.
     pub(super) fn recovery_point_reaches_end(&self) -> bool {
         self.sync.recovery_point >= self.log_end || self.sync.in_flight == Some(self.log_end)
     }

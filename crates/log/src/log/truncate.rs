@@ -402,7 +402,8 @@ impl Log {
         self.sealed.insert(old.base, segment);
     }
 
-    /// Drops the cached positions, and invalidates the sync in flight.
+    /// Drops the cached read positions before a truncation, and prevents the fsync in flight from advancing the durable
+    /// end.
     fn invalidate_positions(&mut self) {
         self.cursors.clear();
         self.sync.indexed_end = None;

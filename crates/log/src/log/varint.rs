@@ -1,4 +1,4 @@
-//! The numbers and byte strings that records are made of.
+//! Decodes the varints and length-prefixed byte strings in a record.
 
 /// Takes a zigzag varint off the front.
 pub(crate) fn take_varint(rest: &mut &[u8]) -> Option<i64> {

@@ -168,7 +168,7 @@ impl VerifyCursor {
         }
     }
 
-    /// The same position, with the counters of `now`.
+    /// Returns a cursor at this position, with the compaction flag and the epoch conflict count taken from `now`.
     fn with_counts_of(self, now: &Self) -> Self {
         let Self { was_compacted, epoch_cache_conflicts: against_cache, .. } = *now;
         Self { was_compacted, epoch_cache_conflicts: against_cache, ..self }

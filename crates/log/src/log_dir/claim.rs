@@ -45,8 +45,8 @@ pub(super) fn claim(
     }
     let cluster_id = meta.cluster_id.clone().or(options.cluster_id);
     let directory_id = meta.directory_id.or(Some(options.new_directory_id));
-    // Treat a directory that no broker has used as a replacement, because an operator may have copied its
-    // `meta.properties` from a lost directory.
+    // Mark a directory that no broker has used as the replacement of a lost log directory, because an operator may have
+    // copied its `meta.properties` from the lost one.
     let is_unused = |name: &str| name == META || may_be_in_new_log_dir(name);
     let is_replacement =
         meta.is_replacement || disk.list(path)?.iter().all(|entry| is_unused(&entry.name));
@@ -66,8 +66,8 @@ fn may_be_in_new_log_dir(name: &str) -> bool {
 }
 
 impl LogDir {
-    /// Durably formats an empty directory as a log directory. One that a broker has initialised but that has no
-    /// partitions yet gets the new directory id.
+    /// Durably formats an empty directory as a log directory. A directory that a broker has initialised but that has no
+    /// partitions yet is also accepted, and gets the new directory id.
     ///
     /// # Errors
     /// The directory is in use, is not empty, or cannot be written.

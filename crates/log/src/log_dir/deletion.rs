@@ -1,5 +1,5 @@
-//! Moves partition directories aside when they are deleted or block another topic's partition. They are durably
-//! renamed, so that they are never mistaken for replicas.
+//! Durably renames the directories of deleted partitions, and directories whose name another topic needs, so that they
+//! are never mistaken for replicas.
 
 use super::names::{
     DirName, damaged_name, deleted_name, parse_damaged_name, stray_name, truncated_at_ms,

@@ -60,7 +60,7 @@ pub enum LogDirError {
         /// The log directory.
         folder: PathBuf,
     },
-    /// It belongs to another node or cluster, was written by a newer version, or by something else.
+    /// The log directory belongs to another node or cluster, or was written by a newer version or by another program.
     #[error("{}: {problem}", file.display())]
     Foreign {
         /// The file that shows the mismatch.
@@ -136,8 +136,8 @@ pub struct FoundPartition {
 /// The checkpointed offsets of one log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PartitionCheckpoint {
-    /// Everything before it is on stable storage in the log's own files:
-    /// [`Log::recovery_point`], which is at most its durable end.
+    /// All records before this offset are fsynced in the log's own files, and not only in the journal. This is
+    /// [`Log::recovery_point`], which is at most the log's durable end.
     pub recovery_point: EndOffset,
     /// First offset that can be read.
     pub log_start: Offset,
@@ -190,8 +190,8 @@ struct State {
     /// The partition directories opened since startup, with their topic ids. The clean shutdown marker no longer
     /// applies to them.
     opened: BTreeMap<String, TopicId>,
-    /// Partitions removed since the `CheckpointGuard` lock was last taken. Their offsets may already have been
-    /// collected, and must not be written.
+    /// Partitions removed since the `CheckpointGuard` lock was last taken. A checkpoint in progress may already have
+    /// collected their offsets, and must not write them.
     removed: BTreeSet<(TopicId, PartitionIndex)>,
 }
 
@@ -413,7 +413,7 @@ impl LogDir {
         self.durable_offsets(identity).has_durable_records()
     }
 
-    /// Where the durable records of a partition end, by the checkpoints and the journal. Does not
+    /// Returns the end offset of a partition's durable records, according to the checkpoints and the journal. Does not
     /// touch the disk.
     pub fn known_end(&self, identity: &LogIdentity) -> EndOffset {
         self.durable_offsets(identity).known_end
@@ -523,7 +523,8 @@ pub(crate) mod parts {
 }
 
 impl State {
-    /// Whether to write a log's collected offsets, that is, whether the partition is still here.
+    /// Whether a log still belongs in the checkpoint files: its partition was not removed, and no other topic has taken
+    /// its directory name.
     fn should_checkpoint(&self, identity: &LogIdentity) -> bool {
         !self.belongs_to_other(identity)
             && !self.removed.contains(&(identity.topic_id, identity.partition))

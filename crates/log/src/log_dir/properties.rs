@@ -65,7 +65,7 @@ impl MetaProperties {
     }
 }
 
-/// The part of Java's properties format that Kafka's own files use.
+/// Parses the subset of Java's properties format that Kafka's own files use.
 fn parse_properties(text: &str) -> BTreeMap<String, String> {
     text.lines()
         .map(str::trim)

@@ -25,9 +25,9 @@ pub(super) fn mark_all_unsynced(disk: &dyn Disk, log_dir: &Path) -> Result<(), D
 }
 
 impl LogDir {
-    /// The topics of the last [`list_unsynced`](Self::list_unsynced) before the log directory was opened. `None` if any
-    /// topic may lack records, because the list or [another file](Self::damaged_files) is damaged. That state lasts
-    /// until the next list is written.
+    /// Returns the topics whose committed records a crash of the previous run may have lost, as last written by
+    /// [`list_unsynced`](Self::list_unsynced). `None` if any topic may lack records, because the list or [another
+    /// file](Self::damaged_files) is damaged. That state lasts until the next list is written.
     pub fn unsynced_at_open(&self) -> Option<&BTreeSet<TopicId>> {
         self.unsynced_at_open.as_ref()
     }

@@ -33,7 +33,7 @@ fn run_workload(mut random: Random, is_shown: bool) {
         cleanup_compact: random.once_in(3),
         ..config(&mut random)
     };
-    // Each chain omits some kinds of steps, so that the others interact more often.
+    // Each sequence of crashes omits some kinds of workload steps, so that the remaining kinds interact more often.
     let mut steps = CHAIN_STEPS.to_vec();
     steps.retain(|_| random.once_in(2));
     steps.push(CHAIN_STEPS[random.below(2)]);

@@ -47,7 +47,7 @@ pub struct EnumerationStats {
     pub most_in_flight: usize,
 }
 
-/// A crash after which something is wrong.
+/// A simulated crash whose recovery failed a check.
 #[derive(Clone, Debug)]
 pub struct Failure {
     pub step: usize,
@@ -97,7 +97,7 @@ impl<'a> Enumeration<'a> {
         }
     }
 
-    /// Tries one crash again.
+    /// Replays one crash after trace step `step`. `fates` says which unsynced disk changes survive it.
     pub fn replay(&mut self, step: usize, fates: &[Fate]) {
         let mut moment = self.run.trace.start();
         let mut mark = 0;

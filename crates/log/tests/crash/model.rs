@@ -28,7 +28,7 @@ pub struct LogModel {
     pub start_max: i64,
     /// The log may hold these batches instead, because compacted segments are about to be swapped in.
     pub or_batches: Option<Vec<StoredBatch>>,
-    /// The log may also hold nothing and start in one of these ranges.
+    /// The log may instead be empty, with its start offset in one of these ranges.
     pub or_empty_at: Vec<(i64, i64)>,
 }
 

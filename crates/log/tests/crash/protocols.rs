@@ -1,5 +1,5 @@
-//! Seeded workloads for a log directory. Each protocol focuses on one kind of operation, mixed with the operations that
-//! accompany it in production.
+//! Seeded workloads for crash tests of a log directory. Each workload (a `Protocol`) focuses on one kind of operation,
+//! mixed with the operations that accompany it in production.
 
 use crate::random::Random;
 use crate::world::{Run, World, identity};
@@ -73,7 +73,7 @@ fn ready(mut random: Random, logs: usize) -> World {
     settle(world)
 }
 
-/// Makes the current state durable, and starts a new recording from it.
+/// Makes the current state durable, and restarts the recording of disk operations from that state.
 fn settle(mut world: World) -> World {
     world.sync_all();
     let (disk, model) = (world.disk.clone(), world.model.clone());
@@ -252,7 +252,7 @@ fn many_logs(random: Random) -> Run {
     for _ in 0..world.random.below(10) {
         commit(&mut world, tasks);
     }
-    // A recovery of so many logs is slow, so each run tries the crashes of one commit.
+    // Simulate crashes only during one final commit, because recovering so many logs is slow.
     world.record_from_here();
     commit(&mut world, usize::MAX);
     world.finish()
@@ -658,7 +658,7 @@ fn all(random: Random) -> Run {
     world.finish()
 }
 
-/// The steps of a [chain](crate::chains).
+/// The workload steps that may run between the crashes of a [chain](crate::chains) of consecutive crashes.
 pub const CHAIN_STEPS: [fn(&mut World); 13] = [
     some_append,
     some_transaction,
@@ -736,8 +736,8 @@ pub fn long_workload(world: &mut World, mut goes_on: impl FnMut(&World) -> bool)
     }
     while world.log_dir.is_some() && !world.logs.is_empty() && goes_on(world) {
         let drawn = world.random.below(100);
-        // After a failed sync, the page cache may hold unwritten data that a restarted process would take for durable.
-        // That case is out of scope: here the machine goes down instead.
+        // Stop once a failed sync is reported, and never restart after one. The page cache may then hold unwritten data
+        // that a restarted process would mistake for durable, so this test assumes that the machine goes down instead.
         if world.knows_of_failure() || world.has_failed() && (91..98).contains(&drawn) {
             return;
         }

@@ -61,7 +61,7 @@ pub fn identity(topic: &str, generation: u8, partition: i32) -> LogIdentity {
 }
 
 impl World {
-    /// An empty disk, recorded from here on.
+    /// Starts with an empty disk, and records its operations.
     pub fn new(config: LogConfig, random: Random) -> Self {
         Self::on(MemoryDisk::new(), config, random)
     }
@@ -93,7 +93,7 @@ impl World {
         Run { trace: self.disk.take_trace(), marks: self.marks, config: self.config }
     }
 
-    /// Restarts the recording here, so that no earlier crash is tried.
+    /// Restarts the recording of disk operations, so that no crash is simulated before this point.
     pub fn record_from_here(&mut self) {
         self.marks = vec![Mark { model: self.model.clone(), stricter: false }];
         self.disk.record();
@@ -394,7 +394,8 @@ impl World {
         self.sync(&names, |_| {})
     }
 
-    /// Adds each log's durable end to the model's guarantees.
+    /// Treats each log's records up to its durable end as acknowledged, so that the model requires them to survive a
+    /// crash.
     pub fn acknowledge(&mut self) {
         let mut more = false;
         for (identity, log) in &self.logs {

@@ -736,7 +736,8 @@ fn a_repair_makes_records_durable_after_a_failed_sync() {
     assert_eq!(check(&disk.crash(|_| Fate::Lost), &checkpointed_state).end, EndOffset(4));
 }
 
-/// A move to another log directory leaves a first snapshot that lacks the producers of deleted records.
+/// After a move to another log directory, the log's first producer snapshot lacks the producers whose records were
+/// deleted.
 #[test]
 fn a_later_snapshot_may_have_producers_of_deleted_records_that_the_first_lacks() {
     let [(copy, _), (disk, mut log)] = [records(1, 1), from_producer(7, 0, 0, 1)].map(|first| {

@@ -580,7 +580,7 @@ fn gaps_from_kafkas_compaction_are_not_damage_after_a_policy_change() {
         let log = open_on(&disk, small(), kind).unwrap();
         assert_eq!(found(&log), expect(&[(0, "a"), (5, "a"), (9, "a")]));
     }
-    // Our compaction fills the gaps that it finds.
+    // Unlike Kafka's compaction, Headwater's fills offset gaps with empty batches.
     let mut log = open_on(&disk, compacted(), OpenKind::AfterCleanStop(closed)).unwrap();
     clean(&mut log, &mut map(), NOW).unwrap();
     assert_gapless(&log);

@@ -60,7 +60,7 @@ fn apply(disk: &MemoryDisk, file: usize, damage: &Damage) {
     file.write_at(&[&bytes], 0).unwrap();
 }
 
-/// Uses an opened log in every way; errors are fine.
+/// Calls the operations of an opened log to check that none panics. Errors are allowed.
 fn use_it(log: &mut Log) {
     let end = log.log_end();
     for from in 0..=end.0.min(200) {

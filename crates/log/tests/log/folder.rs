@@ -259,7 +259,7 @@ fn disk_with_two_logs(known_to: EndRecordedIn) -> MemoryDisk {
     }
     drop(log_dir);
     let found = disk.crash(|_| Fate::Lost);
-    // Replay the journal into the logs' files.
+    // Open the log directory once, so that the journal is replayed into the logs' files.
     if known_to != EndRecordedIn::CleanStop {
         drop(open(&found, options()).unwrap());
     }
@@ -574,8 +574,8 @@ fn strays_with_the_same_topic_id_are_all_kept() {
     }
     let entries = disk.list(Path::new("/data")).unwrap();
     assert_eq!(entries.iter().filter(|entry| entry.name.ends_with("-stray")).count(), 8);
-    // Only the first stray's name may resemble the topic id on disk. If that id is corrupt, a similar one could be the
-    // real topic id.
+    // Only one stray directory's name may resemble the topic id on disk. If that id is corrupt, a name with a similar
+    // id could accidentally match the real topic id.
     let near = entries.iter().filter(|entry| entry.name.contains(&"01".repeat(12)));
     assert_eq!(near.count(), 1);
 }

@@ -1,4 +1,4 @@
-//! A log that loses one file either notices the loss, or serves all that it had.
+//! Tests that a log that loses one file either detects the loss, or still serves all its records.
 
 use crate::common::*;
 use headwater_log::check::{

@@ -6,7 +6,7 @@ use headwater_types::*;
 
 const BATCHES: i64 = 60;
 
-/// Several segments of batches with one record each, stopped cleanly, and the size of a batch.
+/// Builds a cleanly closed log with several segments of one-record batches. Also returns the size of a batch.
 fn filled() -> (MemoryDisk, Checkpointed, u64) {
     let (disk, mut log) = new_log(small());
     for _ in 0..BATCHES {

@@ -42,7 +42,7 @@ pub struct ConfigChange {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
 pub enum ConfigOp {
-    /// Sets it.
+    /// Sets the config to the given value.
     Set = 0,
     /// Goes back to the default.
     Delete = 1,

@@ -67,7 +67,7 @@ pub enum Command {
     AddVoter(VoterKey),
     /// Makes a voter an observer.
     RemoveVoter(VoterKey),
-    /// Asks how far the members of the quorum have copied the log.
+    /// Queries how far each quorum member has replicated the metadata log.
     DescribeQuorum,
     /// Creates topics.
     CreateTopics(CreateTopics),

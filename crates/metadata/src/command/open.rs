@@ -8,7 +8,8 @@ use std::fmt;
 /// that cannot get new variants.
 #[derive(Clone, Debug, PartialEq)]
 pub enum OpenCommand {
-    /// A command that does not wrap an extension. Convert a user's command with `From`, which unwraps any extension.
+    /// A `Command` that does not carry an encoded `Extension`. Convert a caller's `Command` with `From`, which unpacks
+    /// such an extension.
     Plain(Command),
     /// A command of `headwater.version` 3 or later.
     Extension(Extension),

@@ -16,7 +16,7 @@ pub struct VoterKey {
 pub struct QuorumProgress {
     /// The leader.
     pub leader: BrokerId,
-    /// Its term.
+    /// The leader's epoch (its Raft term).
     pub epoch: LeaderEpoch,
     /// The end of the committed entries.
     pub high_watermark: EndOffset,
@@ -31,10 +31,10 @@ pub struct QuorumProgress {
 pub struct MemberProgress {
     /// The member.
     pub key: VoterKey,
-    /// The end of its log; -1 if it has not answered this leader.
+    /// The end offset of the member's metadata log; -1 if the member has not responded to this leader.
     pub log_end: EndOffset,
-    /// When it last answered, by the leader's wall clock; -1 if it has not.
+    /// When the member last responded, by the leader's wall clock; -1 if it never has.
     pub last_heard_ms: i64,
-    /// When it last had all committed entries; -1 if the leader does not know.
+    /// When the member last had all committed entries; -1 if the leader does not know.
     pub last_caught_up_ms: i64,
 }

@@ -1,4 +1,4 @@
-//! The released public wrapper around `decide_open`.
+//! Wraps `decide_open`, which validates metadata commands, in the public API of earlier releases.
 
 use crate::command::{Command, CommandError, CommandReply};
 use crate::decide::DecideContext;

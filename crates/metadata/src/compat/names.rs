@@ -1,4 +1,4 @@
-//! The former names of released methods.
+//! Keeps the former names of public methods, for compatibility with earlier releases.
 
 use crate::config::{ServerConfig, ServerConfigBuilder, ServerConfigErrors};
 

@@ -1,4 +1,4 @@
-//! Where settings come from: a properties or TOML text, environment variables, `KEY=VALUE`.
+//! Reads settings from properties files, TOML files, environment variables and `KEY=VALUE` arguments.
 //!
 //! Each source yields names and text values. This module does not validate them.
 
@@ -52,7 +52,7 @@ pub(super) struct Setting {
 }
 
 impl Setting {
-    /// The reason why a broker cannot start with this setting.
+    /// Builds the startup error for this setting, prefixed with where the setting was found.
     pub fn error(&self, why: impl fmt::Display) -> ServerConfigError {
         ServerConfigError::Demand(format!("{}: {why}", self.location))
     }

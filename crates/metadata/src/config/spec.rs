@@ -107,7 +107,7 @@ pub enum Check {
 /// How much a config matters, in Kafka's judgement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Importance {
-    /// Look at it before production.
+    /// Should be reviewed before running in production.
     High,
     /// Worth knowing.
     Medium,
@@ -137,7 +137,7 @@ pub enum Status {
     Inapplicable,
 }
 
-/// One config of the table.
+/// The definition of one config: its name, type, default and constraints.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct ConfigSpec {
     /// Its name, e.g. `retention.ms`.

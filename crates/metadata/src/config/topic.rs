@@ -123,9 +123,9 @@ typed_config! {
         follower_replication_throttled_replicas: Vec<String> = "follower.replication.throttled.replicas";
         index_interval_bytes: i32 = "index.interval.bytes";
         leader_replication_throttled_replicas: Vec<String> = "leader.replication.throttled.replicas";
-        /// -2 follows `retention.bytes`.
+        /// -2 means the same value as `retention.bytes`.
         local_retention_bytes: i64 = "local.retention.bytes";
-        /// -2 follows `retention.ms`.
+        /// -2 means the same value as `retention.ms`.
         local_retention_ms: i64 = "local.retention.ms";
         max_compaction_lag_ms: i64 = "max.compaction.lag.ms";
         /// The largest batch, as stored, with its 12 bytes of log overhead.
@@ -231,7 +231,7 @@ pub(super) fn broker_names(topic_config: &str) -> &'static [BrokerSynonym] {
     }
 }
 
-/// Where values of one topic are looked up.
+/// Looks up a topic's config values: first its overrides, then the broker's configs, then the defaults.
 #[derive(Clone, Copy)]
 struct Finder<'a> {
     layers: Layers<'a>,

@@ -54,9 +54,9 @@ impl Source for Layers<'_> {
     }
 }
 
-/// A type of config values.
+/// A Rust type to which a config `Value` can be converted.
 pub(super) trait Typed: Default {
-    /// `None` if the table gives the config another type.
+    /// Converts the value. Returns `None` if the config has a different type.
     fn from_value(value: Value) -> Option<Self>;
 }
 

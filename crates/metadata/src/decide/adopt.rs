@@ -23,7 +23,7 @@ pub(super) fn adopt(
         return refuse(ErrorCode::TopicAlreadyExists, text);
     }
     check_new_name(&before, &command.name)?;
-    // Kafka keeps ids with 120 leading zero bits for itself.
+    // Reject a topic id with 120 leading zero bits, because Kafka reserves those ids.
     if command.id.0.iter().take(15).all(|&byte| byte == 0) {
         let text = format!("Topic id {} is not one of a topic.", command.id);
         return refuse(ErrorCode::InvalidRequest, text);

@@ -101,7 +101,7 @@ fn check_registration(image: &Image, command: &RegisterBroker) -> Result<(), Com
     if command.log_dirs.is_empty() {
         return refuse("No directories specified in request".to_owned());
     }
-    // Kafka keeps the ids below 100 for itself ("unassigned", "lost", ...).
+    // Kafka reserves the directory ids below 100 for special values such as "unassigned" and "lost".
     if command.log_dirs.iter().any(|id| u128::from_be_bytes(id.0) < 100) {
         return refuse("Reserved directory ID in request".to_owned());
     }

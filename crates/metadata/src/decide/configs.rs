@@ -374,7 +374,7 @@ fn config_override<'a>(
 /// The configs of a topic that decide which replicas may lead.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ElectionRules {
-    /// `min.insync.replicas` as [`PartitionImage::min_in_sync`] takes it.
+    /// The topic's `min.insync.replicas`, to be passed to [`PartitionImage::min_in_sync`].
     pub(super) min_in_sync: usize,
     /// `unclean.leader.election.enable`.
     pub(super) unclean: bool,
@@ -407,8 +407,8 @@ impl ElectionRules {
     }
 }
 
-/// Whether a partition commits only synced records, regardless of which replica leads. `by_default` applies if the
-/// metadata does not set `durability`.
+/// Whether a partition commits records only after an fsync, regardless of which replica leads. `by_default` applies if
+/// the metadata does not set `durability`.
 pub(super) fn is_synced(
     image: &Image,
     topic: &TopicImage,

@@ -93,7 +93,7 @@ fn check(
     Ok(())
 }
 
-/// Raises `headwater.version` before the first record that needs the level.
+/// Upgrades `headwater.version` to `level` if it is lower. Call it before emitting a record that needs that level.
 pub(super) fn require(out: &mut Emitter, level: i16) -> Result<(), CommandError> {
     if is_below(out.image(), level) {
         check_nodes_support(out.image(), level)?;
@@ -109,7 +109,7 @@ fn is_below(image: &Image, level: i16) -> bool {
     (version::FIRST..level).contains(&image.feature_level(version::FEATURE))
 }
 
-/// Checks that the cluster has a level of `headwater.version`, or can rise to it.
+/// Checks that `headwater.version` is already at least `level`, or that all nodes support an upgrade to it.
 ///
 /// # Errors
 ///

@@ -63,7 +63,7 @@ impl<'a> DecideContext<'a> {
     fn topic_id(&mut self, image: &Image) -> Uuid {
         loop {
             let id = Uuid::from_random((self.ids)());
-            // Kafka keeps ids with 120 leading zero bits for itself.
+            // Skip ids with 120 leading zero bits, because Kafka reserves them.
             if id.0.iter().take(15).any(|&byte| byte != 0) && image.topic(id).is_none() {
                 return id;
             }

@@ -35,7 +35,7 @@ struct Candidate {
     successors_by_leader: BTreeMap<BrokerId, usize>,
 }
 
-/// Chooses brokers for replicas, and counts its choices from one partition to the next.
+/// Chooses brokers for replicas. It remembers its earlier choices, so that it spreads partitions evenly.
 ///
 /// ```
 /// use headwater_metadata::decide::Placer;

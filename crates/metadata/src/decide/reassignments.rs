@@ -38,7 +38,7 @@ pub(super) fn reassign(
     Ok(CommandReply::PartitionsReassigned(results))
 }
 
-/// Makes Kafka's checks in its order, and gives the partition's new state if it changes.
+/// Validates a reassignment with Kafka's checks, in Kafka's order. Returns the partition's new state if it changes.
 fn plan(
     image: &Image,
     command: &ReassignPartitions,

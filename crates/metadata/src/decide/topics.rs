@@ -48,7 +48,7 @@ pub(super) fn create(
     Ok(CommandReply::TopicsCreated(results))
 }
 
-/// A topic that passed every check.
+/// A validated new topic whose records have not been emitted yet.
 pub(super) struct Plan {
     pub configs: Configs,
     /// The initial state of each partition; never empty.
@@ -101,7 +101,7 @@ pub(super) fn duplicates<T: Ord + Copy>(items: impl Iterator<Item = T>) -> BTree
     items.filter(|&item| !seen.insert(item)).collect()
 }
 
-/// All checks of one topic, in Kafka's order.
+/// Validates a new topic with Kafka's checks, in Kafka's order, and assigns its replicas.
 pub(super) fn plan(
     before: &Image,
     topic: &NewTopic,

@@ -55,7 +55,7 @@ impl Record {
     }
 }
 
-/// If the bytes are an entry of the metadata log that may hold a secret, gives its records as text without secrets.
+/// If the bytes are a metadata log entry that may hold a secret, returns its records as text with the secrets hidden.
 pub fn describe_if_secret(bytes: &[u8]) -> Option<String> {
     let entry = MetadataEntry::decode(bytes).ok()?;
     let kinds: Vec<_> = entry.records.into_iter().filter_map(|record| record.kind).collect();

@@ -42,7 +42,7 @@ impl MirrorState {
             .find(|state| state.code() == code)
     }
 
-    /// Whether the source is read in this state.
+    /// Whether the mirror copies records from the source cluster in this state.
     pub fn is_copying(self) -> bool {
         matches!(self, Self::Mirroring | Self::Stopping)
     }
@@ -53,7 +53,8 @@ impl MirrorState {
 pub struct MirrorSettings(pub BTreeMap<String, String>);
 
 impl MirrorSettings {
-    /// If it is `true`, a local topic with the id of the source's topic becomes its copy.
+    /// The setting for a reverse mirror. If it is `true`, the mirror takes over an existing local topic that has the
+    /// source topic's id.
     pub const REVERSE: &'static str = "mirror.reverse";
 
     pub fn get(&self, name: &str) -> Option<&str> {

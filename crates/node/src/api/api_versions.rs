@@ -1,4 +1,4 @@
-//! ApiVersions: what this broker can do. The first request of nearly every client.
+//! ApiVersions: lists the API versions and features that this broker supports. Nearly every client sends it first.
 
 use super::TABLE;
 use crate::call::{Call, HandlerResult, Step, run};

@@ -50,7 +50,7 @@ pub(super) fn describe(
     })
 }
 
-/// The types and names that an entity has.
+/// Returns the parts of a quota entity (user, client id, IP) as pairs of type and name.
 fn parts(entity: &QuotaEntity) -> impl Iterator<Item = (&'static str, &str)> {
     let all = [(USER, &entity.user), (CLIENT_ID, &entity.client_id), (IP, &entity.ip)];
     all.into_iter().filter_map(|(kind, name)| Some((kind, name.as_deref()?)))

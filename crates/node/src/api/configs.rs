@@ -47,7 +47,7 @@ pub(super) fn check_allowed(
         Some(ConfigResourceKind::Group) => {
             (Resource::Group(name), ErrorCode::GroupAuthorizationFailed, GROUP_NOT_ALLOWED)
         }
-        // None stands for a broker's loggers.
+        // A `kind` of `None` means the BROKER_LOGGER resource type.
         Some(ConfigResourceKind::Broker | ConfigResourceKind::ClientMetrics) | None => {
             (Resource::Cluster, ErrorCode::ClusterAuthorizationFailed, CLUSTER_NOT_ALLOWED)
         }

@@ -152,7 +152,8 @@ pub(super) fn expire(
 /// A request that identifies a token by its HMAC, and changes its expiry time.
 struct ExpiryChange<T> {
     hmac: Secret,
-    /// Whether the broker knows all tokens that were created before the request.
+    /// Whether this broker's metadata has caught up with the controller, so that it has every token created before the
+    /// request.
     has_caught_up: bool,
     period_ms: i64,
     command: fn(String, String, i64) -> Extension,
@@ -302,7 +303,8 @@ fn secret_key(call: &Call<'_>) -> Result<Secret, ErrorCode> {
     users.token_key().cloned().ok_or(ErrorCode::DelegationTokenAuthDisabled)
 }
 
-/// Caps a requested duration at a setting, which is also the default.
+/// Returns the requested duration, capped at the broker config named `setting`. A duration of 0 or less gets that
+/// config's value.
 fn capped_ms(call: &Call<'_>, setting: &str, asked_ms: i64) -> i64 {
     let limit_ms = Layers::at_start(call.node.server()).int(setting).unwrap_or(0);
     if asked_ms > 0 { asked_ms.min(limit_ms) } else { limit_ms }

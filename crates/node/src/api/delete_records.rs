@@ -1,4 +1,4 @@
-//! DeleteRecords: moves the first offset of partitions forward.
+//! DeleteRecords: advances the log start offset of partitions.
 //!
 //! The response waits until the new log start offset is durable, here and on all replicas that are alive or may be
 //! elected. So deleted records return neither after a crash nor under another leader. Kafka checkpoints the offset
@@ -27,7 +27,7 @@ use headwater_types::{EndOffset, ErrorCode, Offset};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Stands for the high watermark: everything that is committed.
+/// The special offset in a request that means "delete up to the high watermark".
 const HIGH_WATERMARK: i64 = -1;
 /// The response's low watermark if there is none to report.
 const NO_LOW_WATERMARK: i64 = -1;

@@ -62,7 +62,7 @@ pub(super) fn handle(
     })
 }
 
-/// The partitions held here that the request asks for, each once.
+/// Returns the requested partitions that this broker hosts, without duplicates.
 fn requested_partitions(call: &Call<'_>, request: &DescribeLogDirsRequest) -> Vec<Arc<Partition>> {
     let held = &call.view.partitions;
     let Some(topics) = &request.topics else { return held.values().map(Arc::clone).collect() };

@@ -21,7 +21,7 @@ const METADATA_PARTITION: i32 = 0;
 const NAMES_DIRECTORIES_FROM: i16 = 2;
 /// The maximum number of unknown topics in a response, and of partitions for each.
 const UNKNOWN_LISTED_MAX: usize = 100;
-/// How long the leader may take to answer.
+/// How long this broker waits for the quorum leader's response.
 const LEADER_WAIT_MS: i64 = 5_000;
 
 pub(super) fn handle(

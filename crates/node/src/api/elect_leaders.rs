@@ -155,7 +155,8 @@ fn apply_results(
     }
 }
 
-/// Every topic, and those of its partitions that needed an election.
+/// Builds the results of a request for all partitions. They list every topic, but only the partitions that needed an
+/// election.
 fn results_for_all_topics(
     call: &Call<'_>,
     elected: Vec<(TopicPartition, ItemResult<()>)>,

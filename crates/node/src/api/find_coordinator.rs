@@ -89,7 +89,8 @@ fn coordinator(call: &Call<'_>, key_type: i8, key: Str) -> Coordinator {
     }
 }
 
-/// The internal topic that holds a key, or the error for an invalid or unauthorized request.
+/// Returns the internal topic that stores the state for a coordinator key, or the error for an invalid or unauthorized
+/// request.
 fn topic_of(call: &Call<'_>, key_type: i8, key: &str) -> Result<&'static str, ErrorCode> {
     let (topic, resource, error) = match key_type {
         GROUP => (OFFSETS_TOPIC, Resource::Group(key), ErrorCode::GroupAuthorizationFailed),
@@ -117,7 +118,8 @@ fn share_topic(call: &Call<'_>, key: &str) -> Result<&'static str, ErrorCode> {
     is_valid.then_some(SHARE_STATE_TOPIC).ok_or(ErrorCode::InvalidRequest)
 }
 
-/// The leader of the partition that a key belongs to, and where it listens.
+/// Returns the id, host and port of the coordinator for `key`: the leader of the internal topic's partition that the
+/// key maps to.
 fn leader(call: &Call<'_>, topic: &str, key: &str) -> Option<(i32, Str, i32)> {
     let broker = call.view.image.broker(leader_of(&call.view.image, topic, key)?)?;
     let endpoint = broker.endpoint(&call.context.listener)?;

@@ -31,7 +31,7 @@ const KNOWS_NOT_AVAILABLE_FROM: i16 = 5;
 /// The replica id of consumers.
 const CONSUMER: i32 = -1;
 
-/// The end of the log that is visible to the sender.
+/// The offset up to which the sender may see the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Isolation {
     /// A consumer that reads committed transactions only.
@@ -218,7 +218,8 @@ fn offset_spec_of(
     OffsetSpec::parse(requested.timestamp, call.api_version).ok_or(ErrorCode::UnsupportedVersion)
 }
 
-/// Returns `None` if the lookup must wait for the remote tier. `ticket` is then woken when it should retry.
+/// Looks up the requested offset in one partition. Returns `None` if the lookup must wait for tiered storage; `ticket`
+/// is then woken when it should retry.
 fn find_in(
     call: &Call<'_>,
     partition: &Partition,

@@ -111,7 +111,7 @@ fn submit(
     })
 }
 
-/// A request that waits for the shell to query the source cluster.
+/// A Mirror request that is parked while the shell queries the source cluster.
 struct PendingProbe {
     action: i8,
     name: String,

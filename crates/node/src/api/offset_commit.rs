@@ -32,8 +32,8 @@ pub(super) fn handle(
     let timeout_ms = call.view.settings.offsets_commit_timeout_ms;
     let deadline_ms = Some(call.now.deadline_after(timeout_ms.into()));
     let api = Api::OffsetCommit(request);
-    // Let the connection's next commits overlap with this one. A consumer may commit asynchronously after each record,
-    // and one sync then covers many commits.
+    // Let the connection's next OffsetCommit requests start before this one completes. A consumer may commit
+    // asynchronously after each record, and one disk sync then covers many commits.
     call.allow_pipelining(ApiKey::OffsetCommit);
     // Keep a copy of the request to build the error response if it times out. The offsets may still be committed after
     // that.
@@ -48,7 +48,8 @@ pub(super) fn handle(
     })
 }
 
-/// The part of a topic that can be committed, with both its name and its id. Errors for the rest go into `refused`.
+/// Resolves a topic's name and id, and returns it with the partitions whose offsets may be committed. Errors for the
+/// other partitions go into `refused`.
 pub(super) fn resolve_topic(
     call: &Call<'_>,
     mut topic: OffsetCommitRequestTopic,

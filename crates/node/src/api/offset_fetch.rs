@@ -186,7 +186,7 @@ fn refused_topic(topic: OffsetFetchRequestTopics, error_code: i16) -> OffsetFetc
     }
 }
 
-/// The group that an older request is about.
+/// Converts a single-group request (before version 8) to an entry of the multi-group layout.
 fn single_group(request: &mut OffsetFetchRequest) -> OffsetFetchRequestGroup {
     let topics = request.topics.take().map(|topics| {
         let topics = topics.into_iter().map(|topic| OffsetFetchRequestTopics {

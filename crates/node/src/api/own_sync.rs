@@ -12,8 +12,8 @@ use crate::waiting::{Condition, wait_for};
 use headwater_types::EndOffset;
 use std::sync::Arc;
 
-/// The longest wait before the broker responds with the current state, in ms. It is far longer than a sync, and far
-/// shorter than clients' timeouts.
+/// How long a request waits for this broker's disk sync, in ms, before it is handled with the current high watermark.
+/// This is far longer than a disk sync, and far shorter than clients' timeouts.
 pub(super) const OWN_SYNC_WAIT_MAX_MS: i64 = 5_000;
 
 /// A partition, and its log end offset at the time of the request.

@@ -144,7 +144,8 @@ pub(super) type AcksByPartition<'r> = BTreeMap<TopicPartition, Vec<Ack<'r>>>;
 /// The acknowledgements of a request, after they were applied.
 #[derive(Default)]
 pub(super) struct Acknowledgements {
-    /// The partitions that wait for a state write, each with the number of that write.
+    /// The share partitions whose acknowledgements the share coordinator has not stored yet, each with the sequence
+    /// number of the state write to wait for.
     pending: Vec<(Arc<Entry>, u64)>,
     pub results: BTreeMap<TopicPartition, Refusal>,
 }

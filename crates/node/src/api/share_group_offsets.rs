@@ -39,7 +39,7 @@ const TOO_MANY: Str = Str::from_static("A request may cover 100,000 topics and p
 /// The partitions of one group, by topic name.
 type PartitionsByTopic = BTreeMap<Str, BTreeSet<i32>>;
 
-/// A group with the partitions that its coordinator knows.
+/// A share group's id, and the partitions or the error that its group coordinator returned.
 type GroupPartitions = (Str, Result<Vec<TopicPartition>, ErrorCode>);
 
 pub(super) fn describe(

@@ -1,6 +1,6 @@
 //! Tier: Headwater's own API, which describes, verifies and restores tiered topics.
 //!
-//! The handler checks permissions. The shell does the work, because the store's calls block.
+//! The handler only checks permissions. The shell does the work, because calls to the object store block.
 
 use super::create_topics::may_create;
 use super::support::{Refusal, early_refusal};

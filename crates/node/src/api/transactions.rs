@@ -70,7 +70,8 @@ pub(super) fn list(
     })
 }
 
-/// A repeated id is described only once, because otherwise a small request could cause a huge response.
+/// Handles DescribeTransactions. A repeated transactional id is described only once, because otherwise a small request
+/// could cause a huge response.
 pub(super) fn describe(
     call: &mut Call<'_>,
     request: DescribeTransactionsRequest,

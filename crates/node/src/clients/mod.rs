@@ -47,7 +47,7 @@ impl ClientSubsystem {
         }
     }
 
-    /// Expires old entries.
+    /// Expires old batch rejections and schema validation state.
     pub fn tick(&self, view: &View, now: Now) {
         self.refused_batches.tick(now);
         self.schemas.tick(&view.image, now);

@@ -47,7 +47,8 @@ struct Refusal {
 }
 
 impl RefusedBatches {
-    /// Whether a batch follows a rejected first batch of its producer.
+    /// Whether this batch comes after a recently rejected batch that may have been its producer's first in the
+    /// partition.
     pub fn follows_first(&self, partition: TopicPartition, batch: &BatchHeader) -> bool {
         let is_first = |one: &Refusal| {
             one.first_sequence.is_some_and(|first| first < batch.base_sequence)

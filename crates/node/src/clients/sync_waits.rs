@@ -16,14 +16,14 @@ const WINDOW_MS: u64 = 5_000;
 /// A producer is reported only if it sent at least this many requests in a window. Fewer, longer waits indicate a
 /// failure rather than a producer problem.
 const REQUESTS_MIN: u32 = 50;
-/// The percentage of a window that the producer must have spent waiting.
+/// A producer is reported only if it spent at least this percentage of a time window waiting for disk syncs.
 const WAITED_PERCENT_MIN: u64 = 50;
-/// How long a producer stays reported after the last window that it mostly spent waiting.
+/// How long a producer stays reported after the last time window that it mostly spent waiting for disk syncs.
 const REPORTED_MS: u64 = 60_000;
 /// The maximum number of producers that a broker reports.
 const REPORTED_MAX: usize = 20;
 
-/// Measures how long a connection's requests wait for syncs while no other request is in flight.
+/// Measures how long a connection's Produce requests wait for disk syncs while no other request is in flight.
 ///
 /// Most waits are shorter than the clock's resolution. Their sum is still accurate, because each is randomly rounded up
 /// or down.
@@ -63,8 +63,8 @@ impl SyncWaits {
     }
 }
 
-/// The producers that recently spent most of their time waiting, by client id and address, with the time of their last
-/// window.
+/// The producers that recently spent most of their time waiting for disk syncs, by client id and address. Each has its
+/// last such time window, and when that window ended.
 #[derive(Default)]
 pub(crate) struct WaitingProducers(Mutex<BTreeMap<(String, IpAddr), (u64, WaitWindow)>>);
 
@@ -102,7 +102,8 @@ mod tests {
         Now { wall_ms: 0, monotonic_ms }
     }
 
-    /// The first reported window of a producer that alternately waits and pauses.
+    /// Simulates a producer that alternately waits for a disk sync and pauses. Returns the first time window in which
+    /// it is reported.
     fn first_window(wait_ms: u64, pause_ms: u64, is_alone: bool) -> Option<WaitWindow> {
         let mut waits = SyncWaits::default();
         (0..2 * WINDOW_MS).step_by((wait_ms + pause_ms) as usize).find_map(|now_ms| {

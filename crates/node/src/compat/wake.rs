@@ -1,5 +1,5 @@
-//! The released public enum of reasons to resume a parked request. A reason that was added later is wrapped in
-//! [`Wake::Job`], which holds any type.
+//! The stable public enum of reasons to resume a parked request. It cannot gain variants, so newer reasons are wrapped
+//! in [`Wake::Job`], which holds any type.
 
 use crate::context::ConnectionId;
 use crate::node::Node;

@@ -110,8 +110,8 @@ struct Step<'a, K: CoordinatorKind> {
 }
 
 impl<K: CoordinatorKind> HostedMachine<K> {
-    /// The machine of a partition that this broker leads since `epoch`. Nothing is read before
-    /// [`HostedMachine::poll`].
+    /// Creates the coordinator state machine for a partition that this broker leads in `epoch`. Loading the log begins
+    /// with [`HostedMachine::poll`].
     pub(super) fn new(
         partition: Arc<Partition>,
         epoch: LeaderEpoch,
@@ -230,7 +230,7 @@ impl<K: CoordinatorKind> HostedMachine<K> {
         })
     }
 
-    /// Appends a marker, and notifies the machine.
+    /// Appends a transaction marker, and notifies the state machine that the transaction has ended.
     ///
     /// # Errors
     /// Nothing was appended. The error code is the one that a Produce would get.
@@ -506,8 +506,8 @@ impl<K: CoordinatorKind> HostedMachine<K> {
     }
 }
 
-/// The responses whose records are committed up to `end`. Returns none while the log is not open, which happens as a
-/// move between log directories finishes, and afterwards until the first record.
+/// Returns the responses whose records are committed up to `end`. Returns none while the log is not open. The log is
+/// closed when a move between log directories finishes, and may stay closed until its first record is written.
 fn committed_responses<K: CoordinatorKind>(
     shard: &mut Shard<K>,
     end: Result<EndOffset, PartitionError>,

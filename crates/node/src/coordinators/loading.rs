@@ -14,7 +14,7 @@ use thiserror::Error;
 /// The bytes to read each time the lock is taken. A larger batch is read whole.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// Why a machine could not be loaded.
+/// Why a coordinator's state could not be loaded from its log.
 #[derive(Debug)]
 pub(super) enum LoadError {
     /// A possibly transient failure: another task is opening the log, the next records were deleted, or the disk is
@@ -72,7 +72,8 @@ fn load_next_chunk<K: CoordinatorKind>(
     now: Now,
     loader: &mut Loader<K>,
 ) -> Result<Option<Offset>, ReadFailure> {
-    // Read uncommitted records too, because no other leader can truncate them without a new epoch.
+    // Load uncommitted records too. They can be truncated only in a new leader epoch, and the coordinator is then
+    // unloaded.
     let read = partition.with_log(epoch, now, |view| {
         let from = at.unwrap_or(view.offsets.log_start);
         let limit =
@@ -96,8 +97,8 @@ fn load_error(failure: &ReadFailure) -> LoadError {
     match failure {
         ReadFailure::Partition(
             PartitionError::Opening
-            // The partition may not have applied the metadata yet. If another broker leads it, the metadata update
-            // cancels the loading.
+            // Retry after a leadership error, because the partition may not have applied the newest metadata yet. If
+            // another broker really leads it, the metadata update cancels the loading.
             | PartitionError::NotLeader
             | PartitionError::UnknownEpoch { .. }
             // Retention or a client deleted the next records, so start over.

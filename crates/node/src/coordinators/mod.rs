@@ -55,7 +55,7 @@ pub(crate) trait CoordinatorKind:
     /// The cluster as the machine sees it now, on behalf of a request's sender if there is one.
     fn cluster_view(node: &Node, sender: Option<&RequestContext>) -> Arc<Self::World>;
 
-    /// The codec of its batches.
+    /// The compression codec for the batches that this coordinator writes.
     fn codec(_: &Node) -> Codec {
         Codec::None
     }
@@ -80,7 +80,7 @@ impl<K: CoordinatorKind> Coordinator<K> {
         Self { hosted: ArcSwap::default(), events, mailbox: Arc::default() }
     }
 
-    /// See [`CoordinatorKind::RESPONSE_TIMER`].
+    /// Takes the queued deferred responses: see [`CoordinatorKind::RESPONSE_TIMER`].
     pub fn take_responses(&self) -> Replies<K::Response> {
         std::mem::take(&mut *self.mailbox.lock())
     }

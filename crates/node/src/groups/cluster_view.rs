@@ -1,4 +1,4 @@
-//! The cluster as groups see it.
+//! Gives the group coordinator access to topic metadata and settings.
 
 use crate::authorizer::{Operation, Resource};
 use crate::context::RequestContext;

@@ -52,7 +52,8 @@ impl GroupSubsystem {
     ) {
         self.coordinator.apply_metadata(me, view, delta, out);
         self.notify_all(&notifications_for(delta), out);
-        // With other ACLs, a member's regex subscription may match other topics.
+        // Report an ACL change as a topic change, because a regex subscription matches only the topics that the member
+        // may describe.
         if old.acls() != view.image.acls() {
             self.notify_all(&[Notification::TopicsChanged], out);
         }

@@ -108,8 +108,9 @@ pub(crate) fn send_to_groups_then<G: Send + 'static, T: 'static>(
     })
 }
 
-/// Sends requests to the groups of several partitions. `finish` merges the responses, or closes the connection. There
-/// is no deadline here, because the groups enforce their session and rebalance timeouts.
+/// Sends a request to the group coordinator of each given `__consumer_offsets` partition. `finish` merges the
+/// responses, or returns `None` to close the connection. There is no deadline here, because the groups enforce their
+/// session and rebalance timeouts.
 pub(crate) fn send_to_shards<T: 'static>(
     call: &mut Call<'_>,
     requests: BTreeMap<i32, Api>,
@@ -141,7 +142,8 @@ pub(crate) fn send_to_group_then<T: 'static>(
     dispatch(call, None, requests, None, |call, responses| then(call, responses.into_iter().next()))
 }
 
-/// Sends a producer's request to the groups of one partition. The resulting records belong to its transaction.
+/// Sends a transactional producer's request to the group coordinator of one `__consumer_offsets` partition. The
+/// resulting records belong to the producer's transaction.
 pub(crate) fn send_in_transaction<T: 'static>(
     call: &mut Call<'_>,
     requests: (i32, Api),

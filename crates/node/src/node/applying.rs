@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// How long new metadata waits for the lock of a partition.
+/// How long the broker waits for a partition's lock when it applies new metadata.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The context for applying an image while new partitions are opened.
@@ -128,7 +128,7 @@ impl Node {
                 continue;
             }
             // If several log directories hold a copy of this log, wait until the metadata is current. Stale metadata
-            // could select the abandoned copy, and the newer one would be set aside.
+            // could select the abandoned copy, and the newer copy would then be treated as a stray.
             if !self.is_registered(image)
                 && self.storage.log_dirs.found(key).nth(1).is_some()
                 && partition_image.has_only_copy_on(self.me)

@@ -6,9 +6,10 @@ use crate::storage::log_dir::BrokerLogDir;
 use headwater_log::{CleanShutdown, DiskError, LogDirError, LogIdentity, PartitionCheckpoint};
 use std::sync::Arc;
 
-/// The maximum number of partitions that a clean stop closes with one sync. Each holds a few open files until then.
+/// The maximum number of partitions that share one disk sync during a clean shutdown. Each keeps a few files open until
+/// that sync ends.
 const CLOSE_BATCH_MAX: usize = 2_000;
-/// The number of partitions that share one sync even if file handles are scarce.
+/// During a clean shutdown, at least this many partitions share one disk sync, even if file handles are scarce.
 const CLOSE_BATCH_MIN: usize = 8;
 
 const _: () = assert!(0 < CLOSE_BATCH_MIN && CLOSE_BATCH_MIN < CLOSE_BATCH_MAX);
@@ -82,8 +83,9 @@ fn close_log_dir(
     }
 }
 
-/// Cleanly closes the first partitions with one sync, and adds their checkpoints to `logs`. One failure does not stop
-/// the others. Returns how many were handled: as many as the file handles allow, and at least one.
+/// Cleanly closes a prefix of `partitions` with one shared disk sync, and adds their checkpoints to `logs`. One failure
+/// does not stop the others. Returns the prefix's length: as many partitions as the file handles allow, and at least
+/// one.
 fn close_together(
     log_dir: &BrokerLogDir,
     partitions: &[&Arc<Partition>],

@@ -1,4 +1,5 @@
-//! A partition's side of its compaction: see [`crate::storage::cleaning`].
+//! The per-partition state and steps of log compaction. The cleaners that drive them are in
+//! [`crate::storage::cleaning`].
 
 use super::phase::{LongTask, OpenLog, Phase};
 use super::{Partition, State};
@@ -28,7 +29,7 @@ pub(super) struct CompactionState {
     is_uncleanable: bool,
     /// An operator asked to have everything before this offset compacted.
     requested_to: Option<EndOffset>,
-    /// When the operator asked, on the monotonic clock.
+    /// When an operator requested compaction, on the monotonic clock.
     requested_ms: u64,
     /// No compaction begins before this time on the monotonic clock, because the disk had no room.
     backoff_until_ms: u64,

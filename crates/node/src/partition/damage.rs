@@ -7,8 +7,8 @@ use crate::events::NodeEvent;
 use headwater_log::{AppendError, Appended, Log, ScrubCursor, ScrubStep};
 
 impl Partition {
-    /// Checks a little more of its closed segments; `None` where its log is not open or cannot be
-    /// read.
+    /// Checks the next part of the log's closed segments for corruption, starting at `cursor`. Returns `None` if the
+    /// log is not open or cannot be read.
     pub(crate) fn scrub(&self, cursor: ScrubCursor, budget_bytes: u64) -> Option<ScrubStep> {
         let state = self.state.lock();
         let Phase::Serving(serving) = &state.phase else { return None };

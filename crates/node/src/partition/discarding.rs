@@ -21,7 +21,7 @@ use headwater_metadata::image::PartitionImage;
 use headwater_types::{BrokerId, DirectoryId, EndOffset, Now};
 use std::sync::Arc;
 
-/// Work for the node that is due for a partition.
+/// A maintenance step that a partition needs the node to carry out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MaintenanceAction {
     /// Report to the controller that the replica is in this log directory.
@@ -32,7 +32,7 @@ pub(crate) enum MaintenanceAction {
     Remove,
 }
 
-/// The reason that the metadata gives to discard a replica.
+/// Returns why the metadata requires this broker to discard its replica, or `None` if it does not.
 pub(super) fn reason_in(image: &PartitionImage, me: BrokerId) -> Option<DiscardReason> {
     if !image.replicas.contains(&me) {
         return Some(DiscardReason::Reassigned);

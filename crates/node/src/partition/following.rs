@@ -1,4 +1,5 @@
-//! A partition's part in the fetching of records from its leader: see [`crate::replication::fetchers`].
+//! A partition's follower logic: builds its fetch entries, and applies the leader's responses. See
+//! [`crate::replication::fetchers`].
 
 use super::phase::{LongTask, OpenLog, Phase};
 use super::tiering::roll_behind_leader;
@@ -35,8 +36,8 @@ pub(crate) struct FetchedData {
     pub response: LeaderResponse,
     pub batches: Vec<ValidBatch>,
     pub removed: RemovedMarkers,
-    /// Whether the leader asks this follower to sync. The leader then commits only synced records, even if this
-    /// replica's durability setting is lower.
+    /// Whether the leader asks this follower to fsync its log. The leader then commits only fsynced records, even if
+    /// this replica's durability setting is lower.
     pub wants_sync: bool,
 }
 
@@ -58,7 +59,8 @@ pub(crate) enum FollowError {
     Change(#[from] ChangeError),
 }
 
-/// The maximum number of logs whose truncations share syncs. Each holds a few open files and its lock meanwhile.
+/// The maximum number of logs that are truncated together and share their fsyncs. Each holds a few open files and its
+/// partition's lock meanwhile.
 const TRUNCATION_BATCH_MAX: usize = 200;
 
 /// A pending truncation of a log that has diverged from its leader's.
@@ -69,8 +71,8 @@ pub(crate) struct PendingTruncation {
     end: EndOffset,
 }
 
-/// Truncates logs with shared syncs. Only this function holds the locks of several partitions, and it takes them in the
-/// order of their ids.
+/// Truncates several logs together, so that they share their fsyncs. Only this function holds the locks of several
+/// partitions, and it takes them in the order of their ids.
 ///
 /// # Errors
 /// The first error of any log. The others are still truncated.

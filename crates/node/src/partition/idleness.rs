@@ -12,7 +12,7 @@ const BUSY_TICKS: u8 = 10;
 /// Idle partitions are checked once in this many ticks.
 pub(crate) const TICKS_PER_IDLE_VISIT: u64 = 4;
 
-/// The ticks until a partition is idle.
+/// Counts down the ticks after a partition's last use. At 0 the partition is idle.
 pub(super) struct Idleness(AtomicU8);
 
 impl Idleness {

@@ -1,5 +1,4 @@
-//! A partition's part as the leader of its followers: it answers their fetches, and reviews which of them are in
-//! sync.
+//! A partition's leader logic: serves the followers' fetches, and proposes ISR changes.
 
 use super::phase::{OpenLog, Phase};
 use super::waiters::Waiters;

@@ -43,14 +43,16 @@ pub(crate) enum CloseStep {
 pub(crate) struct TickOutcome {
     /// The work that is due.
     pub maintenance: Option<MaintenanceAction>,
-    /// Whether the topic must be on the list of [`crate::storage::unsynced`].
+    /// Whether the topic must be on the list of topics that may commit records without an fsync: see
+    /// [`crate::storage::unsynced`].
     pub is_unsynced: bool,
 }
 
 /// The node's state that a partition needs at a tick.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TickContext {
-    /// Whether the topic is on the list of [`crate::storage::unsynced`].
+    /// Whether the topic is on the list of topics that may commit records without an fsync: see
+    /// [`crate::storage::unsynced`].
     pub is_listed: bool,
     /// Whether the metadata has this broker's current registration. Until it does, the metadata may be stale and have
     /// an older leader epoch than the log.
@@ -343,7 +345,8 @@ impl Partition {
         }
     }
 
-    /// Queues a job that sets aside the copy that an unfinished move has left in another log directory.
+    /// Queues a job that renames a duplicate of this log to a stray directory. An unfinished move left the duplicate in
+    /// `log_dir`.
     pub(crate) fn set_aside(&self, log_dir: Arc<BrokerLogDir>, unique: Uuid, out: &mut Outbox) {
         self.remove_from(
             log_dir,

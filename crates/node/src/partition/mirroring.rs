@@ -71,7 +71,7 @@ pub enum MirrorError {
 pub(super) struct MirrorLeaderState {
     /// When the log was last empty or had all of the source's records, by the wall clock.
     complete_ms: Option<i64>,
-    /// The leader epoch in which [`Partition::finish_stop`] has done its work.
+    /// The leader epoch in which [`Partition::finish_stop`] prepared the log for writes after mirroring stopped.
     pub finished_in: Option<LeaderEpoch>,
 }
 
@@ -86,7 +86,8 @@ impl MirrorLeaderState {
 
 #[doc(hidden)]
 impl Partition {
-    /// `None` unless this broker leads a read-only copy and its log is open. Starts opening the log if needed.
+    /// Returns how far this partition has been mirrored. Returns `None` unless this broker leads a read-only mirrored
+    /// partition and its log is open. Starts opening the log if needed.
     pub fn mirror_position(self: &Arc<Self>, now: Now, out: &mut Outbox) -> Option<MirrorPosition> {
         let state = &mut *self.state.lock();
         if state.config.mirroring != Mirroring::ReadOnly || state.image.leader != Some(self.me) {
@@ -246,7 +247,8 @@ impl Partition {
 }
 
 impl State {
-    /// The epoch in which this broker leads, if [`Partition::finish_stop`] has work left.
+    /// Returns this broker's leader epoch if mirroring has stopped, but [`Partition::finish_stop`] has not yet prepared
+    /// the log for writes in that epoch.
     pub(super) fn unfinished_stop(&self) -> Option<LeaderEpoch> {
         let (Mirroring::Stopped { .. }, Phase::Serving(serving)) =
             (self.config.mirroring, &self.phase)
@@ -285,7 +287,8 @@ impl State {
         })
     }
 
-    /// Notes whether the copy is complete, and deletes the committed records that the source has deleted.
+    /// Records the time if the log has caught up with the source cluster, and deletes the committed records that the
+    /// source has deleted.
     fn follow_source(
         &mut self,
         id: TopicPartition,

@@ -154,7 +154,7 @@ pub struct LogOffsets {
     pub last_stable: EndOffset,
 }
 
-/// The gap between the high watermark and the log end when only this broker's own sync is outstanding.
+/// The gap between the high watermark and the log end, when the commit waits only for this broker's own fsync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OwnLag {
     /// Everything before it is committed.
@@ -177,7 +177,8 @@ pub(crate) struct PartitionInit {
     pub has_files: bool,
     /// The queue of events for the operator.
     pub events: Arc<NodeEvents>,
-    /// The fetchers to notify of a sync that the leader may wait for.
+    /// The replica fetchers. The partition notifies them after an fsync, because the leader may be waiting for that
+    /// fsync.
     pub fetchers: Weak<Fetchers>,
     /// `replica.fetch.wait.max.ms`: the interval between an idle follower's fetches.
     pub replica_fetch_wait_ms: u32,

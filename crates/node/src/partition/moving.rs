@@ -1,4 +1,4 @@
-//! A partition's side of its move to another log directory: see [`crate::storage::moves`].
+//! The per-partition steps of moving a replica to another log directory. [`crate::storage::moves`] drives them.
 
 use super::leading::update_leader;
 use super::lifecycle::role_of;
@@ -43,7 +43,7 @@ pub(crate) enum FinishOutcome {
     Done,
     /// The move was cancelled, or the partition is gone.
     Gone,
-    /// A sync is in flight. The move resumes when it completes.
+    /// A disk sync of the old log is in flight. The move resumes when that sync completes.
     AfterSync,
 }
 

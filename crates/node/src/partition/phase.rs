@@ -32,7 +32,8 @@ pub(super) enum Phase {
     Offline(Arc<str>),
     /// The topic was deleted.
     Deleted {
-        /// Whether a sync or an opening is still running. It removes the files when it completes.
+        /// Whether a disk sync, or the task that opens the log, still uses the files. If so, they are removed when it
+        /// completes.
         files_in_use: bool,
     },
 }

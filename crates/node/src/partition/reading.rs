@@ -94,7 +94,7 @@ impl Partition {
         }
     }
 
-    /// Whether a read would meet cold data: see [`warming`].
+    /// Whether a read would need cold data, which a background task should first load from disk: see [`warming`].
     pub(crate) fn is_cold(&self, from: Offset, bytes: usize) -> bool {
         !self.is_remote(from) && self.state.lock().is_cold(from, bytes)
     }

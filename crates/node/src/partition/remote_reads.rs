@@ -182,7 +182,8 @@ impl LogView<'_> {
         tier.start(self.log).ok_or(SearchError::Pending)
     }
 
-    /// `None` if the partition is not tiered.
+    /// Returns the tiered storage manifest, or `None` if the partition is not tiered. Fails with `Pending` until the
+    /// manifest is loaded.
     pub(crate) fn manifest(&self) -> Result<Option<&Manifest>, SearchError> {
         self.tier.map(|tier| tier.manifest.as_deref().ok_or(SearchError::Pending)).transpose()
     }
@@ -235,7 +236,8 @@ impl LogView<'_> {
         Ok(local)
     }
 
-    /// The manifest, if the partition starts before its local log.
+    /// Returns the tiered storage manifest if the partition has records before its local log start, and `None`
+    /// otherwise.
     fn remote_part(&self) -> Result<Option<&Arc<Manifest>>, SearchError> {
         let (start, local_start) = (self.known_start()?, self.log.log_start());
         if start > local_start {

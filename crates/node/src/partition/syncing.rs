@@ -1,4 +1,5 @@
-//! A partition's part in the syncs of its log directory: see [`crate::storage::log_dir`].
+//! Queues a partition for its log directory's shared disk syncs, and handles their completion. See
+//! [`crate::storage::log_dir`].
 
 use super::phase::{LongTask, OpenLog, Phase};
 use super::{Partition, State};
@@ -8,7 +9,7 @@ use headwater_log::{DiskError, SyncPlan};
 use headwater_replication::Role;
 use std::sync::Arc;
 
-/// An open log's state in the syncs of its log directory.
+/// Whether a disk sync of an open log is queued, in flight or paused.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum SyncState {
     /// No sync of this log is in flight.

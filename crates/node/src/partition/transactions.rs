@@ -1,4 +1,4 @@
-//! A leader's part in transactions: it appends verified batches and markers.
+//! A partition leader's transaction logic: appends verified batches and transaction markers.
 
 use super::{Partition, PartitionError, PendingAppend, Phase, check_epoch};
 use crate::outbox::Outbox;
@@ -139,8 +139,8 @@ impl Partition {
         Ok(PendingAppend::from(&appended))
     }
 
-    /// The producer whose open transaction has begun first, if this broker leads. The outer `None` says that another thread
-    /// holds the partition.
+    /// Returns the producer with the oldest open transaction, if this broker leads. The outer `None` means that another
+    /// thread holds the partition's lock.
     pub(crate) fn try_oldest_transaction(&self) -> Option<Option<ActiveProducer>> {
         let Phase::Serving(serving) = &self.state.try_lock()?.phase else { return Some(None) };
         Some(serving.role.leader().and_then(|_| serving.log.oldest_open_transaction()))

@@ -48,8 +48,8 @@ pub struct TierStatus {
 
 #[doc(hidden)]
 impl Partition {
-    /// `None` unless this broker leads a tiered partition and its log is open. Starts opening the log if needed, and
-    /// rolls the segment if that is due.
+    /// Returns the store location and leader epoch for the uploader. Returns `None` unless this broker leads a tiered
+    /// partition and its log is open. Starts opening the log if needed, and rolls the segment if that is due.
     pub fn tier_leadership(self: &Arc<Self>, now: Now, out: &mut Outbox) -> Option<TierLeadership> {
         let state = &mut *self.state.lock();
         // Act as leader only once this broker's metadata has caught up. Stale metadata may name it as the leader
@@ -72,7 +72,8 @@ impl Partition {
         Some(leadership)
     }
 
-    /// The state of the log, without `partitions` and `configs`. It may block on the disk.
+    /// Describes the local log for the tiered storage uploader. It does not fill in the result's `partitions` and
+    /// `configs`. It may block on the disk.
     ///
     /// # Errors
     /// `leadership` is out of date, or the log cannot be read.
@@ -209,7 +210,8 @@ impl Partition {
 }
 
 impl Partition {
-    /// Starts an empty log after the uploaded records. The new role begins its epoch and its high watermark there.
+    /// Restarts an empty local log at `start`, the offset after the records in tiered storage. The leader's epoch and
+    /// high watermark then begin at that offset.
     fn restore(
         &self,
         state: &mut State,

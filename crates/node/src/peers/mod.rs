@@ -20,11 +20,13 @@ pub enum PeerConnection {
     Records,
     /// For fetches that only report this follower's position. The leader responds at once.
     Reports,
-    /// For verification requests to transaction coordinators. These may wait for markers.
+    /// For verification requests to transaction coordinators. A response may be delayed until transaction markers are
+    /// written.
     Verifications,
     /// For the markers that end transactions.
     Markers,
-    /// For looking up the transactional ids in warnings about blocked partitions.
+    /// For looking up the transactional id of a producer whose open transaction blocks a partition, so that the warning
+    /// can name it.
     TransactionalIds,
     /// For requests to share coordinators. There are several, and this is the index of one.
     ShareState(u8),

@@ -34,7 +34,7 @@ pub(crate) struct IsrCheckSchedule(Mutex<Times>);
 #[derive(Default)]
 struct Times {
     checked_ms: Option<u64>,
-    /// When the command in flight was sent.
+    /// When the in-flight AlterPartition command was sent.
     sent_ms: Option<u64>,
 }
 

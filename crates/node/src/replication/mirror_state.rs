@@ -24,7 +24,7 @@ pub struct MirrorDiagnostic {
     pub subject: String,
     /// A sentence for the operator. It holds no secret.
     pub message: String,
-    /// Whether it keeps a cut-over or a new mirror from working.
+    /// Whether the problem prevents a cut-over or a new mirror from working.
     pub is_blocker: bool,
 }
 
@@ -46,7 +46,7 @@ pub struct MirrorProgress {
 pub struct MirrorProbe {
     /// The mirror's name. It need not exist.
     pub name: String,
-    /// All its settings.
+    /// All of the mirror's settings.
     pub settings: MirrorSettings,
     /// Whether to return topics and diagnostics besides the cluster id.
     pub is_thorough: bool,
@@ -131,7 +131,8 @@ impl SharedMirrorState {
         out.resume(ticket, Wake::MirrorProbed(Box::new(outcome)));
     }
 
-    /// Notes the progress of a partition that this broker leads, by its local id.
+    /// Records the mirroring progress of a partition that this broker leads. `partition` has the topic id of this
+    /// cluster, not of the source.
     pub fn set_progress(&self, partition: TopicPartition, progress: MirrorProgress) {
         self.progress.lock().insert(partition, progress);
     }
@@ -146,7 +147,7 @@ impl SharedMirrorState {
         self.progress.lock().retain(|&partition, _| keep(partition));
     }
 
-    /// Notes why the fetcher cannot read the source, or that it can again.
+    /// Records why the mirror's fetcher cannot read the source cluster. `None` clears the problem.
     pub fn set_source_problem(&self, mirror: &str, problem: Option<String>) {
         let mut problems = self.source_problems.lock();
         match problem {

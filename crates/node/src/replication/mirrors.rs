@@ -1,4 +1,5 @@
-//! The node's part in mirrors. The shell reads the sources, and `partition/mirroring.rs` appends their batches.
+//! The node's support for mirroring topics from other clusters. The shell fetches from the source clusters, and
+//! `partition/mirroring.rs` appends the fetched batches.
 
 use crate::events::MirrorAbort;
 use crate::node::Node;

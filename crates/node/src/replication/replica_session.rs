@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// How soon a follower needs an update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Urgency {
-    /// With the next response.
+    /// The update can wait for the next fetch response.
     Later,
     /// At once: the update completes the waiting fetch.
     Now,

@@ -7,7 +7,7 @@ use crate::storage::cleaning::Throttle;
 use headwater_types::{BrokerId, Now, PartitionIndex};
 use parking_lot::Mutex;
 
-/// The allowance of all throttled replicas of a broker, in one direction.
+/// The byte rate limit that all throttled replicas of a broker share, on either the leader side or the follower side.
 #[derive(Default)]
 pub(crate) struct ReplicationThrottle(Mutex<Throttle>);
 

@@ -69,7 +69,7 @@ enum Phase {
     LoggedIn {
         ends_ms: Option<u64>,
     },
-    /// This phase is final.
+    /// The login has failed. The connection never leaves this phase.
     Failed {
         reason: String,
     },
@@ -78,9 +78,9 @@ enum Phase {
 /// How SASL messages are framed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Framing {
-    /// Each is a frame without a header. Version 0 of the handshake asks for this.
+    /// Each SASL message is a frame without a Kafka request header. Used after SaslHandshake version 0.
     Bare,
-    /// In SaslAuthenticate.
+    /// Each SASL message is wrapped in a SaslAuthenticate request.
     Requests,
 }
 

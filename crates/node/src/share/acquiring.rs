@@ -20,7 +20,7 @@ const READS_MAX: u32 = 16;
 /// The maximum number of batches that one log read offers to the `SharePartition` for acquisition.
 const BATCHES_MAX: usize = 16_384;
 
-/// The rest of a fetch that is still to be filled.
+/// A share fetch's parameters, and how many more records and bytes it can take.
 pub(crate) struct Demand<'a> {
     pub ticket: Ticket,
     pub session: &'a Session,
@@ -30,7 +30,7 @@ pub(crate) struct Demand<'a> {
     pub batch_size: usize,
     pub is_strict: bool,
     pub is_response_empty: bool,
-    /// Whether the fetch's wait is over.
+    /// Whether the fetch's maximum wait time has passed.
     pub is_expired: bool,
 }
 
@@ -38,11 +38,11 @@ pub(crate) struct Demand<'a> {
 #[derive(Default)]
 pub(crate) struct Delivery {
     pub ranges: Vec<Acquired>,
-    /// The whole batches that hold them.
+    /// The whole batches that contain the acquired records.
     pub slices: Vec<ReadSlice>,
     pub records: usize,
     pub bytes: usize,
-    /// Whether the response must hold nothing more.
+    /// Whether no more records may be added to the fetch response after these.
     pub ends_response: bool,
     /// The end of the last batch.
     end: EndOffset,
@@ -109,8 +109,9 @@ impl Entry {
         required_write
     }
 
-    /// Requests the state write `required_write` if there are records, so that the writes of several partitions run concurrently.
-    /// Returns an upper bound on the number of records.
+    /// Requests the share state write numbered `required_write` if records are available. Requesting it before
+    /// acquiring lets the writes of a fetch's partitions run concurrently. Returns an upper bound on the number of
+    /// available records.
     pub fn prepare(self: &Arc<Self>, env: &mut Env<'_>, required_write: u64) -> usize {
         self.change(env, |state, env| {
             let Ok(Some(next)) = self.next_offset(state, env) else { return 0 };
@@ -119,7 +120,8 @@ impl Entry {
         })
     }
 
-    /// How many bytes there are for `MinBytes`, up to `bytes_max`. The fetch is woken when that changes.
+    /// Returns how many available bytes count toward the fetch's `MinBytes`, up to `bytes_max`. The fetch is woken when
+    /// that number changes.
     pub fn available_bytes(
         self: &Arc<Self>,
         env: &mut Env<'_>,
@@ -168,7 +170,8 @@ impl Entry {
         })
     }
 
-    /// Removes a fetch that is answered or uses another entry. The next waiting fetch takes its place.
+    /// Removes a fetch from this share partition's wait queue, because it has completed or now uses another `Entry`.
+    /// The next waiting fetch moves up.
     pub fn unregister_fetch(self: &Arc<Self>, env: &mut Env<'_>, ticket: Ticket) {
         let state = &mut *self.state.lock();
         state.used_ms = env.now.monotonic_ms;
@@ -222,7 +225,8 @@ impl Entry {
         Ok(state.position().filter(|(next, end)| end.covers(*next)).map(|(next, _)| next))
     }
 
-    /// Reads and acquires until the demand is met or nothing more can be had.
+    /// Reads the log and acquires records until the fetch's limits in `demand` are reached, or no more records are
+    /// available.
     fn fill(
         &self,
         state: &mut State,
@@ -358,8 +362,8 @@ fn confirm(
     Err(outcome)
 }
 
-/// Acquires records from a read at `from`, and adds them and their batches to `delivery`. Returns the end of the
-/// batches that were offered to the core.
+/// Acquires records from a read at `from`, and adds them and their batches to `delivery`. Returns the end offset of the
+/// batches that were offered to the `SharePartition` for acquisition.
 fn acquire_from_read(
     state: &mut State,
     request: &AcquireRequest<'_>,
@@ -391,7 +395,7 @@ fn acquire_from_read(
         batch_ranges.push(batch_range);
         offered < request.max_records && batches.len() < BATCHES_MAX
     });
-    // Records before an error are still delivered.
+    // Report an error from `walk` only if it found no batch. Batches before the error are still delivered.
     let Some((last, core)) = batches.last().zip(state.core.as_mut()) else {
         return Err(walked.err().map_or(NoRecords::AwaitingRecords, NoRecords::Failed));
     };

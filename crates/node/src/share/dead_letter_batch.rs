@@ -54,7 +54,7 @@ pub(super) struct DeadLetterBatch {
     pub ranges: Vec<OffsetRange>,
 }
 
-/// Builds the dead letters of the first records, as many as fit.
+/// Builds one batch of dead letters for the requested records, in order, until the batch is full.
 pub(super) fn build(
     entry: &Entry,
     request: &BuildRequest,
@@ -118,9 +118,9 @@ pub(super) fn build(
 struct Source<'a> {
     entry: &'a Entry,
     now: Now,
-    /// The rest of the last batch; `None` if it is unreadable.
+    /// The remaining records of the most recently read batch; `None` if that batch is unreadable.
     records: Option<Peekable<RecordIter>>,
-    /// The end of that batch.
+    /// The end offset of the most recently read batch.
     end: EndOffset,
 }
 
@@ -179,7 +179,7 @@ impl Source<'_> {
             last_fetched_epoch: LeaderEpoch::NONE,
         };
         match self.entry.log.read(&request, self.now) {
-            // A new leader's high watermark may still lag.
+            // Retry later if the offset is not below the high watermark, which may still lag on a new leader.
             Ok(read) if !read.high_watermark.covers(offset) => {
                 Err(Delay::Problem(format!("offset {offset} is not committed yet")))
             }

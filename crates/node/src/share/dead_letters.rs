@@ -26,17 +26,17 @@ use std::sync::Arc;
 
 /// The maximum number of dead letters in one batch.
 const LETTERS_MAX: usize = 500;
-/// The pause after a problem.
+/// The backoff after a failed attempt to write dead letters, in ms.
 const RETRY_MS: u64 = 1_000;
 /// The pause after a [`Delay::Short`].
 const SHORT_RETRY_MS: u64 = 50;
-/// This many short retries in a row count as a problem.
+/// After this many consecutive `Delay::Short` retries, the delay is treated as a `Delay::Problem`.
 const SHORT_RETRIES_MAX: u32 = 200;
 /// The timeout of one attempt.
 const ATTEMPT_MAX_MS: u64 = 30_000;
 /// The timeout in a Produce request for dead letters: how long the receiving leader waits for its replicas, in ms.
 const PRODUCE_TIMEOUT_MS: i32 = 8_000;
-/// A problem that lasts gets one log line in this many ms.
+/// The minimum time between two log lines about a persistent problem, in ms.
 const NOTICE_EVERY_MS: u64 = 60_000;
 /// The config by which a topic opts in to dead letters.
 const OPT_IN_CONFIG: &str = "errors.deadletterqueue.group.enable";

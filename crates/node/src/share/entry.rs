@@ -53,7 +53,7 @@ pub(super) struct State {
     pub queue: Queue,
     /// The end of the records that the group may see, as of the last check.
     pub end: EndOffset,
-    /// No offset from here on was delivered.
+    /// The end of the offsets delivered to consumers. No record at or after this offset was delivered.
     pub delivered_end: EndOffset,
     pub read_size: ReadSize,
     /// Whether the partition has one replica, so that no other broker can take it over.
@@ -162,7 +162,8 @@ impl Entry {
         }
     }
 
-    /// Applies acknowledgements, and returns the number of the write that their response waits for.
+    /// Applies a member's acknowledgements. Returns the sequence number of the share state write that must succeed
+    /// before the member gets its response.
     pub fn acknowledge(
         self: &Arc<Self>,
         env: &mut Env<'_>,

@@ -25,7 +25,7 @@ pub(super) struct Load {
 }
 
 enum Phase {
-    /// The first fetch at or after this time reads the state.
+    /// The share state is not being read yet. The first fetch at or after this time starts the read.
     Due(u64),
     Reading,
     /// The stored state has no start offset. The next fetch chooses one, because the choice may have to wait for the

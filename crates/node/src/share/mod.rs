@@ -1,7 +1,8 @@
 //! The leader's side of share groups (KIP-932): sessions, record locks and dead letters.
 //!
 //! [`Shares`] has an [`Entry`] for each share partition in use. An entry applies an acknowledgement in memory at once,
-//! and only the response waits for the write. So other members get records during the sync.
+//! and only the response waits for the share state write. So other members can fetch records while that write becomes
+//! durable.
 //!
 //! Start at `entry.rs`, then read `acquiring.rs`. An entry's lock is never acquired while a lock of [`Shares`] is held.
 

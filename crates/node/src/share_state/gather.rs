@@ -1,4 +1,4 @@
-//! Parks a request until several callbacks have brought their results.
+//! Parks a request until the results of several asynchronous operations have arrived.
 
 use super::StateCallback;
 use super::queue::PendingOp;
@@ -60,7 +60,7 @@ struct Inner<R> {
 }
 
 impl<R: Send + 'static> Results<R> {
-    /// `None` if too many requests wait.
+    /// Creates slots for `count` results. Returns `None` if too many requests are already parked.
     pub fn new(call: &mut Call<'_>, count: usize) -> Option<Arc<Self>> {
         let results = (0..count).map(|_| Err(ErrorCode::RequestTimedOut)).collect();
         let inner = Mutex::new(Inner { results, missing: count, is_parked: false });
@@ -78,7 +78,8 @@ impl<R: Send + 'static> Results<R> {
         }
     }
 
-    /// `None` if the request has to wait.
+    /// Takes the results once all have arrived, or the deadline has passed (`is_late`). Returns `None` if the request
+    /// must keep waiting.
     fn take(&self, is_late: bool) -> Option<Vec<Result<R, ErrorCode>>> {
         let mut inner = self.inner.lock();
         inner.is_parked = inner.missing > 0 && !is_late;

@@ -1,7 +1,7 @@
-//! Asks the leaders of partitions about the progress of share groups, and answers as such a leader.
+//! Queries partition leaders for the progress of share groups, and answers such queries from other brokers.
 //!
-//! Between brokers that is a DescribeShareGroupOffsets with a tagged field. Its response keeps the order of the
-//! request.
+//! The query is a DescribeShareGroupOffsets request with a tagged field. The response lists the partitions in request
+//! order.
 
 use super::PeerCallback;
 use super::gather::Results;
@@ -145,7 +145,7 @@ fn read(answer: Result<PeerResponse, String>) -> Vec<(TopicPartition, ProgressRe
     result.collect()
 }
 
-/// Answers a request that is addressed to the leader.
+/// Answers another broker's query for share group progress in partitions that this broker leads.
 pub(crate) fn respond_as_leader(call: &mut Call<'_>, request: Request) -> HandlerResult<Response> {
     let topics = || request.groups.iter().flat_map(|group| group.topics.iter().flatten());
     let count: usize = topics().map(|topic| topic.partitions.len().max(1)).sum();

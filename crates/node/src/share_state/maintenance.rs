@@ -71,7 +71,7 @@ fn is_due(next_ms: &mut Option<u64>, every_ms: u64, now: Now) -> bool {
 }
 
 impl StateMaintenance {
-    /// The next tick deletes the records before an offset.
+    /// Makes the next tick delete the records below `before` in a partition of `__share_group_state`.
     pub(super) fn prune_soon(&self, partition: i32, before: Offset) {
         self.prunable.lock().insert(partition, before);
     }

@@ -91,7 +91,8 @@ fn schedule_poll_now(out: &mut Outbox) {
     out.schedule(Timer::SharePersister, None);
 }
 
-/// The earliest time for which a queue has scheduled its work. A later deadline needs no extra timer in the shell.
+/// The earliest time for which a request queue has scheduled `Timer::SharePersister`. It avoids scheduling another
+/// timer for a later deadline.
 #[derive(Default)]
 struct PollTimer(Option<u64>);
 

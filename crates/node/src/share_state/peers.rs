@@ -80,7 +80,8 @@ impl SharePeers {
 }
 
 impl Inner {
-    /// Returns the requests that have failed.
+    /// Queues new requests, expires old ones, and sends on free connections. Returns the callback and error message of
+    /// each failed request.
     fn advance(&mut self, now: Now, out: &mut Outbox) -> Vec<(PeerCallback, &'static str)> {
         let (mut failed, now_ms) = (Vec::new(), now.monotonic_ms);
         for (key, request, done) in std::mem::take(&mut self.fresh) {

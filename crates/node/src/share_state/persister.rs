@@ -80,7 +80,7 @@ impl Persister {
         }
     }
 
-    /// The writes that this broker has asked for, and how many of them have failed.
+    /// Returns the timing metrics of this broker's share state writes, and the number of failed writes.
     pub(super) fn writes(&self) -> (Timed, u64) {
         let inner = self.0.lock();
         (inner.writes, inner.failed_writes)
@@ -149,7 +149,8 @@ impl Persister {
 type LocalRequest = (Arc<HostedMachine<ShareStates>>, Ticket, (ShareKey, StateOp));
 
 impl Inner {
-    /// Queues the ready operations for their connections. Returns those for this broker.
+    /// Queues each ready operation on a connection to its share coordinator. Returns the operations whose coordinator
+    /// is this broker.
     fn route(&mut self, round: &mut Round<'_>, out: &mut Outbox) -> Vec<LocalRequest> {
         let mut local = Vec::new();
         for id in self.queue.take_ready(round.now.monotonic_ms) {

@@ -137,7 +137,7 @@ impl Queue {
         Some(self.pending.values().next()?.since_ms?.saturating_add(timeout_ms))
     }
 
-    /// When a pause or a deadline ends next.
+    /// Returns the next time at which an operation is due for a retry or times out.
     pub fn next_ms(&self, timeout_ms: u64) -> Option<u64> {
         let pause_ms = self.paused.first().map(|(at_ms, _)| *at_ms);
         pause_ms.into_iter().chain(self.deadline_ms(timeout_ms)).min()
@@ -166,7 +166,8 @@ impl Queue {
     }
 }
 
-/// Batches the first operation with later ones of its group and kind. None overtakes an earlier one of its partition.
+/// Builds a request from the first queued operation and later operations of the same group and kind. Operations on the
+/// same partition stay in order.
 fn next_batch(
     queued: &mut VecDeque<u64>,
     all: &BTreeMap<u64, PendingOp>,

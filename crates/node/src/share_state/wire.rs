@@ -1,4 +1,4 @@
-//! Operations on states and their results, as the five APIs of a share coordinator carry them.
+//! Converts share state operations and their results to and from the messages of the five share coordinator APIs.
 
 use crate::peers::{PeerRequest, PeerResponse};
 use headwater_protocol::Request;
@@ -21,9 +21,9 @@ type Parsed = (TopicPartition, Result<StateOp, ErrorCode>);
 
 /// A request to a share coordinator.
 pub(crate) trait StateApi: Request {
-    /// The request for operations of its kind.
+    /// Builds the request for `ops`, which all belong to this API.
     fn of_ops(group: &str, ops: &[(TopicPartition, &StateOp)]) -> Self;
-    /// Its group and operations.
+    /// Returns the request's group id and operations.
     fn into_ops(self) -> (Str, Vec<Parsed>);
     /// The response with these results.
     fn response(results: Vec<(TopicPartition, StateResult)>) -> Self::Response;
@@ -289,7 +289,8 @@ impl Outcome for read::PartitionResult {
     }
 }
 
-/// As in Kafka, a missing state has the epochs 0, and -1 as its start and count.
+/// As in Kafka, a missing share state is encoded with both epochs 0, and with -1 as the start offset and the delivery
+/// complete count.
 impl Outcome for summary::PartitionResult {
     fn set_state(&mut self, state: Option<&ShareState>) {
         self.start_offset = -1;

@@ -11,14 +11,14 @@ use std::time::Duration;
 
 /// The longest delay, however long a commit takes.
 const DELAY_MAX: Duration = Duration::from_millis(10);
-/// Only a commit up to this size delays the next one. A larger commit's time depends on its bytes, so two commits cost
-/// hardly more than one.
+/// The next group commit is delayed only after a commit of at most this many bytes. Merging larger commits saves
+/// little, because their duration depends mostly on their size.
 const BYTES_MAX: usize = 256 * 1024;
 /// The maximum exponent of the backoff. After repeated waits for more appends have timed out, about `2^BACKOFF_MAX`
 /// commits begin at once before one waits again.
 const BACKOFF_MAX: u32 = 8;
 
-/// The recent commits of one log directory.
+/// Tracks the recent group commits of one log directory, to decide whether the next commit waits for more appends.
 #[derive(Debug, Default)]
 pub(crate) struct CommitDelay {
     /// The number of appends in the latest commit. 0 if that commit was large.

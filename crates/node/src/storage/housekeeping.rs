@@ -34,12 +34,12 @@ fn joined(errors: &[LogDirError]) -> String {
 }
 
 impl Node {
-    /// How long to wait before the first round, in ms.
+    /// How long to wait before the first housekeeping run, in ms.
     pub fn housekeeping_delay_ms(&self) -> u64 {
         self.view().settings.log_initial_task_delay_ms
     }
 
-    /// How long to wait between two rounds, in ms.
+    /// How long to wait between two housekeeping runs, in ms.
     pub fn housekeeping_every_ms(&self) -> u64 {
         let view = self.view();
         let settings = &view.settings;

@@ -31,7 +31,7 @@ pub struct BrokerLogDir {
     /// log directory's lock.
     id: DirectoryId,
     disk: Arc<dyn Disk>,
-    /// Identifies this log directory in completions.
+    /// Identifies this log directory in the `Completion` that the disk returns after a sync.
     token: u64,
     /// The first write or sync that failed.
     failure: OnceLock<DiskError>,
@@ -46,10 +46,10 @@ struct SyncState {
     /// Whether a caller is running syncs, which only one may do at a time. This stays set from one sync to the next
     /// until no partition is dirty.
     running: bool,
-    /// The plans of the sync in flight.
+    /// The partitions that the in-flight disk sync covers, each with its `SyncPlan`.
     plans: Plans,
     delay: CommitDelay,
-    /// Wakes the thread that waits for the end of a delay.
+    /// Wakes the thread that is delaying the next group commit, once enough appends have arrived.
     delayed: Option<Waker>,
 }
 
@@ -157,7 +157,8 @@ impl BrokerLogDir {
         }
     }
 
-    /// The next sync. If there is none, this clears `running`, so that another caller can start syncing.
+    /// Returns the disk task for the next sync. If no partition needs one, this clears `running`, so that another
+    /// caller can start syncing.
     fn next_task(&self, out: &mut Outbox) -> Option<DiskTask> {
         let (mut plans, mut appends) = (std::mem::take(&mut self.sync.lock().plans), 0);
         while plans.is_empty() {
@@ -196,7 +197,8 @@ impl BrokerLogDir {
         self.submit(out);
     }
 
-    /// Notifies the partitions of the result. Plans that must run again stay for the next sync.
+    /// Notifies the partitions of a disk sync's result. If the sync must be retried, its plans are kept for the next
+    /// sync.
     fn end_sync(&self, result: Result<(), DiskError>, out: &mut Outbox) {
         // If the log directory has failed meanwhile, treat this sync as failed too. The kernel reports a write error
         // only once, and another sync may have received it.

@@ -72,7 +72,8 @@ pub(crate) struct Move {
     allowance: AtomicI64,
     /// Whether a step is queued or running.
     queued: AtomicBool,
-    /// Whether the partition's syncs are paused for the final step, which therefore must not be delayed.
+    /// Whether the move is in its final step. That step must not be delayed, because the partition's disk syncs are
+    /// paused for it.
     ending: AtomicBool,
     is_done: AtomicBool,
     moves: Weak<Moves>,
@@ -199,7 +200,7 @@ impl Move {
                 break;
             }
         }
-        // Sync as much as possible before taking the partition's lock.
+        // Fsync the future replica now, so that little is left to fsync under the partition's lock.
         copy.sync(&**self.to.disk())?;
         Ok(match self.partition.finish_move(self, copy, now, out)? {
             FinishOutcome::Done | FinishOutcome::Gone => Step::Done,
@@ -252,7 +253,7 @@ pub(crate) struct Moves {
     in_progress: Mutex<Vec<Arc<Move>>>,
     events: Arc<NodeEvents>,
     stopped: AtomicBool,
-    /// Chosen at random at startup. Together with `count`, it makes the names of copies unique.
+    /// Chosen at random at startup. Together with `count`, it makes the directory names of future replicas unique.
     seed: u64,
     count: AtomicU64,
     /// The time of the latest call of `tick` or `begin`.
@@ -264,7 +265,7 @@ impl Moves {
         Self { seed, events, ..Self::default() }
     }
 
-    /// A unique id for the name of a copy.
+    /// Returns a unique id for a directory name, such as that of a future replica.
     pub fn next_unique_id(&self) -> Uuid {
         let count = self.count.fetch_add(1, Ordering::Relaxed);
         let wide = (u128::from(self.seed) << 64) | u128::from(count);

@@ -1,6 +1,6 @@
-//! Partitions whose only copy belongs in a log directory that this broker lacks.
+//! Handles partitions whose only replica is assigned to a log directory that is missing on this broker.
 //!
-//! Neither an empty log nor an outdated one may take the place of that copy.
+//! The broker must not replace the missing replica with an empty or outdated log.
 
 use crate::events::{NodeEvent, Replica};
 use crate::node::{Node, identity_of};

@@ -21,9 +21,10 @@ pub(crate) struct LogDirs {
     /// The indexes of the log directories that held each partition. There are several only after a crash at the end of
     /// a move.
     found: BTreeMap<TopicPartition, Vec<usize>>,
-    /// The partitions whose topic id cannot be read, by their topic's name. A power cut may have torn that file.
+    /// The log directory index of each partition whose topic id is unreadable, keyed by topic name. A power cut may
+    /// have torn the file that holds the id.
     found_by_name: BTreeMap<String, BTreeMap<PartitionIndex, usize>>,
-    /// The entries of `found` that were set aside at startup.
+    /// The entries of `found` whose directories were renamed to stray directories at startup.
     set_aside: Mutex<BTreeSet<(TopicPartition, DirectoryId)>>,
 }
 

@@ -1,4 +1,4 @@
-//! The interface between the node and the shell's tiered storage. `partition/tiering.rs` has a partition's part.
+//! The interface between the node and the shell's tiered storage. The per-partition logic is in `partition/tiering.rs`.
 
 use crate::node::{Node, View};
 use bytes::Bytes;
@@ -27,7 +27,7 @@ pub struct RemoteRead {
     pub bytes: Bytes,
     /// The next read begins here.
     pub next: Offset,
-    /// The aborted transactions that overlap them.
+    /// The aborted transactions that overlap the batches.
     pub aborted: Vec<AbortedTxn>,
 }
 
@@ -71,7 +71,7 @@ pub trait RemoteTier: Send + Sync {
     /// Called for a new image, if it or the previous one has tiered topics or pending tier deletions.
     fn image_changed(&self);
 
-    /// The store's problem, if the last check has found one that only the operator can fix.
+    /// Returns the remote store's configuration problem, if the last check found one that only the operator can fix.
     fn misconfiguration(&self) -> Option<String> {
         None
     }

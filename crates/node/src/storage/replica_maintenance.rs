@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
-/// The minimum time between two reports of log directories, in ms. The controller may need that long to process one.
+/// The minimum time between two AssignReplicasToDirs commands, in ms. The controller may need that long to process one.
 const REPORT_DIRECTORIES_EVERY_MS: u64 = 2_000;
 
 /// The maximum number of logs that one task discards. Each takes a few syncs, and other background work waits
@@ -94,8 +94,8 @@ impl Node {
                     None => {}
                 }
             }
-            // Do not change the lists of unsynced topics while the broker is fenced. It may not have reported the lists
-            // from before its restart to the controller yet.
+            // While the broker is fenced, do not change its on-disk lists of topics that commit without an fsync. The
+            // broker may not yet have reported the lists from before its restart to the controller.
             view.image.broker(self.me()).filter(|me| is_registered && !me.fenced).map(|_| wanted)
         });
         if let Some(isr_check) = isr_check {
@@ -108,7 +108,8 @@ impl Node {
         }
     }
 
-    /// Reports the log directories of replicas for which the controller has another one on record (KIP-858).
+    /// Reports each replica's actual log directory to the controller, for replicas that the metadata assigns to a
+    /// different directory (KIP-858).
     fn report_directories(&self, mut replicas: Vec<ReplicaDirectory>, now: Now, out: &mut Outbox) {
         let told_ms = &mut self.storage.maintenance.0.lock().directories_reported_ms;
         let is_recent =
@@ -151,7 +152,7 @@ impl Node {
                 let Some(topic_id) = found.topic_id.filter(is_news) else { continue };
                 let (topic, partition) = (found.topic.clone(), found.partition);
                 // Keep a mirrored topic's log, because the mirror may have deleted the topic only to copy it again. The
-                // new copy then sets the old log aside as a stray.
+                // old log is then renamed to a stray directory when the new copy opens.
                 let is_kept = image.mirror_topic(&topic).is_some();
                 if old.partition(topic_id, partition.0).is_none() && !is_kept {
                     log_dir.storage().will_delete(topic_id, partition);

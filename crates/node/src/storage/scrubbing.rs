@@ -1,4 +1,5 @@
-//! Cold data is read again and checked, a little at a time: `log.scrub.bytes.per.second`.
+//! The scrubber rereads cold log data in the background to detect corruption, at the rate of
+//! `log.scrub.bytes.per.second`.
 //!
 //! One job at a time visits the partitions in key order, and takes a partition's lock for one small chunk at a time. A
 //! log that is not open yet is skipped until the next round; retention opens those that have files.
@@ -17,7 +18,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 const CHUNK_BYTES: u64 = 128 * 1024;
 /// The maximum number of partitions that one job visits. Most have nothing to scrub.
 const VISITED_MAX: usize = 500;
-/// The minimum time between the starts of two rounds, so that a broker with little data does not scrub constantly.
+/// The minimum time between the starts of two passes over all partitions, so that a broker with little data does not
+/// scrub constantly.
 const ROUND_MS_MIN: u64 = 3_600_000;
 
 /// The progress of scrubbing.
@@ -31,7 +33,7 @@ pub(crate) struct Scrubber {
 struct ScrubState {
     /// Whether a job is running.
     running: bool,
-    /// Bytes that may be read, as of a time on the monotonic clock.
+    /// The number of bytes that the rate limit allows the scrubber to read, as of the monotonic time `as_of_ms`.
     allowance_bytes: u64,
     as_of_ms: Option<u64>,
     /// The current partition and the position in it. `None` before the first partition of a round.
@@ -73,7 +75,7 @@ impl Scrubber {
         state.allowance_bytes = state.allowance_bytes.saturating_sub(used_bytes);
     }
 
-    /// Continues scrubbing one partition. Returns false at the end of a round.
+    /// Continues scrubbing one partition. Returns false when the pass over all partitions is complete.
     fn visit(&self, view: &View, left_bytes: &mut u64) -> bool {
         let at = self.state.lock().position;
         let Some((key, partition, mut cursor)) = next_position(view, at) else {
@@ -114,7 +116,7 @@ fn next_position(
 }
 
 impl ScrubState {
-    /// Whether a job is to begin.
+    /// Refills the byte allowance, and returns whether a scrub job should start now.
     fn is_due(&mut self, rate: u64, now_ms: u64) -> bool {
         let passed_ms = self.as_of_ms.map_or(0, |as_of| now_ms.saturating_sub(as_of));
         self.as_of_ms = Some(now_ms);

@@ -3,7 +3,8 @@
 //! After a crash the controller must not elect such replicas. The `durability` setting at restart does not identify
 //! them, because it may have been raised just before the crash, or in the settings file after it. So:
 //!
-//! 1. A replica with `durability=replicated` works as with `fsync` until every log directory lists its topic.
+//! 1. A replica with `durability=replicated` behaves as with `durability=fsync` until its topic is on the list in every
+//!    log directory.
 //! 2. After the durability is raised, the topic stays listed until the earlier records are synced.
 //! 3. After a crash, the broker reports the listed topics to the controller.
 //!
@@ -16,7 +17,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The lists of unsynced topics of all log directories.
+/// Maintains each log directory's on-disk list of the topics whose records may be committed before they are fsynced.
 pub(crate) struct UnsyncedTopics(Arc<Mutex<Lists>>);
 
 struct Lists {
@@ -27,9 +28,9 @@ struct Lists {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    /// No log directory lists more than `listed`.
+    /// Every log directory's on-disk list has exactly the topics in `listed`.
     Equal,
-    /// A log directory may list more than `listed`.
+    /// A log directory's on-disk list may have topics that are not in `listed`.
     Unequal,
     /// A task writes the lists.
     Writing,
@@ -45,8 +46,8 @@ impl UnsyncedTopics {
         })))
     }
 
-    /// Brings the lists up to date. `wanted` gets the listed topics and returns those that must be listed. `None` leaves
-    /// the lists alone.
+    /// Updates the on-disk lists of topics that commit without an fsync. `wanted` gets the currently listed topics, and
+    /// returns those that must be listed, or `None` to change nothing.
     pub fn update(
         &self,
         log_dirs: &[Arc<BrokerLogDir>],
@@ -72,7 +73,8 @@ impl UnsyncedTopics {
     }
 }
 
-/// Returns whether the log directory lists the topics now. If its disk is full, the next tick retries.
+/// Writes a log directory's list of topics that commit without an fsync, and returns whether that succeeded. If the
+/// disk is full, the next tick retries.
 fn write(log_dir: &BrokerLogDir, topics: &BTreeSet<TopicId>) -> bool {
     let Err(error) = log_dir.storage().list_unsynced(topics) else { return true };
     if !error.is_retriable_full() {

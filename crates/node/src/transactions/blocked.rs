@@ -1,4 +1,5 @@
-//! Warns of a partition whose `read_committed` consumers have stood still for longer than any transaction may last.
+//! Warns when an open transaction has blocked a partition's `read_committed` consumers for longer than the maximum
+//! transaction timeout.
 //!
 //! A log knows only the producer id. So the leader asks all coordinators for the transactional id before it warns.
 

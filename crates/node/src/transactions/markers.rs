@@ -1,4 +1,5 @@
-//! Brings the markers of decided transactions to their partitions, and tells the coordinator when all are committed.
+//! Writes the commit or abort markers of transactions to their partitions, and notifies the coordinator when all
+//! markers are committed.
 //!
 //! One request is in flight to each other broker at a time. The next one carries all markers that have become due
 //! meanwhile. Nothing here is durable: a new coordinator requests the markers again.
@@ -35,8 +36,8 @@ const STUCK_AFTER_MS: u64 = 15_000;
 /// The retry backoff after `STUCK_AFTER_MS`, in ms.
 const STUCK_RETRY_MS: u64 = 1_000;
 
-/// How long another broker may take to answer, in ms. It waits 5 s for a commit. If it has to open a log first, the
-/// request may be repeated.
+/// The timeout of a WriteTxnMarkers request, in ms. The receiving broker waits up to 5 s for the markers to commit. If
+/// it must open a log first, the request may time out and be retried.
 const RESPONSE_TIMEOUT_MS: u64 = 10_000;
 
 /// The maximum number of partitions in one request.
@@ -92,7 +93,7 @@ struct State {
 
 /// The markers of one transaction.
 struct Job {
-    /// The coordinator's partition.
+    /// The coordinator's partition of `__transaction_state`.
     coordinator: i32,
     /// The leader epoch of the coordinator's `__transaction_state` partition.
     coordinator_epoch: LeaderEpoch,
@@ -114,7 +115,7 @@ struct Job {
 enum Stage {
     /// The marker is to be written, but not before this time.
     Due(u64),
-    /// The marker is in the request in flight to this broker.
+    /// The marker is in an in-flight WriteTxnMarkers request to the given broker.
     Sent(BrokerId),
     /// The marker was appended to a local log.
     Written(Arc<Partition>, PendingAppend),

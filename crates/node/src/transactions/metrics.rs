@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 #[non_exhaustive]
 #[doc(alias = "TransactionFigures")]
 pub struct TransactionMetrics {
-    /// Transactional ids that it coordinates.
+    /// The number of transactional ids that this broker coordinates.
     pub ids: usize,
     /// The number of incomplete transactions that this broker coordinates.
     pub open: usize,
@@ -19,7 +19,7 @@ pub struct TransactionMetrics {
     pub awaiting_log: usize,
     /// Markers whose partition has no leader.
     pub leaderless_markers: u64,
-    /// Committed transactions, each from its decision until all markers are committed.
+    /// Committed transactions, each timed from the decision to commit until all markers are committed.
     pub commits: Timed,
     /// Aborted transactions, each timed from the decision to abort until all markers are committed.
     pub aborts: Timed,

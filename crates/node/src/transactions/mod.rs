@@ -105,7 +105,7 @@ impl CoordinatorKind for Transactions {
     }
 }
 
-/// The node as a coordinator sees it during one step.
+/// The settings and the producer id allocator that the transaction coordinator uses while it handles one event.
 struct Broker {
     settings: Settings,
     producer_ids: Arc<ProducerIds>,

@@ -20,7 +20,8 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering::Relaxed;
 
-/// How long a write waits for another broker's answer, in ms. Then the producer retries.
+/// How long a transactional write waits for a remote coordinator's verification, in ms. After that the write fails, and
+/// the producer retries.
 const WAIT_MAX_MS: u64 = 3_000;
 
 /// The maximum number of verifications queued for one broker. Each client connection has at most one, but a client that
@@ -235,7 +236,8 @@ impl Verifications {
     }
 }
 
-/// The error of the partition that has made the others fail.
+/// Returns one error for the whole transaction. It prefers the error that caused the failure to the
+/// OPERATION_NOT_ATTEMPTED of the other partitions.
 fn error_of(result: &AddPartitionsToTxnResult) -> ErrorCode {
     let partitions = result.topic_results.iter().flat_map(|topic| &topic.results_by_partition);
     let errors = partitions.map(|one| ErrorCode::from_code(one.partition_error_code));

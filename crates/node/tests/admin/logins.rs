@@ -28,7 +28,7 @@ pub fn connection(broker: &mut Broker) -> &mut Connection {
     broker.worker.connection(ConnectionId(0)).expect("connected")
 }
 
-/// Replaces the usual connection by a new one to a SASL listener.
+/// Replaces the test broker's default connection with a new one to a SASL listener.
 pub fn reconnect(broker: &mut Broker, session_max_ms: u64) -> Arc<SaslListener> {
     let lookup = |name: &str| match name {
         "sasl.enabled.mechanisms" => Some("PLAIN,SCRAM-SHA-256".to_owned()),

@@ -58,7 +58,7 @@ fn bare(name: &str, error: ErrorCode) -> Outcome {
     (name.to_owned(), error, None)
 }
 
-/// Creates a topic with a number of partitions and some configs, and gives its id.
+/// Creates a topic with the given partition count and configs, and returns its id.
 fn create(broker: &mut Broker, name: &str, partitions: i32, configs: &[(&str, &str)]) -> Uuid {
     use headwater_protocol::messages::create_topics::*;
     let topic = CreatableTopic {

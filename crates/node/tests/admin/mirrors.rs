@@ -42,7 +42,7 @@ fn source(id: &str) -> MirrorProbeResult {
     MirrorProbeResult { source_cluster_id: id.to_owned(), ..Default::default() }
 }
 
-/// Sends a request, and answers its probe.
+/// Sends a Mirror request, and answers the resulting query of the source cluster with `outcome`.
 fn probed(
     broker: &mut Broker,
     request: &MirrorRequest,

@@ -168,7 +168,8 @@ fn requests_wait_for_the_end_of_a_move_and_those_for_other_partitions_do_not() {
     assert_eq!(outcomes(&broker.request(9, &first)), [(0, ErrorCode::None, 0)]);
     broker.hold_tasks(true);
     assert_eq!(request_move_of(&mut broker, "/logs-1", "moving", 0), ErrorCode::None);
-    // The old log directory must sync this record, and the new one the later records.
+    // Append a record during the move. The old log directory must fsync this record, and the new log directory must
+    // fsync later ones.
     let view = broker.node.view();
     let moving = view.partitions.values().find(|one| &**one.name() == "moving").expect("held here");
     moving.append(small(), None, broker.now, &mut Outbox::new()).expect("appended");

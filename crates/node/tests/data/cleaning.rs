@@ -79,7 +79,7 @@ fn all(broker: &mut Broker) -> Vec<(i64, String)> {
         let data = partitions(&response)[0];
         assert_eq!(data.error_code, 0);
         all.extend(values(data).into_iter().filter(|(offset, _)| *offset >= next));
-        // A batch may be empty, and only cover offsets.
+        // Take the next offset from the last batch's header, because compaction may leave a batch without records.
         let bytes = data.records.clone().and_then(Records::into_memory).unwrap_or_default();
         let batches = ReceivedBatches::parse(bytes, BatchLimits::NONE).expect("whole batches");
         let Some(last) = batches.into_iter().next_back() else { return all };

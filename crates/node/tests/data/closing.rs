@@ -1,4 +1,4 @@
-//! A clean stop needs no more file handles than there are.
+//! Tests that a clean shutdown stays within the limit on open file handles.
 
 use super::{batch, create, outcomes, produce_request};
 use crate::support::{Broker, Options};
@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-/// A disk that counts the syncs of several logs together.
+/// A disk that counts group commits, each of which syncs several logs.
 #[derive(Debug)]
 struct CountingDisk {
     disk: MemoryDisk,

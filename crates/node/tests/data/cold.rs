@@ -1,5 +1,5 @@
-//! A task reads and checks the data that was on disk when a log was opened, and loads data that has left the page
-//! cache.
+//! Tests reads of cold data. A background task validates data that was already on disk when the log was opened, and
+//! loads data that has left the page cache.
 
 use super::damage::damage;
 use super::leader::{all, fetch, fetched, leader, send_record};
@@ -9,7 +9,7 @@ use headwater_protocol::messages::fetch::FetchRequest;
 use headwater_protocol::messages::list_offsets::ListOffsetsRequest;
 use headwater_types::{ErrorCode, buggify};
 
-/// Restarts a broker, opens its logs, and holds the tasks that follow.
+/// Restarts a broker, opens its logs, and then keeps new background tasks from running.
 fn restart(broker: &mut Broker) {
     broker.node.close().expect("a clean stop");
     broker.kill_and_restart();

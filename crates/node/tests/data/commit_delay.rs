@@ -1,4 +1,4 @@
-//! A shell that runs one commit after the other, with the delays that the node asks for.
+//! Tests the delay between group commits. The test acts as the shell, and runs the commits one after another.
 
 use super::busy::small;
 use super::create;

@@ -1,4 +1,4 @@
-//! A program that knows only the released types can still drive a node.
+//! Tests that a program that uses only the public API of earlier releases can still drive a node.
 
 use super::follower::{LEADER, follower, take};
 use crate::support::Broker;

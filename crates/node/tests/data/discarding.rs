@@ -176,7 +176,7 @@ fn delete_without_notifying(broker: &mut Broker) {
     broker.commit(Command::DeleteTopics(DeleteTopics { topics })).expect("decided");
 }
 
-/// Replaces the image by one that is loaded from some records of its snapshot.
+/// Rebuilds the metadata image from only those snapshot records that `keeps` accepts.
 fn reload_image(broker: &mut Broker, keeps: impl Fn(&MetadataRecord) -> bool) {
     let mut loaded = ImageBuilder::new(&Image::default());
     for record in broker.image.to_records().filter(keeps) {
@@ -363,8 +363,8 @@ fn a_leader_that_may_have_lost_an_epoch_makes_no_follower_or_consumer_truncate()
     }
 }
 
-/// Without the handover, a leader that was restored from a machine snapshot would soon remove the replicas that have
-/// all committed records from the ISR.
+/// A leader that was restored from a machine snapshot must give up leadership. Otherwise it would soon remove from the
+/// ISR the very replicas that have all committed records.
 #[test]
 fn a_leader_that_lacks_committed_records_hands_over_to_a_replica_in_sync() {
     for (is_in_sync, is_damaged, expected) in
@@ -614,7 +614,7 @@ fn a_leader_keeps_tombstones_for_a_follower_that_catches_up() {
 
 #[test]
 fn a_follower_with_an_impossible_epoch_copies_its_log_again() {
-    /// A high byte of a batch's leader epoch.
+    /// The position in a batch of a high-order byte of its leader epoch.
     const EPOCH: u64 = 13;
     let mut broker = follower();
     copy(&mut broker, 0..1);

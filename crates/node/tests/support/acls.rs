@@ -1,4 +1,4 @@
-//! A broker with ACLs. Its usual connection is that of a super user.
+//! Test helpers for a broker with ACLs enabled. The broker's default connection belongs to a super user.
 
 use super::{Broker, Options};
 use headwater_node::{ConnectionId, RequestContext};

@@ -45,7 +45,7 @@ pub type Change = (Arc<Image>, Delta);
 
 /// The options of a test broker.
 pub struct Options {
-    /// Settings of the server file.
+    /// The broker's static settings, as in `server.properties`.
     pub settings: Vec<(&'static str, &'static str)>,
     /// The controller's rules for configs.
     pub rules: TableRules,
@@ -228,7 +228,8 @@ impl Broker {
         outcome.expect("the command is fine").into()
     }
 
-    /// Runs several commands on the controller. The node learns of all of them before any request is resumed.
+    /// Runs several commands on the controller. The node applies all their metadata changes before it resumes any
+    /// parked request.
     pub fn commands_at_once(&mut self, commands: &[Command]) {
         for command in commands {
             self.decide(command.clone().into()).expect("the command is fine");
@@ -242,7 +243,7 @@ impl Broker {
         self.response::<R>(version).expect("an answer")
     }
 
-    /// Sends a request and carries out its effects.
+    /// Sends a request and runs the work that it triggers, without collecting the response.
     pub fn send<R: Request + 'static>(&mut self, version: i16, request: &R) {
         self.send_on(self.connection, version, request);
     }
@@ -378,7 +379,7 @@ impl Broker {
         was_there
     }
 
-    /// Pauses jobs, or resumes them and runs the queued ones.
+    /// Pauses background jobs, or resumes them and runs the queued ones.
     pub fn hold_jobs(&mut self, hold: bool) {
         let held = self.jobs_held.take().unwrap_or_default();
         if hold {
@@ -542,7 +543,7 @@ impl Broker {
         statuses
     }
 
-    /// Lets time pass.
+    /// Advances the clocks by `ms`, and handles the deadlines that expire.
     pub fn advance_time(&mut self, ms: u64) {
         self.now.monotonic_ms += ms;
         self.now.wall_ms += i64::try_from(ms).expect("a short time");
@@ -618,7 +619,7 @@ impl Broker {
         Ok((decision.reply, Some((Arc::new(self.image.clone()), delta))))
     }
 
-    /// Carries out the node's effects until none are left.
+    /// Runs the work that the node has queued in its outbox, until none is left.
     fn settle(&mut self) {
         loop {
             self.node.end_round(&mut self.out);

@@ -53,7 +53,7 @@ pub struct Coordinator<B> {
     timeout_ms: i32,
     /// How long a request may take with its retries.
     call_timeout_ms: u64,
-    /// How long the cached `transaction.version` stays valid.
+    /// The interval between refreshes of the cluster's `transaction.version` feature level, in ms.
     version_age_max_ms: u64,
     /// The time of the next refresh of `transaction.version`.
     version_due_ms: u64,

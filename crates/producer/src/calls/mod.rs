@@ -29,8 +29,8 @@ pub struct Sent<L: Link> {
 enum PendingResponse<L: Link> {
     /// With acks=1 or acks=all, the pending Produce response.
     Expected(L::Pending<ProduceRequest>),
-    /// With acks=0 there is no response. Holds the ApiVersions request sent after it, if any, whose response shows that
-    /// the broker has read the Produce.
+    /// With acks=0 the broker sends no Produce response. This holds the pending ApiVersions request sent right after
+    /// the Produce, if any; its response shows that the broker has read the Produce.
     NoAcks(Option<L::Pending<ApiVersionsRequest>>),
 }
 

@@ -51,8 +51,8 @@ pub(super) struct Batch<T> {
     pub last_error: Option<Arc<ProduceError>>,
     /// Whether the broker may have written the batch in an attempt whose outcome is unknown.
     pub is_in_doubt: bool,
-    /// The records whose partition the application chose explicitly, as ranges of the indexes that [`Batch::range`]
-    /// uses.
+    /// The index ranges of the records whose partition the application chose explicitly. The indexes are numbered as in
+    /// [`Batch::range`].
     pub pinned: Vec<Range<u32>>,
 }
 

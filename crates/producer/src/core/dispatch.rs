@@ -1,7 +1,7 @@
 //! One Produce request: batches of several partitions that one broker leads.
 //!
-//! The core creates it. The shell seals it (outside any lock, because sealing compresses), sends it, and returns it to
-//! the core with the outcome.
+//! The core creates the request. The shell encodes and compresses ("seals") its batches outside any lock, sends it, and
+//! returns it to the core with the outcome.
 
 use super::batch::{BatchKey, Content};
 use super::config::Acks;
@@ -52,7 +52,7 @@ pub struct Sealed {
     pub waited_ms_max: u64,
 }
 
-/// One batch of a dispatch.
+/// One partition's batch within a Produce request.
 #[derive(Debug)]
 pub(super) struct OutgoingBatch {
     pub slot: PartitionSlot,

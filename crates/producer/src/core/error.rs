@@ -208,7 +208,7 @@ impl ProduceError {
                     Some(ErrorCode::MessageTooLarge) => {
                         Some("send smaller records, or raise the topic's max.message.bytes")
                     }
-                    // A batch has to fit into a segment.
+                    // The broker returns this error for a batch that is larger than a log segment.
                     Some(ErrorCode::RecordListTooLarge) => {
                         Some("lower the producer's batch.size, or raise the topic's segment.bytes")
                     }

@@ -78,7 +78,7 @@ pub(super) struct Partition<T> {
     in_flight: usize,
     /// The broker that the in-flight batches were sent to.
     sent_to: Option<BrokerId>,
-    /// The size of the last batch, rounded up, as an estimate for the next one.
+    /// The initial buffer capacity for the next batch: the previous batch's size, rounded up to a power of two.
     capacity_bytes: usize,
 }
 
@@ -103,7 +103,7 @@ impl<T> Partition<T> {
         }
     }
 
-    /// The producer id and epoch of its sequence numbers, once it has sent a batch.
+    /// Returns the producer id and epoch that this partition's batches carry, or `None` before it has sent a batch.
     pub fn identity(&self) -> Option<ProducerIdAndEpoch> {
         self.identity
     }
@@ -199,7 +199,8 @@ impl<T> Partition<T> {
         Some((batch.key, batch.stamp, std::mem::replace(&mut batch.content, Content::InFlight)))
     }
 
-    /// Puts a batch's records back after a request, and returns the batch's index in the queue.
+    /// Returns a batch's records to the partition's queue after its Produce request has ended. Returns the batch's
+    /// index in the queue.
     pub fn put_back(&mut self, key: BatchKey, content: Content) -> Option<usize> {
         let index = self.batches.iter().position(|batch| batch.key == key)?;
         let batch = self.batches.get_mut(index)?;
@@ -229,7 +230,8 @@ impl<T> Partition<T> {
         self.identity.is_none()
     }
 
-    /// The time at which the partition will count as lagging, unless it makes progress first.
+    /// Returns the time at which the oldest batch exceeds `partitioner.availability.timeout.ms`, which marks the
+    /// partition as lagging.
     fn lags_from_ms(&self, settings: &PartitionSettings) -> u64 {
         let lingered = |batch: &Batch<T>| batch.opened_ms.saturating_add(settings.linger_ms);
         let due_ms = self.batches.front().map_or(u64::MAX, lingered);

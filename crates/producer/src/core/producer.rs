@@ -76,7 +76,8 @@ pub enum Refused {
     NotKnown {
         /// The topic's error code in the last metadata response, if any.
         problem: Option<i16>,
-        /// The number of metadata responses so far, so that a waiting caller can tell whether `problem` is fresh.
+        /// The number of metadata responses received. A waiting caller compares it between attempts, to tell whether
+        /// `problem` comes from a response that arrived during its wait.
         answers: u64,
     },
     /// A permanent error.
@@ -130,7 +131,8 @@ struct BrokerQueue {
     requests: usize,
 }
 
-/// The retry state of a request that can go to any broker. Only one is in flight at a time.
+/// The retry state of the Metadata request or the InitProducerId request. At most one request of each kind is in
+/// flight.
 #[derive(Debug)]
 struct RequestState {
     in_flight: bool,

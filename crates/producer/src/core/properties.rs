@@ -1,4 +1,4 @@
-//! Settings by the names that they have in Kafka's Java client.
+//! Parses the producer's settings, which have the same names as in Kafka's Java client.
 
 use super::{Acks, ProducerConfig};
 use headwater_client::core::{
@@ -66,7 +66,7 @@ impl FromStr for ProducerConfig {
 }
 
 impl ProducerConfig {
-    /// Settings by their names in Java's client, as from a `producer.properties`.
+    /// Builds a config from settings with the Java client's names, such as those in a `producer.properties` file.
     ///
     /// ```
     /// use headwater_producer::ProducerConfig;

@@ -37,13 +37,13 @@ impl<'a> Record<'a> {
         Self { topic, ..Self::default() }
     }
 
-    /// The record with a key.
+    /// Sets the record's key.
     #[must_use]
     pub fn key<K: AsRef<[u8]> + ?Sized>(self, key: &'a K) -> Self {
         Self { key: Some(key.as_ref()), ..self }
     }
 
-    /// The record with a value.
+    /// Sets the record's value.
     #[must_use]
     pub fn value<V: AsRef<[u8]> + ?Sized>(self, value: &'a V) -> Self {
         Self { value: Some(value.as_ref()), ..self }
@@ -55,7 +55,7 @@ impl<'a> Record<'a> {
         Self { partition: Some(partition), ..self }
     }
 
-    /// The record with headers.
+    /// Sets the record's headers.
     #[must_use]
     pub fn headers(self, headers: &'a [RecordHeader<'a>]) -> Self {
         Self { headers, ..self }
@@ -78,7 +78,8 @@ impl<'a> Record<'a> {
     }
 }
 
-/// Bytes of a length or a count as a zigzag varint: seven bits a byte, and one bit for the sign.
+/// Returns the encoded size of `length` as a zigzag varint, which holds seven bits per byte and needs one extra bit for
+/// the sign.
 fn length_bytes(length: usize) -> usize {
     let bits = usize::BITS - length.leading_zeros() + 1;
     bits.div_ceil(7) as usize
@@ -114,7 +115,7 @@ pub struct Written {
 }
 
 impl Written {
-    /// The position of the record at `index`, counted from the first.
+    /// Returns the partition, offset and timestamp of the record at `index` among these records.
     #[doc(alias = "place")]
     pub fn metadata(&self, index: u32, timestamp_ms: i64) -> RecordMetadata {
         RecordMetadata {

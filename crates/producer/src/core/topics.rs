@@ -1,4 +1,4 @@
-//! The topics that records were sent to, with their partitions.
+//! Tracks the metadata and partition queues of each topic that the producer writes to.
 
 use super::batch::Batch;
 use super::partition::Partition;
@@ -186,7 +186,7 @@ impl<T> Topics<T> {
     }
 }
 
-/// How partitions are chosen.
+/// The config and the random number generator that are needed to choose a record's partition.
 pub(super) struct Partitioner<'a> {
     pub config: &'a ProducerConfig,
     pub random: &'a mut SplitMix64,
@@ -195,7 +195,8 @@ pub(super) struct Partitioner<'a> {
 impl<T> Topic<T> {
     /// Whether the topic has no queued batches and has been unused for `idle_ms`.
     fn is_idle(&mut self, now_ms: u64, idle_ms: u64) -> bool {
-        // Replace `IN_USE` with the current time. A sender that still waits for the topic's metadata sets it again.
+        // If `used_ms` holds the `IN_USE` marker, replace it with the current time, so that the topic can become idle.
+        // A sender that still waits for the topic's metadata sets the marker again.
         self.used_ms = self.used_ms.min(now_ms);
         now_ms - self.used_ms > idle_ms
             && self.partitions.iter().all(|partition| partition.batches.is_empty())
@@ -216,7 +217,8 @@ impl<T> Topic<T> {
         }
     }
 
-    /// The partition of a record that takes at most `bytes`. There is at least one partition.
+    /// Chooses the partition for a record whose encoded size is at most `bytes`. The topic must have at least one
+    /// partition.
     ///
     /// # Errors
     /// The partition that the record or the custom partitioner chose, if it does not exist.

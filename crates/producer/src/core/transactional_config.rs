@@ -46,7 +46,7 @@ impl TransactionalConfig {
         Self { timeout, ..self }
     }
 
-    /// Settings by their names in Java's client.
+    /// Builds a config from settings with the Java client's names.
     ///
     /// # Errors
     /// `transactional.id` is missing, or [`ProducerConfig::from_properties`] rejects the other settings.

@@ -1,4 +1,4 @@
-//! The task that speaks to the coordinator for a transactional producer.
+//! The background task that sends a transactional producer's requests to its coordinator.
 //!
 //! It runs commands one at a time. So a caller may drop its future at any time, and a dropped transaction is aborted
 //! before the next one begins.
@@ -66,7 +66,7 @@ pub(super) async fn serve(
 struct Task {
     shared: Arc<Shared>,
     coordinator: Coordinator<Client>,
-    /// Whether a group's coordinator may have offsets of the open transaction.
+    /// Whether the open transaction may have sent offsets to a group coordinator.
     has_offsets: bool,
     /// The error of an abort that timed out. The task retries that abort before the next transaction.
     timed_out_abort: Option<AdminError>,

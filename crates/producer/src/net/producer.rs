@@ -1,4 +1,4 @@
-//! The handle that programs use.
+//! The public API of the async producer.
 
 use super::completion::Delivery;
 use super::queue::Waiter;

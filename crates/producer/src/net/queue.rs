@@ -35,8 +35,8 @@ impl WaitQueue {
     }
 }
 
-/// A position in the queue. Dropping the first one wakes the next sender, even if its owner was woken and then
-/// cancelled.
+/// A sender's entry in the queue for buffer space. Dropping the entry at the head wakes the next sender, so a send that
+/// is cancelled after being woken does not stall the queue.
 pub(super) struct Waiter {
     shared: Arc<Shared>,
     wake: Arc<Notify>,

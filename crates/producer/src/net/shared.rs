@@ -38,7 +38,8 @@ pub(super) struct Shared {
     pub metrics: ProducerMetrics,
     runtime: Handle,
     threads: ThreadOwner,
-    /// Whether the client's metadata cache has other users.
+    /// Whether the producer shares its client with other users. If so, it must not evict topics from the client's
+    /// metadata cache.
     shares_metadata: bool,
     /// Whether a broker may create a missing topic for this producer.
     pub creates_topics: AtomicBool,
@@ -82,7 +83,7 @@ pub(super) enum UnderlyingClient {
     Shared(Client),
 }
 
-/// The task that polls the core.
+/// Identifies which task is calling `poll_core`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Caller {
     /// The timer task, which then sleeps until the core's next deadline.

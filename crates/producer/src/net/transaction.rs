@@ -1,7 +1,7 @@
-//! The handles of transactions.
+//! The public API of the transactional producer and its transactions.
 //!
-//! A transaction is a value. Records are sent and offsets committed through it, and `commit` or `abort` uses it up. So a
-//! program cannot send outside of a transaction, or into one that has ended.
+//! Records and offsets are sent through a `Transaction` object, which `commit` or `abort` consumes. So a program cannot
+//! send outside a transaction, or into one that has ended.
 
 mod owned;
 

@@ -45,7 +45,7 @@ pub struct TypedProducer<K: ?Sized, V: ?Sized> {
 }
 
 impl Producer {
-    /// The same producer for one topic, with types for keys and values.
+    /// Returns a handle to this producer that sends typed keys and values to one topic.
     pub fn topic<K, V>(&self, name: impl Into<Arc<str>>) -> TypedProducer<K, V>
     where
         K: Serialize + ?Sized,

@@ -1,4 +1,4 @@
-//! Another client recreates a topic that the producer knows.
+//! Tests the producer after another client deletes and recreates a topic whose metadata the producer has cached.
 
 use crate::broker::{broker, config, create_topic};
 use crate::common::values;

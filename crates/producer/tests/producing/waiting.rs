@@ -132,8 +132,8 @@ async fn a_flush_waits_for_no_later_records() {
     drop(producer.send(Record::to("t").value("1")).await.unwrap());
     let mut flushed = pin!(producer.flush());
     begin(flushed.as_mut()).await;
-    // While the interceptor blocks on record 1, record 2 times out. Another thread reports that timeout, so a callback
-    // is always in progress.
+    // While the interceptor blocks on record 1, record 2 times out and starts another callback on a second thread. The
+    // flush must not wait for that later callback.
     drop(producer.send(Record::to("t").value("2")).await.unwrap());
     let ended = tokio::time::timeout(PATIENCE / 2, flushed).await;
     talkative.unblock(usize::MAX);

@@ -82,12 +82,12 @@ const EPOCH: LeaderEpoch = LeaderEpoch(4);
 const LIMITS: IsrLimits =
     IsrLimits { silence_max_ms: 9_000, lag_max_ms: 30_000, join_lag_max_ms: 2_000 };
 
-/// The follower has everything before `end`, synced, and fetches.
+/// Simulates a fetch by a follower that has written and fsynced all records before `end`.
 fn fetch(leader: &mut Leader, replica: BrokerId, end: i64, now_ms: u64) {
     fetch_with(leader, report(replica, end, end), now_ms);
 }
 
-/// The follower fetches and reports both ends of its log.
+/// Simulates a fetch that reports the follower's written and durable end offsets.
 fn fetch_with(leader: &mut Leader, report: FollowerReport, now_ms: u64) {
     let FollowerReport { replica, log_end, durable_end } = report;
     let log = LogPosition {

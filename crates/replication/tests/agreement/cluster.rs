@@ -47,7 +47,7 @@ struct Record {
     value: u32,
 }
 
-/// A log without files, with the epochs that `headwater-log` keeps.
+/// An in-memory log that tracks where each leader epoch starts, as `headwater-log` does.
 #[derive(Clone, Debug, Default)]
 struct Log {
     records: Vec<Record>,
@@ -223,7 +223,7 @@ impl Cluster {
         self.replicas.iter().map(|one| length(one.role.high_watermark())).collect()
     }
 
-    /// Stops the faults, and lets all replicas catch up.
+    /// Lets all replicas catch up with the leader, without further faults.
     pub fn settle(&mut self) {
         for replica in 0..REPLICAS {
             self.run(&[Action::Learn(replica)]);

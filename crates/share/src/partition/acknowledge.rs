@@ -1,4 +1,4 @@
-//! The end of a lock: an acknowledgement, the end of a session, or expiry.
+//! Ends record locks when a member acknowledges the records, its share session ends, or the locks expire.
 
 use super::runs::{Lock, Run, State};
 use super::{Cause, SharePartition};

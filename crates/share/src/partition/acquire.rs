@@ -55,7 +55,8 @@ pub struct Acquisition {
     pub ends_response: bool,
 }
 
-/// How many new offsets the in-flight window and `RUNS_MAX` each still allow. Both values may be negative.
+/// How many more offsets may be acquired before the in-flight window is full (`window`), or before the limit on tracked
+/// offset ranges, `RUNS_MAX`, is reached (`runs`). Both values may be negative.
 #[derive(Clone, Copy)]
 pub(super) struct Capacity {
     window: i64,

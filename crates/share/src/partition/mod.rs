@@ -153,7 +153,8 @@ impl SharePartition {
         partition
     }
 
-    /// Takes new settings. Locks keep their deadlines. Available records beyond a lowered limit get a last delivery.
+    /// Applies new settings. Existing locks keep their deadlines. If the delivery limit was lowered, available records
+    /// that already exceed it are delivered one last time.
     pub fn set_limits(&mut self, limits: Limits) {
         if self.limits != limits {
             self.limits = limits;
@@ -215,7 +216,8 @@ impl SharePartition {
         self.writes.is_due = true;
     }
 
-    /// The next write with its number, if one is due and none is in flight. [`Self::complete_write`] must follow.
+    /// Returns the next state write for the share coordinator and its sequence number, if one is due and none is in
+    /// flight. The caller must report the result with [`Self::complete_write`].
     pub fn take_write(&mut self) -> Option<(u64, StateWrite)> {
         if self.writes.is_in_flight || !self.writes.is_due {
             return None;
@@ -276,7 +278,7 @@ impl SharePartition {
         letters
     }
 
-    /// Archives a range of [`Self::dead_letters`].
+    /// Archives records from [`Self::dead_letters`] after the caller has written them to the dead letter topic.
     pub fn dead_letters_written(&mut self, first: Offset, last: Offset) {
         self.runs.change([(first.0..last.0.saturating_add(1), ())], |run, ()| {
             if run.is_archiving() {

@@ -158,7 +158,7 @@ impl Runs {
         }
     }
 
-    /// The caller may change states, but no offsets.
+    /// Iterates mutably over the offset ranges. The caller may change their states, but not their offsets.
     pub fn iter_mut(&mut self) -> std::slice::IterMut<'_, Run> {
         self.runs.iter_mut()
     }

@@ -33,7 +33,8 @@ impl ShareStates {
         }
     }
 
-    /// Rewrites the next keys. After the last one, the log before the checkpoint can be deleted.
+    /// Writes fresh snapshots of the next share partitions, in key order. Once all are rewritten, the log before
+    /// `checkpoint.end` can be deleted.
     pub(super) fn rewrite(&mut self, turn: &mut Turn<'_, Self>, checkpoint: Checkpoint) {
         let after = checkpoint.last.map_or(Bound::Unbounded, Bound::Excluded);
         let rest = self.snapshots.range((after, Bound::Unbounded)).map(|(key, old)| {

@@ -1,4 +1,5 @@
-//! The share coordinator: the machine of one partition of `__share_group_state`.
+//! The share coordinator: the state machine that stores share partition states in one partition of
+//! `__share_group_state`.
 
 mod maintenance;
 mod merge;
@@ -120,7 +121,8 @@ impl ShareStates {
     }
 }
 
-/// Returns the state to write, if any. `order` compares the request's fence with the stored one.
+/// Handles InitializeShareGroupState, and returns the state to write, if any. `order` compares the request's fencing
+/// token with the stored one.
 fn initialize(
     stored: Option<&ShareState>,
     state_epoch: i32,
@@ -140,7 +142,8 @@ fn initialize(
         // A start of -1 keeps the existing state. Still write it again if the fencing token is newer, so that a delayed
         // request cannot change a state that members may now use.
         Some(stored) if start.0 == -1 => Ok(is_newer.then(|| stored.clone())),
-        // A newer fence wins regardless of the state epoch, because the stored epoch may be that of a deleted group.
+        // A request with a newer fencing token replaces the state regardless of its state epoch, because the stored
+        // epoch may be that of a deleted group.
         Some(_) if is_newer => Ok(Some(initial_state(state_epoch, start))),
         Some(_) if order == Some(Ordering::Less) => Err(ErrorCode::FencedStateEpoch),
         Some(stored) if state_epoch == stored.state_epoch => Ok(None),

@@ -44,7 +44,7 @@ pub(super) struct Snapshot {
     pub fence: Option<Fence>,
 }
 
-/// A state that no leader has read.
+/// Returns a newly initialised share partition state, which no partition leader has read yet.
 pub(super) fn initial_state(state_epoch: i32, start: Offset) -> ShareState {
     ShareState {
         state_epoch,

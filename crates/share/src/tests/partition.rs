@@ -71,7 +71,7 @@ impl Queue {
         self.core.acknowledge("m", &[Ack { first, last, types }], self.now_ms).unwrap()
     }
 
-    /// Runs the write that must be due, and returns its start and batches.
+    /// Completes the pending state write to the share coordinator, and returns its start offset and state batches.
     fn write(&mut self) -> (i64, Vec<StateBatch>) {
         let (_, write) = self.core.take_write().unwrap();
         assert_eq!((write.state_epoch, write.leader_epoch), (3, LeaderEpoch(4)));
@@ -172,7 +172,7 @@ fn acknowledgements_cannot_make_a_write_too_large() {
     assert_eq!(queue.write().1.len(), RUNS_MAX);
 }
 
-/// Releases every delivery, and returns their first offsets and sizes.
+/// Repeatedly acquires records and releases them. Returns the first offset and the record count of each acquisition.
 fn deliveries(delivery_count: i16, log: &[LogBatch]) -> Vec<(i64, usize)> {
     let mut queue = Queue::new(Limits { delivery_count, ..LIMITS }, log);
     let mut deliveries = Vec::new();

@@ -149,7 +149,8 @@ fn election(image: &Image, is_unclean: bool) -> ElectLeadersRequest {
     }
 }
 
-/// The request for new replicas of partitions. `None` cancels a partition's reassignment.
+/// Builds an AlterPartitionReassignments request from each partition's target replicas. A target of `None` cancels the
+/// partition's reassignment.
 fn reassignment<'a>(
     targets: impl Iterator<Item = (PartitionView<'a>, Option<Vec<BrokerId>>)>,
 ) -> AlterPartitionReassignmentsRequest {
@@ -224,9 +225,10 @@ impl Workload for Operator {
                 ErrorCode::EligibleLeadersNotAvailable,
             ],
             AdminCommand::Reassign { .. } | AdminCommand::Drain(_) => &[],
-            // The controller rejects a removal that would leave no live majority.
+            // Allow `InvalidRequest`, because the controller rejects a voter removal that would leave no live majority.
             AdminCommand::Demote { .. } => &[ErrorCode::VoterNotFound, ErrorCode::InvalidRequest],
-            // The node has restarted with an empty disk since the request was sent, so its directory id has changed.
+            // Also allow `InvalidRequest` if the node's directory id has changed since the request was sent, which
+            // means that it restarted with an empty disk.
             AdminCommand::Promote(node, asked) if directory_of(node, context) != asked => {
                 &[ErrorCode::DuplicateVoter, ErrorCode::InvalidRequest]
             }

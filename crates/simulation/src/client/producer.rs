@@ -49,7 +49,7 @@ pub struct ProducerPlan {
     pub targets: usize,
 }
 
-/// A producer.
+/// A simulated producer that builds raw Produce requests.
 #[derive(Debug)]
 pub struct Producer {
     plan: ProducerPlan,
@@ -58,7 +58,7 @@ pub struct Producer {
     /// The target partitions, keyed by a running number.
     targets: BTreeMap<u64, Target>,
     next_target: u64,
-    /// The target and operation of each in-flight request.
+    /// For each in-flight request, by token: its partition's key in `targets`, and its operation in the history.
     requests: BTreeMap<u64, (u64, OperationId)>,
     next_token: u64,
     /// Partitions that the producer stopped writing to under its current producer id. It must not pick them again: its
@@ -68,7 +68,7 @@ pub struct Producer {
     next_batch_at: Micros,
 }
 
-/// One partition that is written to.
+/// The producer's state for one partition that it writes to.
 #[derive(Debug)]
 struct Target {
     partition: Partition,
@@ -88,7 +88,7 @@ struct Target {
 
 #[derive(Debug)]
 struct Batch {
-    /// The batch's index among the batches of its target.
+    /// The batch's index among all batches created for its partition.
     number: usize,
     operation: OperationId,
     first: u64,

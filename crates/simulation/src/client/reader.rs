@@ -52,7 +52,7 @@ pub struct ReaderPlan {
     pub pause_ms: u64,
 }
 
-/// A reader.
+/// A simulated consumer that reads partitions from the beginning with raw Fetch requests.
 #[derive(Debug)]
 pub struct Reader {
     plan: ReaderPlan,

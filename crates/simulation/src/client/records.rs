@@ -12,7 +12,7 @@ pub const RECORD_KEYS: u64 = 50;
 /// The size limit for decoding records. Ours are far smaller.
 pub(super) const RECORD_BYTES_MAX: usize = 1 << 20;
 
-/// The content of a value: the number, followed by bytes derived from it.
+/// Returns the record payload for `value`: the number itself, followed by bytes derived from it.
 pub(super) fn content(value: u64) -> Vec<u8> {
     let length = 16 + usize::try_from(SplitMix64::mix(value) % 400).unwrap_or(0);
     let mut bytes = Vec::with_capacity(length + 8);
@@ -32,7 +32,7 @@ pub(super) fn value_of(bytes: &[u8]) -> Option<u64> {
     (content(value) == bytes).then_some(value)
 }
 
-/// A batch of `count` values from `first` on.
+/// Builds a batch of `count` records with consecutive values, starting at `first`.
 pub fn batch(
     first: u64,
     count: u64,

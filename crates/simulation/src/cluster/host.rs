@@ -38,7 +38,7 @@ pub(super) struct Limits {
     pub after_faults: Micros,
 }
 
-/// The state that all hosts of a run share.
+/// The state shared by all user programs' hosts in one simulation run.
 #[derive(Default)]
 pub(super) struct RunState {
     programs_left: usize,

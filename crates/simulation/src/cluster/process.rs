@@ -18,7 +18,7 @@ pub(super) struct Process {
     /// The process's tasks and their runtime. `None` only while the process is being dropped.
     tasks: Option<(LocalSet, Runtime)>,
     main: JoinHandle<ProgramResult>,
-    /// The start of the process on the simulation's clock, in ms, and on tokio's.
+    /// The process's start time, both on the simulation's clock (in ms) and on tokio's clock.
     started: (u64, Instant),
     /// The time up to which the process has run, in ms.
     clock_ms: u64,

@@ -1,4 +1,4 @@
-//! The programs of one run, and the part that each of them plays.
+//! Defines the user programs of a simulation run, and when each of them starts and restarts.
 
 use std::error::Error;
 use std::pin::Pin;
@@ -7,7 +7,7 @@ use std::rc::Rc;
 /// The result of a program. `?` accepts any error, and also a string.
 pub type ProgramResult = Result<(), Box<dyn Error>>;
 
-/// A program that has been given the bootstrap servers.
+/// The future that runs a user's program.
 pub(super) type ProgramFuture = Pin<Box<dyn Future<Output = ProgramResult>>>;
 
 /// The programs of one run.

@@ -1,4 +1,4 @@
-//! The system as one simulated process sees it: connections, the wall clock and seeds.
+//! Provides a simulated process with connections, a wall clock and random seeds in place of the operating system.
 //!
 //! The process's tasks use [`System`] through `headwater_client::environment`. The host delivers network events to it,
 //! and collects the tasks' network actions.

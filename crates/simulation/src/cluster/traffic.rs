@@ -137,13 +137,13 @@ fn observe_fetch(response: FetchResponse, oracle: &mut Oracle) {
     }
 }
 
-/// `None` for a request without topic ids, because a name does not distinguish a recreated topic from its predecessor.
-/// Our clients send ids.
+/// Returns the partition's id, or `None` for a request without topic ids, because a name does not distinguish a
+/// recreated topic from its predecessor. Our clients send ids.
 fn partition_of(topic: TopicId, index: i32) -> Option<TopicPartition> {
     (!topic.is_zero()).then_some(TopicPartition { topic, partition: PartitionIndex(index) })
 }
 
-/// The offset and the digest of each record, without the markers of transactions.
+/// Returns the offset and the digest of each record, skipping transaction markers.
 fn contents(records: Option<Records>) -> Vec<(i64, u64)> {
     let bytes = records.and_then(Records::into_memory).unwrap_or_default();
     let mut contents = Vec::new();

@@ -72,7 +72,7 @@ impl Watchdog {
         *self.0.lock() = Some(Turn { actor, at, began: Instant::now() });
     }
 
-    /// Runs code of a program.
+    /// Runs `code`, and attributes its running time to `program` so that the watchdog can report a hang.
     pub fn watch<T>(&self, program: &str, at: Micros, code: impl FnOnce() -> T) -> T {
         self.begin_turn(Actor::Program(program.to_owned()), at);
         let result = code();

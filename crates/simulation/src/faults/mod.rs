@@ -79,7 +79,7 @@ pub enum FaultKind {
         /// The clock's new offset from the true time, in ms.
         offset_ms: i64,
     },
-    /// Syncs are slow.
+    /// Disk syncs are slow.
     SlowDisk {
         /// How long the disk stays slow.
         time: Micros,
@@ -91,7 +91,7 @@ pub enum FaultKind {
         /// How long the disk stays nearly full.
         time: Micros,
     },
-    /// A sync fails, and the data that it covered is lost. The machine is replaced some time later.
+    /// An fsync fails, and the data that it covered is lost. The machine is replaced some time later.
     FailedSync {
         /// The number of syncs until the failure.
         syncs: u64,

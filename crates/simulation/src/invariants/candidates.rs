@@ -1,4 +1,4 @@
-//! The replicas that a clean election may choose.
+//! Invariants for the replicas that a clean leader election may choose: the ISR and the eligible leader replicas.
 
 use super::{Invariant, Observation};
 

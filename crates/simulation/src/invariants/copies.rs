@@ -1,4 +1,4 @@
-//! The number of disks that hold a committed record.
+//! Checks that enough disks hold each committed record.
 
 use super::{Invariant, Observation, PartitionView, StoredReplicas};
 use crate::network::MachineId;
@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub struct EnoughCopies {
     required: BTreeMap<TopicPartition, RequiredCopies>,
-    /// The end of the metadata that each machine has applied.
+    /// The metadata log offset up to which each machine has applied records.
     applied: BTreeMap<MachineId, EndOffset>,
     /// The highest metadata end offset that any machine has ever applied. It is kept separately, because a restarting
     /// machine applies older metadata first.

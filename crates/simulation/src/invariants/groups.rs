@@ -1,4 +1,4 @@
-//! The owners and the offsets of a group's partitions.
+//! Invariants for consumer groups: partition ownership and committed offsets.
 
 use super::{Invariant, Observation};
 use headwater_history::Key;

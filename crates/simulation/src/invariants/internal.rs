@@ -1,4 +1,4 @@
-//! The topics that the brokers create for themselves.
+//! Checks that the internal offsets topic reaches its replication factor.
 
 use super::{Invariant, Observation};
 use headwater_types::TopicPartition;

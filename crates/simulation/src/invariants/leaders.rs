@@ -1,4 +1,4 @@
-//! The leaders of partitions.
+//! Invariants for partition leaders and their epochs.
 
 use super::{Invariant, Observation};
 use crate::machine::{AnsweredFetch, LedLog};

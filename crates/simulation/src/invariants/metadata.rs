@@ -1,4 +1,4 @@
-//! The metadata of a cluster.
+//! Invariants for cluster metadata: equal images on all machines, rising epochs and consistent replica sets.
 
 use super::{Invariant, Observation};
 use headwater_metadata::image::{Image, PartitionImage};
@@ -6,7 +6,7 @@ use headwater_types::{EndOffset, TopicPartition};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// How many images are remembered.
+/// The number of recent metadata images kept for comparison between machines.
 const IMAGES_MAX: usize = 500;
 
 /// All machines have the same image at the same position of the metadata log.

@@ -155,7 +155,7 @@ pub enum Observation<'a> {
         partition: PartitionView<'a>,
         /// The broker.
         broker: BrokerId,
-        /// Where the log ends. If the run must survive power cuts, only its synced part counts.
+        /// The log end offset. If the run must survive power cuts, only the fsynced part of the log counts.
         log_end: EndOffset,
         /// The broker's own high watermark.
         high_watermark: EndOffset,
@@ -173,7 +173,7 @@ pub enum Observation<'a> {
         /// The log.
         log: LedLog,
     },
-    /// A leader's log has committed records that are not synced, and its topic now has `durability=fsync`.
+    /// A leader's log has committed records that are not fsynced, and its topic now has `durability=fsync`.
     Unsynced {
         /// The partition.
         partition: PartitionView<'a>,

@@ -1,4 +1,4 @@
-//! Ids of producers.
+//! Checks that producer ids are unique.
 
 use super::{Invariant, Observation};
 use std::collections::BTreeSet;

@@ -17,7 +17,8 @@ impl KeptRecords {
     /// The rule in a few words.
     pub const RULE: &str = "a record that a program has written or read stays";
 
-    /// A broker has acknowledged or served a record. Returns false if another one had that offset.
+    /// Remembers a record that a broker has acknowledged or served. Returns false if a different record was seen at
+    /// that offset before.
     pub fn record(&mut self, id: TopicPartition, offset: i64, content: u64) -> bool {
         let records = self.known.entry(id.topic).or_default().entry(id.partition.0).or_default();
         *records.entry(offset).or_insert(content) == content

@@ -16,7 +16,8 @@ const VOTE: u32 = 6;
 /// The kind of Raft entry that changes the quorum's membership.
 const MEMBERS: u32 = 1;
 
-/// The vote that a message gives. A candidate has voted for itself.
+/// Returns the Raft id that the message's sender voted for, if any. A vote request means that the candidate has voted
+/// for itself.
 fn vote_in(message: &RaftMessage) -> Option<u64> {
     match message.kind {
         REQUEST_VOTE => Some(message.from),
@@ -180,7 +181,7 @@ pub struct KeptPromises {
 struct Promises {
     /// The last message with a vote.
     vote: Option<RaftMessage>,
-    /// The highest acknowledgement in the latest term.
+    /// The voter's append response with the highest log index in its latest term.
     acknowledgement: Option<RaftMessage>,
     /// The highest entry that the voter has acknowledged and known to be committed. No later term replaces it.
     committed: u64,

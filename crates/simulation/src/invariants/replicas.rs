@@ -1,4 +1,4 @@
-//! The replicas of a partition, as their disks hold them.
+//! Invariants that compare the on-disk logs of a partition's replicas.
 
 use super::{Invariant, Observation, PartitionView};
 use crate::machine::Replica;
@@ -102,7 +102,7 @@ impl Invariant for SameRecords {
         }
         stored.replicas.iter().find_map(|&(broker, replica)| {
             // Check only up to the log end on disk, because a follower outside the ISR may know of committed records
-            // that it has not synced yet.
+            // that it has not fsynced yet.
             let until = stored.committed_on(broker, replica).min(replica.end);
             let mut held = all.range(replica.start.0..until.0.max(replica.start.0));
             let (offset, (other, _)) =

@@ -1,4 +1,4 @@
-//! Ids of topics.
+//! Checks that topic ids are unique.
 
 use super::{Invariant, Observation};
 use headwater_types::TopicId;

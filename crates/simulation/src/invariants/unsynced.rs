@@ -2,8 +2,9 @@
 
 use super::{Invariant, Observation};
 
-/// While a replica has committed records that are not synced, its disk lists the topic as unsynced. After a crash the
-/// controller knows only by this list that it must not elect the replica.
+/// Each broker keeps an on-disk list of topics that may have committed records that are not fsynced. A topic must be in
+/// that list while its replica has such records. After a crash, only this list shows the controller that it must not
+/// elect the replica.
 #[derive(Debug)]
 pub struct UnsyncedIsListed;
 

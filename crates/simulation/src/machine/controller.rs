@@ -1,4 +1,4 @@
-//! The environment of a simulated broker's controller.
+//! Supplies a simulated controller with the time and randomness, and collects the effects that it requests.
 
 use crate::network::PipeId;
 use crate::random::Random;
@@ -44,7 +44,7 @@ pub struct ControllerEffects {
     pub results: Vec<(Waiter, OpenOutcome)>,
     /// Snapshots that are to be written.
     pub snapshots: Vec<SnapshotJob>,
-    /// Messages for other members.
+    /// Raft messages for the other quorum members.
     pub messages: Vec<RaftMessage>,
     /// Requests for snapshot chunks, each with the Raft id of the member to ask.
     pub fetches: Vec<(u64, SnapshotRequest)>,

@@ -73,7 +73,7 @@ impl Machine {
         self.decays() && self.decayed_files.contains(&file.with_file_name("partition.metadata"))
     }
 
-    /// Whether a sync has failed, or will, and the disk was not replaced since.
+    /// Whether an fsync has failed or is scheduled to fail, and the disk has not been replaced since.
     #[doc(alias = "lies")]
     pub fn has_failing_sync(&self) -> bool {
         self.failing_sync.is_some()

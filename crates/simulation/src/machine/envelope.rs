@@ -1,4 +1,4 @@
-//! The encoding of messages between simulated controllers. Real controllers use gRPC.
+//! Encodes the messages between simulated controllers. Real controllers use gRPC.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use headwater_controller::first_start::Report;

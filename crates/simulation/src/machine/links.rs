@@ -9,12 +9,12 @@ use crate::network::{MachineId, PipeId, Port};
 use bytes::{Bytes, BytesMut};
 use std::collections::BTreeMap;
 
-/// The initial and the maximum reconnect backoff, as in the shell.
+/// The initial and the maximum reconnect backoff, as in the real controller.
 const BACKOFF_MIN: Micros = 50 * MS;
 const BACKOFF_MAX: Micros = 500 * MS;
-/// A connection that has lasted this long is reopened without backoff, as in the shell.
+/// A connection that has lasted this long is reopened without backoff, as in the real controller.
 const STABLE_AFTER: Micros = 2 * SECOND;
-/// How long connecting may take, as in the shell.
+/// The connect timeout, as in the real controller.
 const CONNECT_TIME_MAX: Micros = 5 * SECOND;
 /// The maximum number of messages queued for a connection.
 const WAITING_MAX: usize = 1_024;

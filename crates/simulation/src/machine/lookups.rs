@@ -43,7 +43,7 @@ impl Machine {
                 == Some(true)
     }
 
-    /// Opens the log to which a file belongs.
+    /// Opens the log that `file` belongs to on the disk copy, and calls `read` with it.
     fn with_log_of<T>(
         &self,
         copy: MemoryDisk,

@@ -52,7 +52,7 @@ const CONTROLLED_SHUTDOWN_TIMEOUT: Micros = 3 * SECOND;
 /// How long an active controller that stops waits until another one is active, as in the shell.
 const ELECTION_TIME_MAX: Micros = SECOND;
 
-/// The context in which a member runs.
+/// The context in which a quorum member (one machine's controller) runs.
 pub struct MemberContext<'a> {
     /// The broker.
     pub node: &'a Node,
@@ -96,7 +96,7 @@ pub struct Member {
     session_ticks: u32,
     retry_at: Micros,
     pub(super) probe: Probe,
-    /// Set once the broker is to stop.
+    /// The progress of the controlled shutdown, or `None` if no shutdown was requested.
     shutdown: Option<ShutdownStage>,
 }
 
@@ -145,7 +145,7 @@ struct HeldResult {
     outcome: OpenOutcome,
 }
 
-/// The settings for starting a member.
+/// The settings for starting a quorum member and registering its broker.
 pub struct MemberStart {
     /// The options of the controller's driver.
     pub options: ControllerOptions,
@@ -688,7 +688,8 @@ impl Member {
         }
     }
 
-    /// Advances the first start, and begins to vote once it is complete.
+    /// Advances the quorum's bootstrap, in which the controllers agree on the initial voters. Starts Raft once it is
+    /// complete.
     fn advance_bootstrap(&mut self, context: &mut MemberContext<'_>) -> Result<(), String> {
         let Stage::Bootstrapping(parts) = &mut self.stage else { return Ok(()) };
         let (first_start, folder, options) = &mut **parts;

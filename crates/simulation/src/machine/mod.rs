@@ -54,7 +54,7 @@ pub use self::StepEffects as Reaction;
 pub use self::Timer as Alarm;
 pub use self::TxnMarker as Ending;
 
-/// How long a sync usually takes.
+/// How long an fsync usually takes.
 const SYNC_TIME: Micros = 230;
 /// How long a sync usually takes while the disk is slow.
 const SLOW_SYNC_TIME: Micros = 300 * MS;
@@ -102,7 +102,7 @@ pub enum ScheduledTask {
     DiskTask(u64, DiskTask),
     /// The node receives the completion of a disk task.
     DiskDone(Completion),
-    /// A timer fires for the groups that are stored in this partition.
+    /// The group coordinator's timer fires for the groups stored in this partition of the offsets topic.
     Attend(i32),
     /// Other work that the node has scheduled.
     Due(headwater_node::Timer),
@@ -114,7 +114,7 @@ pub enum ScheduledTask {
     ControllerJob(DiskJob),
     /// A snapshot of the metadata is written.
     Snapshot(SnapshotJob),
-    /// There may be something to fetch from a leader.
+    /// The replica fetcher checks whether it has anything to fetch from this leader.
     Replicate(BrokerId),
     /// A timer fires for a connection to another broker.
     Lane(Lane),

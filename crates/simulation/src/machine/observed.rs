@@ -106,7 +106,8 @@ impl Machine {
         seen.ok().flatten().filter(|_| !self.has_failing_sync())
     }
 
-    /// Whether the restarted broker would report a topic as unsynced to the controller, if power were lost now.
+    /// Whether the topic would be in the broker's on-disk list of topics with unsynced committed records, if power were
+    /// lost now. The restarted broker reports that list to the controller.
     pub fn lists_unsynced(&self, topic: TopicId) -> bool {
         let disk: Arc<dyn Disk> = Arc::new(self.disk.crash(|_| Fate::Lost));
         self.config.server.log_dirs.iter().any(|path| {

@@ -69,7 +69,7 @@ pub struct Process {
     stalled_until: Micros,
     commands: VecDeque<(Waiter, OpenCommand)>,
     commands_due: bool,
-    /// The node's view of its quorum.
+    /// The flag that shows the node whether it has fallen behind the metadata log.
     metadata_lag: Arc<MetadataLag>,
     /// The errors of housekeeping.
     failures: Arc<Mutex<Vec<String>>>,
@@ -729,7 +729,8 @@ impl Process {
     }
 }
 
-/// Bounds the work of a stopping broker, because finished work can schedule more (one sync triggers the next).
+/// The maximum number of tasks that may schedule more work while a broker stops. A limit is needed because one disk
+/// sync can trigger the next.
 const STOP_ROUNDS_MAX: usize = 10_000;
 
 const _: () = assert!(TICK_EVERY < SECOND);

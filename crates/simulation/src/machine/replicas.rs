@@ -63,7 +63,7 @@ pub struct Replica {
     pub decisions: BTreeMap<i64, TxnMarker>,
 }
 
-/// The way in which the replicas of a topic are read.
+/// Options for reading a topic's replicas from disk.
 #[derive(Clone, Copy, Debug)]
 pub struct Reading {
     /// Whether a compaction may have rewritten the batches.
@@ -172,7 +172,8 @@ impl Replica {
     }
 }
 
-/// The decision in a record of `__transaction_state`, if it is a Prepare record.
+/// Returns the transaction marker that a `__transaction_state` record calls for, if it is a PrepareCommit or
+/// PrepareAbort record.
 fn decision(key: Option<&[u8]>, value: Option<&[u8]>) -> Option<TxnMarker> {
     let (key, value) = (Bytes::copy_from_slice(key?), value.map(Bytes::copy_from_slice));
     let known = Record::decode(key, value).ok()?.transaction?;
@@ -180,7 +181,7 @@ fn decision(key: Option<&[u8]>, value: Option<&[u8]>) -> Option<TxnMarker> {
     matches!(known.state, State::PrepareCommit | State::PrepareAbort).then_some(ending)
 }
 
-/// All records of a log.
+/// Reads all records of a log into a `Replica`.
 fn read(topic: String, reading: Reading, log: &Log) -> Result<Replica, String> {
     let Reading { is_compacted, with_contents } = reading;
     let (start, end) = (log.log_start(), log.log_end());

@@ -1,4 +1,5 @@
-//! The oracle's knowledge of a cluster: the newest metadata of all machines.
+//! Tracks the newest metadata that any machine has applied, so that the oracle knows leaders, coordinators and unclean
+//! elections.
 
 use super::{Oracle, RESPONSE_TIME_MAX, TopicKind};
 use crate::agenda::Micros;

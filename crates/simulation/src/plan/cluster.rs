@@ -27,7 +27,7 @@ pub struct ClusterPlan {
 }
 
 impl ClusterPlan {
-    /// The cluster of a seed.
+    /// Generates a cluster's settings from a seed.
     pub(super) fn draw(seed: u64, machines: usize) -> Self {
         let mut random = Random::named(seed, "cluster");
         let session_ms = random.between(2_000, 9_000);

@@ -1,4 +1,4 @@
-//! The plan for a share group: the cluster and the faults of a seed, with few other clients.
+//! Builds the simulation plan for a share group run: a seed's cluster and faults, with few other clients.
 
 use super::{ClusterPlan, Plan};
 use crate::oracle::TopicKind;

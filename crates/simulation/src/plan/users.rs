@@ -1,4 +1,4 @@
-//! The plan for a user's programs: the cluster of a seed, with few of the simulator's own clients.
+//! Builds the simulation plan for a user's programs: a seed's cluster, with few of the simulator's own clients.
 
 use super::{ClusterPlan, FAULTS_START, Plan, is_replicated};
 use crate::agenda::{Micros, SECOND};

@@ -18,13 +18,14 @@ const DOWN_TIME: Micros = 600 * SECOND;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RecoveryStep {
     SurvivorStops,
-    /// The other brokers restart, and give this client a producer id.
+    /// The other brokers restart and allocate a producer id to this client, so that the stopped survivor's metadata
+    /// becomes stale.
     OthersGoOn(ClientId),
     OthersStop,
 }
 
 impl Simulation {
-    /// Stops the survivor.
+    /// Starts the quorum recovery phase by stopping `survivor`, the only machine that will keep its metadata.
     pub(super) fn begin_recovery(&mut self, survivor: MachineId, now: Micros) {
         self.trace.log(now, || format!("FAULT only {} keeps its metadata", survivor.host()));
         self.phase = Phase::Recovering { survivor, step: RecoveryStep::SurvivorStops };

@@ -115,7 +115,7 @@ impl Simulation {
                 let tells_end = led.is_some_and(|log| {
                     log.epoch == partition.state.leader_epoch && !log.is_end_unknown
                 });
-                // If the run must survive power cuts, only synced records count.
+                // If the run must survive power cuts, count only fsynced records towards the log end offset.
                 let synced = replica.durable_end().filter(|_| !self.hazard().allows_unsynced());
                 let log_end = synced.unwrap_or(log_end);
                 let committed = self.oracle.record_high_watermark(partition.id, high_watermark);
@@ -175,10 +175,10 @@ impl Simulation {
         self.oracle.observe(&Observation::Leading { partition, broker, log });
         let counted = &replica.maximal_isr();
         self.oracle.observe(&Observation::Counts { partition, epoch: log.epoch, counted });
-        // If committed records are not synced, check that the disk lists the topic as unsynced. Reading that list is
-        // slow, so check only topics whose `durability` was raised to `fsync`. Skip an ISR of one, whose replica is
-        // elected in any case. Also skip partitions after an unclean election, which may choose a follower with
-        // unsynced records and may lose them.
+        // If committed records are not fsynced, check that the topic is in the broker's on-disk list of topics that may
+        // have such records. Reading that list is slow, so check only topics whose `durability` was raised to `fsync`.
+        // Skip an ISR of one, whose replica is elected in any case. Also skip partitions after an unclean election,
+        // which may choose a follower with unsynced records and may lose them.
         if log.durable_end < log.high_watermark
             && !self.oracle.was_unclean(partition.id)
             && partition.state.isr.len() > 1
@@ -344,7 +344,7 @@ impl Simulation {
     }
 }
 
-/// The conditions of a comparison.
+/// The conditions under which the replicas on all disks are compared.
 #[derive(Clone, Copy)]
 struct Conditions {
     /// Whether the disks are read as a power cut would leave them.

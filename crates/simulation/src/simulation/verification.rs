@@ -8,7 +8,7 @@ use headwater_log::check::check_whole_log_dir;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-/// Which logs must pass the check.
+/// Tracks which logs must pass file verification after the final clean stop.
 #[derive(Debug, Default)]
 pub(super) struct Verification {
     /// The files in which faults have changed bits, on any machine.

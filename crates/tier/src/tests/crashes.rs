@@ -31,7 +31,7 @@ struct Cluster {
     leader: Option<Leader>,
     epoch: i32,
     deposed: Vec<Leader>,
-    /// The largest start that DeleteRecords or retention has allowed.
+    /// The highest log start offset that DeleteRecords or retention has allowed.
     allowed_start: i64,
     calls: usize,
     fault: (usize, Fault),

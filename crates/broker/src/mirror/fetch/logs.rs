@@ -27,7 +27,7 @@ impl NodeLogs {
         Self { shared, view, out: Outbox::new(), has_appended: false, trends: BTreeMap::new() }
     }
 
-    /// Loads the node's newest view, and returns whether it has changed.
+    /// Loads the node's newest view of metadata and partitions, and returns whether it has changed.
     pub fn refresh_view(&mut self) -> bool {
         let before = std::mem::replace(&mut self.view, self.shared.node.view());
         !Arc::ptr_eq(&before, &self.view)
@@ -54,7 +54,7 @@ impl NodeLogs {
         topics.collect()
     }
 
-    /// Begins the syncs of the appended records, and wakes their readers.
+    /// Starts the fsyncs for the appended records, and wakes the requests that wait for them.
     pub fn end_round(&mut self) {
         if std::mem::take(&mut self.has_appended) {
             self.shared.node.end_round(&mut self.out);

@@ -28,7 +28,7 @@ use tokio::task::JoinSet;
 
 /// The interval of the periodic refresh of the source's metadata.
 const REFRESH_EVERY_MS: u64 = 5_000;
-/// The longest backoff between two refreshes while a partition has no leader.
+/// The longest backoff between two refreshes of the source's metadata while a partition has no leader.
 const REFRESH_BACKOFF_MS_MAX: u64 = 1_000;
 /// While fetching keeps failing, the client for the source is rebuilt once it reaches this age, so that it reads its
 /// secrets again.
@@ -40,8 +40,8 @@ const CHANGE_BACKOFF_MS: u64 = 1_000;
 /// The pause before the next fetch after a small response. It batches records, because each fetch costs a disk sync and
 /// a busy source answers every fetch at once.
 const LINGER_MS: u64 = 20;
-/// The size limit for `LINGER_MS` to apply. A partition with a backlog gets larger responses, so it is fetched without
-/// a pause.
+/// The response size, in bytes, above which the fetcher skips the `LINGER_MS` pause. A partition with a backlog gets
+/// such large responses, so it is fetched without a pause.
 const LINGER_BYTES_MAX: u64 = 768 * 1024;
 const BACKOFF_FIRST: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
@@ -66,7 +66,8 @@ pub(super) async fn run(shared: Arc<Shared>, mirror: Mirror, mut images: watch::
         };
         shared.faults.until_resumed().await;
         let now_ms = shared.clock.monotonic_ms();
-        // Update the view first, so that nothing is appended to a partition that was just paused.
+        // Apply new local metadata before handling the response, so that nothing is appended to a partition that was
+        // just paused.
         if shell.logs.refresh_view() {
             shell.apply_view(now_ms);
         }
@@ -78,7 +79,8 @@ pub(super) async fn run(shared: Arc<Shared>, mirror: Mirror, mut images: watch::
     }
 }
 
-/// The result of a completed call.
+/// The result of a finished background task: a metadata refresh, a connection attempt, a request to the source or a
+/// controller command.
 enum Event {
     /// The client has read the metadata of these topics.
     Refreshed(Vec<TopicId>, Result<Client, String>),
@@ -379,7 +381,8 @@ impl Shell {
         Err(reason)
     }
 
-    /// Completes a call to a leader. After an error the link backs off, and the metadata is refreshed.
+    /// Records the outcome of a request to a source leader. After an error, the fetcher drops the connection, backs off
+    /// and refreshes the source's metadata.
     fn complete_call<T>(
         &mut self,
         leader: BrokerId,
@@ -441,7 +444,7 @@ async fn connect(client: &Client, leader: BrokerId) -> Result<(Connection, Strin
     Ok((connection, response.cluster_id.map(|id| id.to_string()).unwrap_or_default()))
 }
 
-/// Sends a call. The connection already honours the source's `throttle_time_ms`.
+/// Sends a request to a source leader. The connection already honours the source's `throttle_time_ms`.
 async fn send(
     connection: &Connection,
     call: Call,

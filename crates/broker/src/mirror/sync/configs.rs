@@ -1,4 +1,4 @@
-//! Copies the configs that are in force for the source's topics, also those that they inherit from its brokers.
+//! Copies the effective configs of the source's topics, including values inherited from the source's broker defaults.
 
 use super::findings::{Findings, Side};
 use super::{Pass, split_outcomes};
@@ -31,7 +31,7 @@ fn is_cluster_specific(name: &str) -> bool {
         || ConfigTable::get().topic(name).is_some_and(|spec| spec.own)
 }
 
-/// The overrides that make our topic behave as the source's.
+/// The topic-level config overrides that make the local topic behave like the source topic.
 #[derive(Default)]
 pub(super) struct DesiredConfigs {
     set: Configs,
@@ -42,7 +42,8 @@ pub(super) struct DesiredConfigs {
 }
 
 impl DesiredConfigs {
-    /// `defaults` has the config values of a local topic without overrides.
+    /// Computes the desired overrides from the source topic's config `entries`. `defaults` has the config values of a
+    /// local topic without overrides.
     fn of(
         entries: &[ConfigEntry],
         defaults: &BTreeMap<String, String>,

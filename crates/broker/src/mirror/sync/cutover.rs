@@ -25,7 +25,7 @@ pub(super) fn is_in_progress(image: &Image, mirror: &Mirror) -> bool {
         || (mirror.state == MirrorState::Stopping && !topics().any(MirrorTopic::is_read_only))
 }
 
-/// The state that a pass has gathered before the cut-over.
+/// The inputs for deciding whether the cut-over can finish, gathered earlier in the same sync pass.
 pub(super) struct CutoverInputs<'a> {
     pub image: &'a Image,
     pub listing: &'a Listing,
@@ -35,20 +35,20 @@ pub(super) struct CutoverInputs<'a> {
 
 #[derive(Default)]
 pub(super) struct Cutover {
-    /// The stopping topics whose writes an ACL denies at the source.
+    /// The topics being cut over for which a deny ACL already blocks writes at the source.
     fenced: BTreeSet<String>,
     /// The source's end offsets, and when they were first seen.
     seen: Option<(EndOffsets, u64)>,
 }
 
 impl Cutover {
-    /// Restarts the quiet period in which the end offsets must not change.
+    /// Restarts the period for which the source's end offsets must stay unchanged before the cut-over can finish.
     pub fn restart_quiet_period(&mut self) {
         self.seen = None;
     }
 
-    /// Denies writes to the stopping topics at the source, if the user requested that. Returns whether all requested
-    /// fences are in place.
+    /// Denies writes at the source to the topics being cut over, if the user requested that. Returns whether all the
+    /// required deny ACLs are in place.
     pub async fn fence(&mut self, pass: &Pass<'_>, image: &Image, findings: &mut Findings) -> bool {
         let resumed = fence::resumed(image, &pass.mirror.name);
         if !resumed.is_empty() {

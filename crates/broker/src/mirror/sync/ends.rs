@@ -1,4 +1,5 @@
-//! Reads the end offsets on both sides, and finds producers that still write to the source.
+//! Reads the end offsets in the source cluster and the local cluster, and detects producers that still write to the
+//! source.
 
 use super::findings::{Findings, Side};
 use super::topics::{Listing, original};
@@ -89,7 +90,8 @@ impl Positions {
         Self { source, local, stable }
     }
 
-    /// The source's end offsets, if the copy has the same partitions, all their records and no open transaction.
+    /// Returns the source's end offsets if the local topic has fully caught up: it has the same partitions, all their
+    /// records and no open transaction.
     pub fn reached(&self, topic: &str) -> Option<&[i64]> {
         let ends = self.source.get(topic)?;
         let is_equal = self.local.get(topic) == Some(ends) && self.stable.get(topic) == Some(ends);

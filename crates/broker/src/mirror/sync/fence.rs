@@ -15,8 +15,8 @@ use headwater_security::acl::{
 };
 use std::collections::BTreeSet;
 
-/// The key that marks a fence as the mirror's own is this prefix plus the topic's name. Keys are stored in the
-/// metadata, so the prefix must not change.
+/// The prefix of the metadata key which records that this mirror created a topic's deny-write ACL. The topic name
+/// follows it. The keys are persisted, so the prefix must not change.
 const MARK_PREFIX: &str = "fence:";
 
 /// The ACL that stops the producers of a topic.

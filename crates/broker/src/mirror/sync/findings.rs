@@ -69,7 +69,7 @@ impl Findings {
         }
     }
 
-    /// Logs the problems that the last pass did not have.
+    /// Logs the problems that are new since the previous sync pass.
     pub fn log_new(&self, mirror: &str, logged: &mut BTreeSet<(&'static str, String)>) {
         let before = std::mem::take(logged);
         for (kind, subject, message) in self.0.keys().filter(|key| LOGGED.contains(&key.0)) {

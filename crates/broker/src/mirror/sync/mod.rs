@@ -34,14 +34,14 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use topics::Listing;
 
-/// The time between two passes during a cut-over.
+/// The interval between two sync passes while a cut-over is in progress.
 const CUTOVER_INTERVAL: Duration = Duration::from_millis(100);
 /// During a cut-over, configs, ACLs, quotas and users are compared only this often.
 const SETTINGS_INTERVAL_MS: u64 = 1_000;
 /// The time between two passes while the mirror's settings are not known.
 const FALLBACK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Runs for one mirror until it is dropped. `images` changes with each new image.
+/// Runs one mirror's sync passes until the future is dropped. `images` signals each change of the local metadata.
 pub(super) async fn run(shared: Arc<Shared>, mirror: String, mut images: watch::Receiver<()>) {
     let mut task = Task::default();
     loop {
@@ -73,13 +73,13 @@ pub(super) async fn run(shared: Arc<Shared>, mirror: String, mut images: watch::
     }
 }
 
-/// The mirror's definition and its topics' states. Any change to them starts a pass at once.
+/// Returns the mirror's definition and its topics' states. When any of them changes, the next sync pass starts at once.
 fn states(image: &Image, name: &str) -> (Option<Mirror>, Vec<(TopicId, MirrorState)>) {
     let topics = image.topics_of_mirror(name).map(|topic| (topic.id, topic.state));
     (image.mirror(name).cloned(), topics.collect())
 }
 
-/// The context that all steps of a pass share.
+/// The context of one sync pass, which compares the two clusters and copies everything except records.
 struct Pass<'a> {
     shared: &'a Arc<Shared>,
     mirror: &'a Mirror,
@@ -89,7 +89,7 @@ struct Pass<'a> {
 }
 
 impl Pass<'_> {
-    /// The newest image.
+    /// Returns the local cluster's newest metadata image.
     fn image(&self) -> Arc<Image> {
         Arc::clone(&self.shared.node.view().image)
     }
@@ -103,7 +103,8 @@ impl Pass<'_> {
         self.shared.clock.elapsed_ms()
     }
 
-    /// Copies the configs of these topics, the ACLs and the quotas, and looks for missing users.
+    /// Copies the configs of these topics, the ACLs and the quotas, and reports the source's SCRAM users that are
+    /// missing locally.
     async fn copy_settings(&self, topics: &[MirrorTopic], findings: &mut Findings) {
         configs::copy(self, topics, findings).await;
         if self.mirror.state.is_copying() {

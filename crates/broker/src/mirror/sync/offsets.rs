@@ -57,7 +57,7 @@ impl OffsetSyncResult {
     }
 }
 
-/// A group of the source.
+/// A consumer group in the source cluster.
 pub(super) struct Group {
     has_members: bool,
     offsets: GroupOffsets,
@@ -102,7 +102,7 @@ pub(super) async fn read_source(
     (groups.collect(), shares)
 }
 
-/// Copies the offsets in these topics. `ends` has our high watermarks.
+/// Copies the source groups' committed offsets for `topics` to this cluster. `ends` holds the local high watermarks.
 pub(super) async fn copy(
     pass: &Pass<'_>,
     topics: &[MirrorTopic],
@@ -161,8 +161,8 @@ fn is_local(group: &GroupListing, is_reverse: bool) -> bool {
     !group.state.is_inactive() || (!is_reverse && !group.protocol_type.is_empty())
 }
 
-/// The source's group offsets that differ from the local ones. Each is capped at the local high watermark, because a
-/// consumer would reset a position beyond it.
+/// Returns the source's group offsets that differ from the local ones. Each is capped at the local high watermark,
+/// because a consumer would reset a position beyond it.
 fn changes(source: GroupOffsets, existing: &GroupOffsets, ends: &EndOffsets) -> GroupOffsets {
     let changed = source.into_iter().filter_map(|(key, mut committed)| {
         let end = end_of(ends, &key)?;

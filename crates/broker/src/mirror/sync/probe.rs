@@ -23,7 +23,7 @@ use std::time::Duration;
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first version of Metadata that returns the authorized operations.
 const OPERATIONS_VERSION: i16 = 8;
-/// The replication factor of a cluster that sets none and has enough brokers.
+/// The default replication factor, if the cluster configures none and has enough brokers.
 const USUAL_REPLICAS: usize = 3;
 
 /// The error for a source that cannot be used. Its code is INVALID_CONFIG, because clients would retry a code such as

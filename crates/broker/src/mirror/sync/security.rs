@@ -19,8 +19,8 @@ use std::net::IpAddr;
 
 pub(super) const ITEMS_PER_COMMAND_MAX: usize = 1_000;
 
-/// ACLs or quotas, by the key that marks each as the mirror's own. The keys are stored in the metadata, so their format
-/// must not change.
+/// ACLs or quotas, indexed by the key with which the metadata records that the mirror created them. The keys are
+/// persisted, so their format must not change.
 type Entries<T> = BTreeMap<String, T>;
 type Quota = (QuotaEntity, QuotaKey, f64);
 
@@ -141,7 +141,8 @@ pub(super) async fn read_quotas(
     Some(quotas)
 }
 
-/// Converts the entity to our metadata's form, if that can represent it.
+/// Converts a quota entity from the admin client's type to the metadata's type. Returns `None` if that type cannot
+/// represent it.
 fn own_entity(entity: &admin::QuotaEntity) -> Option<QuotaEntity> {
     let mut own = QuotaEntity::default();
     for (kind, name) in entity.parts() {
@@ -195,8 +196,8 @@ fn alter_quotas(quotas: &[Quota], is_set: bool) -> Extension {
     Extension::AlterQuotas { changes: changes.collect(), validate_only: false }
 }
 
-/// Makes the mirror's own entries equal to the source's. `command` builds a command that sets entries, or with `false`
-/// deletes them.
+/// Makes the ACLs or quotas that this mirror manages equal to the source's. `command` builds a command that sets
+/// entries, or with `false` deletes them.
 async fn apply<T: Clone + PartialEq>(
     pass: &Pass<'_>,
     prefix: &str,
@@ -205,7 +206,7 @@ async fn apply<T: Clone + PartialEq>(
     command: impl Fn(&[T], bool) -> Extension,
 ) -> Result<(), CommandError> {
     let (image, name) = (pass.image(), &pass.mirror.name);
-    // The mirror may have stopped while the source was answering.
+    // Check the mirror's state again, because it may have stopped while the source's ACLs or quotas were being read.
     if !image.mirror(name).is_some_and(|mirror| mirror.state.is_copying()) {
         return Ok(());
     }

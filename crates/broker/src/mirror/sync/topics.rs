@@ -25,7 +25,8 @@ pub(super) async fn list(source: &AdminClient) -> Result<Listing, AdminError> {
     Ok(topics.into_iter().map(|topic| (topic.name.clone(), topic)).collect())
 }
 
-/// The topic that an entry was copied from, unless the source has deleted or replaced it.
+/// Returns the source topic that the mirrored topic `entry` was copied from, unless the source has deleted or recreated
+/// it.
 pub(super) fn original<'a>(entry: &MirrorTopic, listing: &'a Listing) -> Option<&'a TopicListing> {
     listing.get(&entry.name).filter(|topic| is_original(entry, topic))
 }
@@ -40,17 +41,17 @@ fn is_copying(entry: &MirrorTopic) -> bool {
     entry.state.is_copying() && !entry.failures.contains_key(&MirrorTopic::ALL_PARTITIONS)
 }
 
-/// The topics whose configs and offsets follow the source.
+/// Returns the mirrored topics whose configs and group offsets are still being copied from the source.
 pub(super) fn copying(image: &Image, mirror: &str, listing: &Listing) -> Vec<MirrorTopic> {
     let all = image.topics_of_mirror(mirror);
     all.filter(|entry| is_copying(entry) && original(entry, listing).is_some()).cloned().collect()
 }
 
-/// The change that a topic of the source needs here.
+/// The action that the local cluster must take to mirror a source topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TopicAction {
     Nothing,
-    /// A new copy, which may replace a failed one or take over a local topic.
+    /// Start mirroring the topic. This may replace a failed copy, or reuse an existing local topic.
     Copy,
     /// Add partitions to the existing copy. The field is the topic's id at the source.
     Partitions(TopicId),

@@ -72,7 +72,7 @@ pub struct TopicPage {
     next: Option<PageCursor>,
 }
 
-/// Collects the pages for some topics.
+/// Merges the paginated DescribeTopicPartitions responses for a set of topics.
 #[derive(Debug)]
 pub struct TopicPages {
     requested: Vec<String>,

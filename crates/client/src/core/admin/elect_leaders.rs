@@ -10,7 +10,7 @@ use headwater_protocol::messages::elect_leaders::{
 };
 use headwater_types::ErrorCode;
 
-/// The first version that names the type of election.
+/// The first ElectLeaders version that has the election type field.
 const TYPE_FROM: i16 = 1;
 
 /// Which replica may become the leader.

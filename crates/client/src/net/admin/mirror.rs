@@ -1,4 +1,5 @@
-//! The API `Mirror`, which only Headwater offers. `headwater_operations::mirror` is its public form.
+//! Sends requests of the `Mirror` API, which only Headwater offers. Applications use it through
+//! `headwater_operations::mirror`.
 
 use super::{AdminClient, single_result};
 use crate::core::mirror::MirrorOrigin;
@@ -25,7 +26,8 @@ impl AdminClient {
         broker: Option<BrokerId>,
         mut request: MirrorRequest,
     ) -> Result<MirrorResponse, AdminError> {
-        // Keep the broker's timeout 10 % below the client's, because the broker can report why it timed out.
+        // Keep the broker's timeout at least 10 % below the client's, so that the broker times out first and can report
+        // the cause.
         let mut patience_ms = 0;
         self.fill_timeout(&mut patience_ms);
         request.timeout_ms = request.timeout_ms.min(patience_ms - patience_ms / 10);

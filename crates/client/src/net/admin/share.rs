@@ -1,4 +1,4 @@
-//! The start offsets of share groups. Apache Kafka has these calls since 4.1.
+//! The admin calls that read, set and delete the start offsets of share groups. Apache Kafka supports them since 4.1.
 
 use super::{AdminClient, Outcomes};
 use crate::core::admin::{

@@ -1,4 +1,5 @@
-//! The API `Tier`, which only Headwater offers. `headwater_operations::tier` is its public form.
+//! Sends requests of the `Tier` API, which only Headwater offers. Applications use it through
+//! `headwater_operations::tier`.
 
 use super::{AdminClient, single_result};
 use crate::core::{
@@ -21,7 +22,8 @@ impl AdminClient {
         broker: BrokerId,
         mut request: TierRequest,
     ) -> Result<TierResponse, AdminError> {
-        // Set the broker's timeout 10 % below the client's, because the broker can report why it timed out.
+        // Set the broker's timeout 10 % below the client's, so that the broker times out first and can report the
+        // cause.
         let mut patience_ms = 0;
         self.fill_timeout(&mut patience_ms);
         request.timeout_ms = patience_ms - patience_ms / 10;

@@ -1,4 +1,4 @@
-//! Connections to HTTP servers, in the pool of `hyper-util`.
+//! Pools connections to HTTP servers, using `hyper-util`.
 //!
 //! A connection is a task of the runtime that opened it, and it stalls while that runtime does not run. So each runtime
 //! has its own connections.
@@ -36,7 +36,7 @@ const ENTRIES_MAX: usize = 256;
 /// after the call has given up.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// The idle connections of one TLS identity. Dropping the pool closes them.
+/// A pool of idle HTTP connections that share the same TLS settings. Dropping the pool closes them.
 pub(super) struct Pool {
     pub tls: Security,
     idle_time: Duration,

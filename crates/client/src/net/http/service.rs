@@ -1,6 +1,7 @@
-//! The URLs, the login and the TLS of one service. Start at [`ServiceClient`].
+//! An HTTP client that calls a service's servers with the configured credentials and TLS settings, and fails over
+//! between them. Start at [`ServiceClient`].
 //!
-//! No error and no `Debug` here may show a password or a token.
+//! Errors and `Debug` output in this module must never show a password or a token.
 
 use super::pool::{IDLE_TIME, Pool, send_once};
 use super::{Call, Request, Response, StreamingResponse, Target};
@@ -80,7 +81,7 @@ impl ServiceClient {
         Self { login: None, servers: servers.into(), current: Arc::default(), pool }
     }
 
-    /// The same client with another login.
+    /// Replaces the client's credentials.
     #[must_use]
     pub fn with_login(self, login: Option<Authorization>) -> Self {
         Self { login, ..self }
@@ -92,7 +93,7 @@ impl ServiceClient {
         Self { pool: Arc::new(Pool::new(self.pool.tls.clone(), time)), ..self }
     }
 
-    /// All URLs, without logins.
+    /// Returns the URLs of all servers, without credentials.
     pub fn urls(&self) -> Vec<&str> {
         self.servers.iter().map(|server| server.url.as_str()).collect()
     }
@@ -145,7 +146,7 @@ impl ServiceClient {
         Err(failures)
     }
 
-    /// As [`Call::open`], at the current server.
+    /// Like [`Call::open`], but sends the request to the currently selected server.
     ///
     /// # Errors
     /// The response headers did not arrive in time.
@@ -185,7 +186,7 @@ impl fmt::Debug for ServiceClient {
     }
 }
 
-/// The address of one server, split from its login.
+/// A server's URL, with any embedded credentials moved to a separate field.
 #[derive(Clone, Debug)]
 pub struct ServiceUrl {
     /// The server's URL, with a scheme and without credentials or a trailing slash.
@@ -228,12 +229,12 @@ impl ServiceUrl {
 pub struct Authorization(pub String);
 
 impl Authorization {
-    /// A login with `USER:PASSWORD`.
+    /// Builds the header value for HTTP Basic authentication from `USER:PASSWORD`.
     pub fn basic(user_and_password: impl AsRef<[u8]>) -> Self {
         Self(format!("Basic {}", BASE64_STANDARD.encode(user_and_password)))
     }
 
-    /// A login with an OAuth token.
+    /// Builds the header value for an OAuth bearer token.
     pub fn bearer(token: &str) -> Self {
         Self(format!("Bearer {token}"))
     }

@@ -13,7 +13,7 @@ const PATIENCE: Duration = Duration::from_secs(180);
 /// A test server for requests without a body. Each response body is the sequence number of the connection.
 struct Server {
     address: SocketAddr,
-    /// Each request's head, and `closed` when a client has closed a connection.
+    /// Receives the request line and headers of each request, and `closed` when a client closes a connection.
     seen: mpsc::UnboundedReceiver<String>,
     _task: tokio::task::JoinSet<()>,
 }

@@ -1,4 +1,4 @@
-//! TLS and the login of a client. Start with [`Security`].
+//! Secures a client's connections with TLS and SASL authentication. Start with [`Security`].
 //!
 //! `settings` validates the setting names, `tls` encrypts, `sasl` holds the credentials, and `token` and `endpoint` get
 //! OAuth tokens. No error and no `Debug` here may show a password, a key or a token.
@@ -27,7 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
-/// Gives the value of a setting by its name in Java's client.
+/// A function that returns a setting's value, given the setting's name in the Java client.
 type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// How a client protects its connections: with TLS, with a SASL login, with both, or by default with neither.

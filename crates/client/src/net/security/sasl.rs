@@ -1,4 +1,4 @@
-//! The credentials of a client, from a JAAS line, a JAAS file or librdkafka's settings.
+//! Reads a client's SASL credentials from `sasl.jaas.config`, a JAAS file or librdkafka's settings.
 
 use super::token::{Source, Tokens};
 use super::{Lookup, files, unusable};

@@ -1,4 +1,5 @@
-//! The names of the TLS and SASL settings. An unknown name is rejected, because ignoring it could weaken security.
+//! Validates the names of the TLS and SASL settings. An unknown name is rejected, because ignoring it could weaken
+//! security.
 
 use super::unusable;
 use crate::core::{ConfigError, warn_without_effect};
@@ -112,7 +113,7 @@ const ENDPOINT_IDENTIFICATION: &str = "ssl.endpoint.identification.algorithm";
 /// wins.
 pub(super) struct Settings(BTreeMap<&'static str, String>);
 
-/// The parts of `security.protocol`.
+/// Whether `security.protocol` enables TLS, SASL or both.
 pub(super) struct Protocol {
     pub has_tls: bool,
     pub has_sasl: bool,

@@ -1,4 +1,4 @@
-//! Settings as users write them. The tests with brokers are in `headwater-client-tests`.
+//! Tests of parsing the TLS and SASL settings. The tests that need brokers are in `headwater-client-tests`.
 
 use super::*;
 use crate::ClientConfig;

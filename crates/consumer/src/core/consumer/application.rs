@@ -41,7 +41,7 @@ impl Consumer {
         self.missing.schedule_check();
     }
 
-    /// Shares the partitions of these topics with the other members of the group.
+    /// Subscribes to `topics`. The group divides their partitions among its members.
     ///
     /// # Errors
     /// [`ConsumerError::NoGroup`]
@@ -61,7 +61,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// Gives all partitions up.
+    /// Ends the subscription or manual assignment, and releases all partitions.
     pub fn unsubscribe(&mut self) {
         self.end_subscription();
         self.subscription = SubscriptionType::None;
@@ -385,8 +385,8 @@ impl Consumer {
     /// no longer assigned, or its position was moved past the record.
     pub fn hold(&mut self, partition: &TopicPartition, offset: i64) -> Option<u64> {
         let assigned = self.positions.get_mut(partition)?;
-        // Ignore a record that precedes the start of the current assignment or seek. Keeping commits below it would
-        // rewind offsets that other members have committed since.
+        // Ignore a record from before the offset at which reading started after the last assignment or seek. Holding
+        // commits back to that record would rewind offsets that other members have committed since.
         assigned.first.filter(|&first| first <= offset)?;
         assigned.held.insert(offset);
         Some(assigned.held_since)

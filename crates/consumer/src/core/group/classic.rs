@@ -5,7 +5,8 @@
 //! revokes the reassigned ones afterwards, and rejoins so that others can get them (KIP-429). A member is cooperative
 //! only if all its assignors are.
 //!
-//! `headwater_membership` speaks the protocol. This file adds subscriptions and partitions.
+//! The `headwater_membership` crate implements the classic group protocol. This module adds the consumer's
+//! subscriptions and partition assignments.
 
 use super::assignor::{self, Members, Subscription};
 use super::{Assignor, GroupCall, GroupResponse, Member, Step, Topics, refused, user_data};

@@ -93,7 +93,7 @@ fn own(member: &mut ClassicMember) -> BTreeSet<TopicPartition> {
     }
 }
 
-/// A follower that has these partitions.
+/// Builds a group member that is not the group's leader and has been assigned `partitions`.
 fn with(assignor: Assignor, partitions: &[i32]) -> ClassicMember {
     let mut member = member(&[assignor]);
     joining(&mut member, 0);

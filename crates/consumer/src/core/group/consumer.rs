@@ -55,7 +55,8 @@ pub(crate) struct ConsumerMember {
     ids: BTreeMap<Arc<str>, TopicId>,
     /// The earliest time for the next metadata request.
     refresh_ms: u64,
-    /// The pattern for which the metadata of all topics was requested.
+    /// The pattern subscription for which the member last requested the metadata of all topics, in order to find the
+    /// matching ones.
     looked_up: Option<Topics>,
 }
 

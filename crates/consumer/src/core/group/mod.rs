@@ -154,7 +154,7 @@ pub(crate) enum Step {
     Reconcile(BTreeSet<TopicPartition>),
     /// All partitions already belong to other members, so stop consuming them at once.
     PartitionsLost,
-    /// Ask for metadata, then go on.
+    /// Fetch this metadata, then poll the member again.
     Refresh(MetadataRequestFor),
     /// The coordinator does not speak this protocol.
     Unsupported,
@@ -206,7 +206,8 @@ pub(crate) fn coordinator_error(
         )
         .then(|| refused(answer.api(), group, answer.code(), None)),
         Err(error @ CallError::Unroutable(_)) => Some(error.clone().into()),
-        // The client reports unreachable brokers separately.
+        // Other errors, such as connection failures, are not coordinator errors, because the client reports unreachable
+        // brokers separately.
         Err(_) => None,
     }
 }

@@ -13,7 +13,7 @@ use headwater_protocol::wire::{DecodeError, EncodeError, Reader, Str, Writer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The version that is written: the first one with racks.
+/// The `ConsumerProtocol` version that this client writes. It is the first version that carries the member's rack.
 const VERSION: i16 = 3;
 
 /// Encodes a member's subscription and owned partitions for one assignor.
@@ -45,7 +45,7 @@ pub(super) fn encode_subscription(
     encode(&message)
 }
 
-/// Decodes a member's subscription. A newer version is read as our version.
+/// Decodes a member's subscription. A message in a newer version is decoded as `VERSION`.
 pub(super) fn decode_subscription(
     assignor: Assignor,
     metadata: Bytes,

@@ -1,7 +1,7 @@
 //! StreamsGroupHeartbeat (KIP-1071): the coordinator assigns tasks, and the member reports those that it holds.
 //!
-//! The member reports a task from the moment when it is assigned until the caller has confirmed an assignment without it.
-//! Otherwise the coordinator could give a task away that the caller is just starting.
+//! Heartbeats report a task as owned from the moment it is assigned until the caller confirms an assignment without it.
+//! Otherwise the coordinator could reassign a task that the caller is just starting.
 
 use super::unless_transient;
 use crate::core::ConsumerError;
@@ -39,7 +39,7 @@ pub enum StreamsEvent {
     Assigned(TaskSet),
     /// Other members may already own the tasks, so the caller must drop them without a commit. The member then rejoins.
     Lost,
-    /// The broker has no streams groups.
+    /// The broker does not support streams groups.
     Unsupported,
 }
 
@@ -84,7 +84,7 @@ impl StreamsMember {
         self.due_ms
     }
 
-    /// The next request.
+    /// Builds the next StreamsGroupHeartbeat request.
     pub fn request(&self) -> StreamsGroupHeartbeatRequest {
         StreamsGroupHeartbeatRequest {
             member_epoch: self.epoch,
@@ -96,7 +96,7 @@ impl StreamsMember {
         }
     }
 
-    /// The last request of a member that leaves.
+    /// Builds the heartbeat with which the member leaves the group.
     #[doc(alias = "farewell")]
     pub fn leave_request(&self) -> StreamsGroupHeartbeatRequest {
         let (group_id, member_id) = (self.join.group_id.clone(), self.join.member_id.clone());

@@ -1,4 +1,5 @@
-//! Picks the acquired records out of the whole batches that a broker sends.
+//! Extracts the records that this share consumer has acquired from a ShareFetch response. The broker sends whole
+//! batches, which may contain other records too.
 
 use super::action::batch;
 use super::record::{Acknowledgement, GAP};
@@ -42,9 +43,9 @@ pub(super) fn read(source: &TopicPartition, bytes: Bytes, ranges: &[AcquiredReco
         }
     }
     let damage = first_damage.or(damage.map(|cause| (reader.next, cause)));
-    // An acquired offset without a record is acknowledged as a gap if it is below `proven_end`, and is released
-    // otherwise. The broker archives gaps permanently, so the record must certainly be absent. With a damaged batch
-    // nothing is certain, because its header's offsets cannot be trusted.
+    // Below `proven_end`, an acquired offset without a decoded record is known to be absent from the log, and is
+    // acknowledged as a gap. Later ones are released instead, because the broker never redelivers a gap. If any batch
+    // is damaged, all are released, because its header's offsets cannot be trusted.
     let proven_end = match (&damage, is_cut) {
         (Some(_), _) => 0,
         (None, true) => reader.next,

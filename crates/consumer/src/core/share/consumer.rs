@@ -137,7 +137,7 @@ impl Consumer {
         }
     }
 
-    /// Exempts a record from implicit acceptance.
+    /// Prevents implicit acknowledgement mode from accepting this record automatically.
     pub fn exempt(&mut self, record: &ShareRecord) {
         self.taken.remove(&(record.serial, record.key, record.offset()));
     }

@@ -16,5 +16,5 @@ pub use action::{Acknowledged, Action, Call, Outcome};
 pub use consumer::{Consumer, Options};
 pub use record::{Acknowledgement, ShareRecord};
 
-/// A partition as share requests name it.
+/// Identifies a partition by topic id and partition index, as share group requests do.
 type Key = (headwater_types::TopicId, i32);

@@ -29,7 +29,7 @@ const INITIAL_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
 const RENEW: i8 = Acknowledgement::Renew as i8;
 
-/// The first version with renewals (KIP-1222) and strict limits (KIP-1206).
+/// The first ShareFetch version that supports lock renewals (KIP-1222) and strict record limits (KIP-1206).
 const RENEWAL_FROM: i16 = 2;
 const NO_RENEWAL: ConsumerError = ConsumerError::Unsupported {
     feature: "lock renewal and strict record limits",
@@ -143,8 +143,8 @@ enum InFlight {
 pub(super) struct FetchLimits {
     pub records: usize,
     pub is_strict: bool,
-    /// Whether this fetch must return at once, because another broker has records. During a long poll, the records
-    /// requested here could not be requested from that broker instead.
+    /// Whether the broker must respond without waiting, because another broker has records. A long poll here would
+    /// reserve part of the application's record limit, which that other broker could fill at once.
     pub is_probe: bool,
     pub wait_ms: i32,
 }

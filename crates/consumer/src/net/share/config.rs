@@ -68,7 +68,7 @@ impl ShareConfig {
         Ok(Self { consumer, options: Options::default(), retry_delay: RetryDelay::DEFAULT })
     }
 
-    /// Reads Java's names and values, and those of [`ShareConfig::retry_delay`].
+    /// Parses the Java share consumer's properties, and the two properties of [`ShareConfig::retry_delay`].
     ///
     /// # Errors
     /// The first property that is unknown, has an invalid value, or does not apply to share groups.

@@ -1,4 +1,4 @@
-//! The handle that applications hold.
+//! The share consumer's public API: subscribing, polling and acknowledging records.
 
 use super::config::{RetryDelay, ShareConfig};
 use super::engine::{Shared, State, run};

@@ -110,7 +110,7 @@ impl Drop for CloseGuard {
     }
 }
 
-/// The task. It ends when the consumer was closed and has left its group.
+/// Returns the share consumer's background task. It ends when the consumer was closed and has left its group.
 pub(super) fn run(shared: Arc<Shared>) -> impl Future<Output = ()> + Send {
     // Create the guard outside the future, so that it also runs if the future is dropped before its first poll.
     let ending = CloseGuard(shared);

@@ -1,4 +1,5 @@
-//! The worker loop: one task for each record, acknowledged by its result.
+//! The worker loop. It runs a handler task for each record, and acknowledges the record according to the handler's
+//! result.
 
 use super::consumer::ShareConsumer;
 use crate::core::ConsumerError;

@@ -515,7 +515,8 @@ impl Cluster {
         let mut dir = [0; 16];
         dir[..8].copy_from_slice(&self.random.draw().to_be_bytes());
         let machine = self.machines.get_mut(&id).unwrap();
-        // An older disk already belongs to a quorum, so its node starts at once.
+        // Only a new, empty disk needs the leader's admission. A reinstalled older disk already belongs to the quorum,
+        // so its node starts at once.
         machine.awaits_admission = older.is_none();
         let (disk, dir) = older.unwrap_or_else(|| {
             let disk = MemoryDisk::new();

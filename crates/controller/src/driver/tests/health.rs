@@ -1,4 +1,4 @@
-//! Disks that hang, and nodes that are not ready.
+//! Tests how the quorum handles hanging disks, and when a node reports itself as ready.
 
 use super::cluster::{Cluster, NO_FAULTS, register};
 use crate::core::{DiskWatch, node_of};

@@ -240,7 +240,7 @@ fn a_recovered_node_advances_its_counters_and_ignores_the_old_quorum() {
         panic!()
     };
     cluster.first = set;
-    // The old majority goes on, and its messages reach the survivor.
+    // The former quorum's majority keeps running, and its messages reach the recovered node.
     cluster.cut.extend([(1, 2), (1, 3)]);
     cluster.after(0, Event::Start(1));
     cluster.run_for(4_000);

@@ -1,4 +1,5 @@
-//! Drivers under faults: a single one whose disk fails at every step, and quorums that must still agree.
+//! Fault-injection tests: a single driver with a disk failure at each possible step, and quorums that must agree
+//! despite faults.
 
 mod cluster;
 mod crash;

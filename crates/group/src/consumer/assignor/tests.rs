@@ -60,7 +60,7 @@ fn sizes_of(members: &[Member]) -> Vec<usize> {
     members.iter().map(|member| member.assigned.len()).collect()
 }
 
-/// Everything that is subscribed to is assigned once, and nothing else.
+/// Asserts that each partition of a subscribed topic is assigned exactly once, and that no other partition is assigned.
 fn check_complete(members: &[Member], sizes: &[i32]) {
     let mut seen = BTreeSet::new();
     for member in members {

@@ -68,8 +68,8 @@ impl Plan {
     fn balance_homogeneous(&mut self) {
         let least = self.owners.len() / self.loads.len();
         let longer = self.owners.len() % self.loads.len();
-        // Members that are already above the minimum get the larger quotas first, so that no partition moves
-        // needlessly.
+        // If the partitions do not divide evenly, some members get one extra. Prefer members that already own more than
+        // the minimum, so that no partition moves needlessly.
         let (above, others): (Vec<usize>, Vec<usize>) =
             (0..self.loads.len()).partition(|&member| self.loads.get(member) > Some(&least));
         let mut room = vec![least; self.loads.len()];
@@ -101,7 +101,8 @@ impl Plan {
 
     /// Balances the assignment when subscriptions differ.
     fn balance_heterogeneous(&mut self, subscribers: &BTreeMap<TopicId, Vec<usize>>) {
-        // Assign the topics with the fewest subscribers first, so that the other topics can compensate.
+        // Assign the topics with the fewest subscribers first, so that topics with more subscribers can even out the
+        // load afterwards.
         let mut topics: Vec<(&TopicId, &Vec<usize>)> = subscribers.iter().collect();
         topics.sort_by_key(|(_, subscribers)| subscribers.len());
 

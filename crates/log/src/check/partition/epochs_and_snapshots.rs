@@ -77,7 +77,8 @@ impl PartitionCheck<'_> {
             }
         }
         let base = self.inventory.logs.keys().next().copied().unwrap_or(0);
-        // Only a snapshot has the producer state from before the log's first batch.
+        // Start from the newest snapshot at or before the first segment, because only a snapshot has the producer state
+        // from before the log's first batch.
         let first = self.unchecked_snapshots.range(..=base).next_back().map(|(at, _)| *at);
         if let Some(lines) = first.and_then(|at| self.unchecked_snapshots.get(&at)) {
             self.derived = DerivedState::new(lines, 4096);

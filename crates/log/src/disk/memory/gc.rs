@@ -1,4 +1,4 @@
-//! Garbage-collects the files and directories that are unreachable after any crash.
+//! Frees the in-memory disk's deleted files and directories once no simulated crash could bring them back.
 //!
 //! The unsynced changes of a removed file or directory are never synced, so a long test would accumulate them. Garbage
 //! collection is off while a trace is being recorded, so that the disk and a replay of the trace hold the same unsynced
@@ -13,7 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const NAMES_MIN: usize = 32;
 
 impl State {
-    /// Counts a removed name. Collects unreachable files and directories only occasionally, to amortise the cost.
+    /// Counts the removal of a directory entry. Garbage-collects unreachable files and directories only occasionally,
+    /// to amortise the cost.
     pub(super) fn count_removed_name(&mut self) {
         self.removed_names += 1;
         let held =

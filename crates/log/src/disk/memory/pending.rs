@@ -63,7 +63,7 @@ impl PendingEffects {
         self.by_file.get_mut(&file).into_iter().flatten().map(|(_, effect)| effect)
     }
 
-    /// Changes of names, in order.
+    /// Returns the unsynced creations, renames and removals of directory entries, oldest first.
     pub fn name_changes(&self) -> impl Iterator<Item = &PendingEffect> {
         self.name_changes.values()
     }

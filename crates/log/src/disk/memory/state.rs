@@ -30,7 +30,7 @@ pub(super) struct State {
     pub submitted: VecDeque<(u64, DiskTask)>,
     /// How many handles a file has.
     handles: BTreeMap<u64, usize>,
-    /// The number of names removed since the last garbage collection.
+    /// The number of directory entries removed since the last garbage collection.
     pub removed_names: usize,
     /// Unlinked files that are still open.
     unlinked: BTreeSet<u64>,

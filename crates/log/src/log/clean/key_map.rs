@@ -50,7 +50,7 @@ pub struct KeyMap {
     home_slots: usize,
     keys: usize,
     keys_max: usize,
-    /// The first offset that may be put in.
+    /// The lowest offset that may be inserted. Slots store offsets relative to it.
     from: i64,
     /// One bit per offset starting at `from`, set if a newer record has the same key.
     superseded: Vec<u64>,

@@ -1,4 +1,4 @@
-//! Messages from before Kafka 0.11, which become batches of the present format.
+//! Converts messages from before Kafka 0.11 into v2 record batches during compaction.
 //!
 //! Apache Kafka compacts them in their own format, which Headwater cannot write. A batch can hold all their
 //! information, and takes less space for many messages.

@@ -160,13 +160,14 @@ pub struct Cleaning {
     producers: BTreeMap<i64, LastBatches>,
     epochs: Arc<EpochCache>,
     transactions: Transactions,
-    /// The log's count of segment removals. `removals_seen` is its value when this compaction was last up to date.
+    /// The log's count of segment removals. If it differs from `removals_seen`, this compaction is outdated and its
+    /// result is discarded.
     removals: Arc<AtomicU64>,
     removals_seen: u64,
     phase: Phase,
     /// The size of one read.
     chunk_bytes: usize,
-    /// Keys of the batch at hand, and their offsets.
+    /// The key hashes and offsets of the current batch's records.
     keys: Vec<(KeyHash, i64)>,
     scratch: Scratch,
     stats: CleaningStats,
@@ -192,7 +193,7 @@ enum Phase {
     Cleaned(Box<CleanedGroup>),
     /// A group is being swapped into the log.
     Swapping(SwapHandle),
-    /// The log has taken all groups.
+    /// All groups of compacted segments have been swapped into the log, or the compaction was aborted.
     Done,
 }
 

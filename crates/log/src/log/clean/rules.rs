@@ -61,7 +61,7 @@ impl LastBatches {
     }
 }
 
-/// The inputs of the rules.
+/// Decides which records of a batch compaction keeps.
 #[derive(Debug)]
 pub(super) struct RecordFilter<'a> {
     pub map: &'a KeyMap,

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) struct Transactions {
     /// The first offset of each aborted transaction, by producer id and marker offset.
     aborted: BTreeMap<(i64, i64), i64>,
-    /// Producers of which a batch was read since their last marker.
+    /// The producers for which compaction has read a transactional batch since their last transaction marker.
     with_batches: BTreeSet<i64>,
     written: OutputTransactions,
 }
@@ -47,7 +47,7 @@ impl Transactions {
             )
     }
 
-    /// A batch with records was read.
+    /// Records that compaction has read a data batch, so that the marker of its transaction is kept.
     pub fn on_batch_read(&mut self, head: &ParsedHeader) {
         if head.is_transactional() {
             self.with_batches.insert(head.producer);

@@ -32,7 +32,8 @@ pub(crate) struct ProducerStateManager {
     /// Entries of `unreplicated` that start before this offset have their markers below `committed`, so scans can skip
     /// them.
     committed_front: AtomicI64,
-    /// The `offset` and `ids_end` arguments of the last [`ProducerStateManager::forget_before`].
+    /// The cutoff offset and producer id bound from the last [`ProducerStateManager::forget_before`]. For producers
+    /// below that id, batches before that offset were dropped and must not be reloaded from the log.
     forgotten: (i64, i64),
 }
 
@@ -46,7 +47,7 @@ pub(crate) struct CompletedTxn {
     pub aborted: bool,
 }
 
-/// The changes of a set of batches.
+/// The producer state changes of an append, held back until its batches are written.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StagedUpdates {
     /// Sorted by producer id. Usually there is only one.
@@ -299,7 +300,8 @@ impl ProducerStateManager {
         });
     }
 
-    /// The producers with an open transaction that have no batch from an offset on.
+    /// Returns the producers whose open transaction began before `offset` and that have written no batch at or after
+    /// it.
     pub fn open_before(&self, offset: i64) -> Vec<ActiveProducer> {
         self.ongoing
             .range(..offset)

@@ -1,7 +1,7 @@
 //! `.snapshot`: the producers of a log at one offset.
 //!
-//! Version 1, CRC-32C of what follows, count, and 46 bytes a producer. Of a producer's batches it
-//! holds only the newest.
+//! The file holds the version (1), a CRC-32C of the rest, the producer count, and 46 bytes per producer. It stores only
+//! each producer's newest batch.
 
 use super::entry::{BatchMetadata, ProducerEntry, RecentBatches};
 use crate::log::head::{crc32c, i16_at, i32_at, i64_at};

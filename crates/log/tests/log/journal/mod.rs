@@ -56,7 +56,7 @@ impl World {
         (0..self.logs.len()).for_each(|log| self.append(log, 100));
     }
 
-    /// Group commit; returns how many syncs of files it took.
+    /// Runs a group commit, and returns the number of fsyncs that it took.
     fn commit(&mut self) -> u64 {
         let plans: Vec<_> =
             self.logs.iter_mut().filter_map(|log| Some((log.begin_sync()?, log))).collect();

@@ -1,4 +1,4 @@
-//! A journal file that covers many logs is reclaimed incrementally.
+//! Tests that the log fsyncs needed before a journal file can be reused are spread over time when there are many logs.
 
 use super::*;
 
@@ -34,8 +34,9 @@ fn the_syncs_of_many_logs_are_spread_and_no_commit_waits_for_them() {
         let (of_commit, of_tasks) = rounds(&mut world, start..start + 700, true);
         // Switching journal files takes two syncs in addition to the commit's own.
         assert!(of_commit <= 3, "{of_commit}");
-        // Bound the background syncs after one commit. Each new log needs up to four. They become due as the journal
-        // file fills, and the preamble alone fills 5 % of this small file.
+        // Only a few background fsyncs may follow one commit. Each new log needs up to four, and they become due in
+        // proportion to how full the journal file is. The bound is 5 % of them, because the preamble alone fills 5 % of
+        // this small file.
         assert!((1..=4 * LOGS as u64 / 20).contains(&of_tasks), "{of_tasks}");
         assert_a_power_cut_takes_nothing(&world);
     }

@@ -1,4 +1,4 @@
-//! Extensions, their replies and their records.
+//! The wire encoding of extension commands, their replies and their metadata records.
 
 use super::{Wire, WireError, message, narrow, read_all, required, write_all};
 use crate::extension::{

@@ -1,4 +1,4 @@
-//! Changes of mirrors, and their records.
+//! The wire encoding of the commands that change mirrors, and of the mirrors' metadata records.
 
 use super::{Wire, WireError, message, narrow, read_all, required, write_all};
 use crate::extension::{

@@ -1,4 +1,4 @@
-//! The replies to plain commands, and errors.
+//! The wire encoding of command errors, and of the replies to commands that are not extensions.
 
 use super::{Wire, WireError, message, narrow, read_all, required, write_all};
 use crate::command::{

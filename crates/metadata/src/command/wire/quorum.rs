@@ -1,4 +1,4 @@
-//! Commands and replies about the quorum.
+//! The wire encoding of the commands and replies about the metadata quorum.
 
 use super::{Wire, WireError, message, read_all, required, write_all};
 use crate::command::{MemberProgress, QuorumProgress, VoterKey};

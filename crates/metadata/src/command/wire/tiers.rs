@@ -1,4 +1,4 @@
-//! Changes of tiered storage, and its records.
+//! The wire encoding of tiered storage commands and metadata records.
 
 use super::{Wire, WireError, message, narrow};
 use crate::extension::{TierChange, TierDeletion, TierTopic};

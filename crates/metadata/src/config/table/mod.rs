@@ -149,22 +149,22 @@ impl ConfigTable {
         self.client_metrics.get(name).copied()
     }
 
-    /// Every topic config, by name.
+    /// Returns all topic configs, sorted by name.
     pub fn topics(&self) -> impl Iterator<Item = &'static ConfigSpec> + '_ {
         self.topic.values().copied()
     }
 
-    /// Every broker config, by name.
+    /// Returns all broker configs, sorted by name.
     pub fn brokers(&self) -> impl Iterator<Item = &'static ConfigSpec> + '_ {
         self.broker.values().copied()
     }
 
-    /// Every group config, by name.
+    /// Returns all group configs, sorted by name.
     pub fn groups(&self) -> impl Iterator<Item = &'static ConfigSpec> + '_ {
         self.group.values().copied()
     }
 
-    /// Every client-metrics config, by name.
+    /// Returns all client-metrics configs, sorted by name.
     pub fn client_metrics_all(&self) -> impl Iterator<Item = &'static ConfigSpec> + '_ {
         self.client_metrics.values().copied()
     }

@@ -1,4 +1,4 @@
-//! Every row is a request that was sent to Apache Kafka 4.3.1, with its response.
+//! Tests config validation. Each case is a request that was sent to Apache Kafka 4.3.1, with Kafka's response.
 
 use super::{overrides, server};
 use crate::command::CommandError;

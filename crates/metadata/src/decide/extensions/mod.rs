@@ -1,4 +1,5 @@
-//! The decisions about ACLs, SCRAM users, quotas, delegation tokens, mirrors and tiered storage, with Kafka's codes.
+//! Handles the controller commands for ACLs, SCRAM users, quotas, delegation tokens, mirrors and tiered storage, with
+//! Kafka's error codes.
 
 mod mirrors;
 mod quotas;

@@ -1,4 +1,4 @@
-//! Finds and reads one partition of a consumer's fetch. The limits of the response are not known here.
+//! Looks up and reads one partition of a consumer's fetch. The caller enforces the byte limits of the whole response.
 
 use super::BY_ID_FROM;
 use super::response::FetchRefusal;

@@ -77,7 +77,8 @@ pub(super) fn handle(call: &mut Call<'_>, request: &FetchRequest) -> HandlerResu
     }
 }
 
-/// The sender, if it is another broker with its currently registered broker epoch.
+/// Identifies the follower that sent the fetch. Returns `None` unless it is another broker, and its broker epoch is the
+/// registered one.
 fn sender(call: &Call<'_>, request: &FetchRequest) -> Option<FollowerRun> {
     let id = ReplicaIdentity::read_from(request)?;
     (id.broker != call.node.me() && id.is_registered(&call.view.image)).then(|| FollowerRun {
@@ -143,7 +144,8 @@ struct Fetch {
 }
 
 impl Fetch {
-    /// Reports the follower's position to a partition. An error or a divergence goes into the response.
+    /// Passes the follower's log offsets to the leader's partition. If that finds an error or a diverging log, adds it
+    /// to the response.
     fn report_position(
         &mut self,
         call: &mut Call<'_>,

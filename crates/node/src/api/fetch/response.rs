@@ -110,7 +110,8 @@ pub(super) fn push(
     }
 }
 
-/// Whether an error sends the reader to another broker.
+/// Whether the error means that the client's leader information is stale, so the response should name the current
+/// leader.
 fn needs_leader_hint(error_code: i16) -> bool {
     [ErrorCode::NotLeaderOrFollower, ErrorCode::FencedLeaderEpoch]
         .iter()

@@ -27,7 +27,7 @@ const ADMIN_CLIENT_ID: &str = "__admin_client";
 pub(super) struct AppendResults {
     /// The response for each partition. It changes later only if a commit fails.
     pub topics: Vec<TopicProduceResponse>,
-    /// Empty unless the request has acks=all.
+    /// The batches that must be committed before the response is sent. Empty unless the request has acks=all.
     pub uncommitted: Vec<UncommittedBatch>,
 }
 

@@ -53,7 +53,7 @@ impl AwaitCommit {
     /// Removes the batches that are committed or have failed, and returns true if none is left.
     ///
     /// After the request's timeout, no batch waits for other replicas. The request still waits for the leader's own
-    /// sync, because the records stay in the log, and a timeout would make the producer send them again.
+    /// disk sync, because the records stay in the log, and a timeout error would make the producer send them again.
     fn poll(&mut self) -> bool {
         let AppendResults { topics, uncommitted } = &mut self.results;
         uncommitted.retain(|batch| {

@@ -64,7 +64,7 @@ pub(super) fn poll(
     produce.checks.schemas.check(call, since)
 }
 
-/// The batches that were read for their schema ids.
+/// The schema validation state of a Produce request's batches, by partition.
 #[derive(Default)]
 pub(super) struct SchemaChecks(BTreeMap<TopicPartition, Result<ScannedBatch, ProduceRefusal>>);
 
@@ -134,7 +134,8 @@ impl SchemaChecks {
         Self(batches)
     }
 
-    /// Checks the undecided batches. Returns whether all batches are now decided.
+    /// Checks the schema ids of the batches whose validation is pending. Returns `true` if no batch is pending any
+    /// more.
     fn check(&mut self, call: &mut Call<'_>, since: LookupSequence) -> bool {
         let mut is_decided = true;
         for scanned in self.0.values_mut().flatten().filter(|it| it.state == State::Pending) {
@@ -144,7 +145,7 @@ impl SchemaChecks {
         is_decided
     }
 
-    /// The batch of a partition that validates schemas, if it may be appended.
+    /// Returns the partition's batch if it passed schema validation, or else the error for the producer.
     pub fn admit(
         &mut self,
         call: &Call<'_>,

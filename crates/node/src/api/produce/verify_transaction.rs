@@ -195,7 +195,8 @@ impl TransactionChecks {
         let guard = match self {
             Self::NotNeeded => return Err(ErrorCode::InvalidTxnState),
             Self::Disabled => None,
-            // A partition has no guard if it moved to this broker while the request waited.
+            // A partition has no verification result if it moved to this broker while the request waited for the
+            // transaction coordinator.
             Self::PerPartition(guards) => {
                 Some((*guards.get(&id).ok_or(ErrorCode::NotLeaderOrFollower)?)?)
             }

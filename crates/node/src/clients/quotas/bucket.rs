@@ -1,4 +1,4 @@
-//! The use of one quota, as a bucket that drains at the quota's rate.
+//! Tracks the usage of one quota with a leaky bucket, which drains at the quota's rate.
 //!
 //! Kafka sums samples over a window, and throttles for `(rate - limit) / limit * window`. That equals the time in which
 //! the excess drains from the bucket, so both treat a client's first burst alike. Afterwards Kafka allows another burst
@@ -11,7 +11,7 @@ use headwater_metadata::extension::QuotaKey;
 /// days.
 const DELAY_MS_MAX: f64 = 300_000.0;
 
-/// A quota with the broker's settings for it.
+/// A quota's rate, with the burst and throttle limits that follow from the broker's quota window settings.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Limit {
     per_ms: f64,

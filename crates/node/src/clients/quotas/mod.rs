@@ -20,11 +20,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The maximum number of meters on a broker. Beyond it, the new clients of each default quota share one meter.
+/// The maximum number of meters (quota usage trackers) on a broker. Beyond it, new clients under the same default quota
+/// share one meter.
 const METERS_MAX: usize = 50_000;
 /// The minimum time between two sweeps of unused meters.
 const SWEEP_EVERY_MS: u64 = 10_000;
-/// The maximum number of meters of one kind in the metrics.
+/// The maximum number of clients whose usage the metrics report for each quota type.
 const LISTED_MAX: usize = 2_000;
 
 #[derive(Clone, Debug, Default)]
@@ -38,7 +39,7 @@ impl Meter {
     }
 }
 
-/// The meters of a broker.
+/// All quota usage meters of a broker, by quota type and client.
 #[derive(Default)]
 pub(crate) struct Meters {
     all: BTreeMap<(QuotaKey, QuotaEntity), Meter>,
@@ -102,7 +103,7 @@ impl Node {
         meter.at(now).try_add(1.0).map_err(Duration::from_millis)
     }
 
-    /// The clients that use most of one kind of quota.
+    /// Returns the clients with the highest usage of one quota type, highest first.
     pub fn quota_usages(&self, key: QuotaKey, now: Now) -> Vec<(QuotaEntity, QuotaUsage)> {
         let mut meters = self.clients.quotas.lock();
         meters.sweep(now);

@@ -42,7 +42,8 @@ pub(crate) struct Throttle {
 }
 
 impl Throttle {
-    /// Brings a connection's throttle up to date, and counts a request that begins.
+    /// Charges a new request to the connection's quotas. First rebuilds the connection's `Throttle` if the quotas, the
+    /// principal or the client id have changed.
     pub fn begin<'a>(
         kept: &'a mut Option<Box<Self>>,
         call: &Call<'_>,

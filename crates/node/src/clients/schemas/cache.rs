@@ -23,7 +23,8 @@ const FAILURE_KEPT_MS: u64 = 10_000;
 /// The maximum number of cached results. Beyond that the oldest tenth is evicted.
 const RESULTS_MAX: usize = 100_000;
 
-/// The maximum number of lookups that wait for the shell. Further ones are queued when there is room.
+/// The maximum number of registry lookups that are queued for the shell to run. Further lookups are queued only once
+/// there is room.
 const QUEUED_MAX: usize = 1_000;
 
 /// The queue limit for one topic, so that a producer of random ids does not hold up the other topics.
@@ -80,7 +81,7 @@ struct State {
 }
 
 impl SchemaCache {
-    /// Declares that the shell has a registry and will run lookups.
+    /// Records that a schema registry is configured, so the shell will run the queued lookups.
     pub fn use_registry(&self) {
         self.has_registry.store(true, Relaxed);
     }

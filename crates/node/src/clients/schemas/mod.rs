@@ -111,7 +111,7 @@ impl fmt::Display for Subjects {
     }
 }
 
-/// Is this schema registered under one of these subjects?
+/// A schema registry query that asks whether a schema is registered under one of the given subjects.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SchemaQuery {
     /// The schema that a record names.

@@ -135,7 +135,8 @@ pub(crate) struct Fetcher {
     /// The positions in the in-flight report, a fetch that only sends this follower's positions.
     reported: Positions,
     last_number: u64,
-    /// Partitions whose position has changed without a fetch response, mostly through a sync.
+    /// Partitions whose log position has changed for a reason other than a fetch response, usually because an fsync
+    /// completed.
     changed: BTreeSet<TopicPartition>,
     /// The backoff after the leader could not be reached.
     backoff: Backoff,
@@ -330,8 +331,8 @@ impl Fetcher {
         self.due.extend(std::mem::take(&mut self.session).outstanding.into_keys());
     }
 
-    /// Reports changed positions to the leader, unless a report is in flight or the next fetch will carry them. `now`
-    /// is `None` after a sync, because completions carry no time.
+    /// Reports this follower's changed log positions to the leader, unless a report is in flight or the next fetch will
+    /// carry them. `now` is `None` after an fsync, because disk completions carry no time.
     pub fn report(
         &mut self,
         leader: BrokerId,

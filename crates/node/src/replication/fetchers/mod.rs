@@ -37,20 +37,21 @@ pub(crate) struct Fetchers {
     /// Partitions whose new log position must be reported to their leaders. This lock is held only briefly, and no
     /// other lock is taken under it.
     changed: Mutex<BTreeSet<TopicPartition>>,
-    /// Partitions whose log start has advanced to that of their leader or manifest, but is not durable yet. A task is
-    /// queued for them.
+    /// Partitions whose log start offset has advanced to match their leader or their tiered storage manifest, but is
+    /// not checkpointed yet. A queued task writes the checkpoints.
     unwritten_starts: Mutex<BTreeMap<TopicPartition, PartitionRef>>,
     throttle: Arc<ReplicationThrottle>,
 }
 
 impl Fetchers {
-    /// Records that a partition's position has changed without a fetch response, mostly through a sync.
+    /// Records that a partition's log position has changed without a fetch response, usually because an fsync
+    /// completed. The new position must be reported to the leader.
     pub fn mark_changed(&self, partition: TopicPartition) {
         self.changed.lock().insert(partition);
     }
 
-    /// Queues a task that makes a partition's log start durable, together with all others that are added before it
-    /// runs.
+    /// Queues a task that checkpoints a partition's log start offset. All partitions that are added before the task
+    /// runs share that task.
     pub fn checkpoint_log_start(self: Arc<Self>, partition: &PartitionRef, out: &mut Outbox) {
         let mut unwritten = self.unwritten_starts.lock();
         let has_task = !unwritten.is_empty();
@@ -135,7 +136,7 @@ impl Node {
         }
     }
 
-    /// Tells leaders how far this broker has synced their records.
+    /// Reports to the partition leaders how far this broker has fsynced their records.
     pub(crate) fn report_changes(&self, out: &mut Outbox) {
         let changed = std::mem::take(&mut *self.replication.fetchers.changed.lock());
         if changed.is_empty() {

@@ -78,7 +78,7 @@ impl Topics {
     }
 }
 
-/// The part of a request that takes partitions out of its session.
+/// Builds a Fetch request's list of forgotten topics, which removes these partitions from the fetch session.
 pub(super) fn forgotten(ids: &[TopicPartition]) -> Vec<ForgottenTopic> {
     let topics = ids.chunk_by(|one, next| one.topic == next.topic).filter_map(|ids| {
         let partitions = ids.iter().map(|id| id.partition.0).collect();

@@ -87,7 +87,7 @@ fn read(data: PartitionData) -> Result<(LeaderResponse, Vec<ValidBatch>), FetchE
     Ok((LeaderResponse::Records { high_watermark, log_start }, batches))
 }
 
-/// The batches in front of the first damaged one. The next fetch asks for that one again.
+/// Returns the fetched batches that precede the first corrupt batch. The next fetch requests the corrupt batch again.
 fn intact_batches(records: Records) -> Result<Vec<ValidBatch>, FetchError> {
     let Some(bytes) = records.into_memory().filter(|bytes| !bytes.is_empty()) else {
         return Ok(Vec::new());

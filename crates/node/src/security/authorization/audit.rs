@@ -8,7 +8,8 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-/// How long repeats are only counted, in ms.
+/// The length of an audit period, in ms. Repeats of a decision are counted during the period, and logged together at
+/// its end.
 const PERIOD_MS: u64 = 60_000;
 /// How many entries per period include the resource name. Later ones do not, so a client that tries many names cannot
 /// hide the denials of others.

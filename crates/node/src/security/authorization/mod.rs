@@ -114,7 +114,8 @@ impl<'a> Check<'a> {
         self.audit_decision(access, policy.decide(self.acls(), access))
     }
 
-    /// `None` until the metadata has caught up, because older metadata may lack a deny ACL.
+    /// Returns the ACLs, or `None` until this broker's metadata has caught up, because stale metadata may lack a deny
+    /// ACL.
     fn acls(&self) -> Option<&Acls> {
         self.view.has_caught_up.then(|| self.view.image.acls())
     }
@@ -153,13 +154,14 @@ impl Call<'_> {
         self.check(AuditMode::Neither).allows(self.context, operation, resource)
     }
 
-    /// Whether the sender has a cluster permission that makes another permission unnecessary. A negative result is not
-    /// audited, because it denies nothing yet.
+    /// Whether the sender has a cluster-wide permission that replaces a check on a specific resource. A denial is not
+    /// audited, because the specific check may still allow the request.
     pub(crate) fn has_cluster_permission(&self, operation: Operation) -> bool {
         self.check(AuditMode::IfAllowed).allows(self.context, operation, Resource::Cluster)
     }
 
-    /// [`Call::allows`] for users and delegation tokens, which only ACLs know.
+    /// Like [`Call::allows`], for user and delegation token resources. Only the ACLs are checked, because the embedded
+    /// authorizer has no such resource types.
     pub fn allows_acl(&self, operation: acl::Operation, kind: ResourceType, name: &str) -> bool {
         self.check(AuditMode::Both).acls_allow(&access(self.context, operation, (kind, name)))
     }

@@ -255,7 +255,7 @@ struct Job {
     cleaning: Cleaning,
     began_ms: u64,
     /// Keeps other cleaners out of the log's directory. Declared last, so that it is released only after `cleaning` has
-    /// dropped its unfinished files.
+    /// been dropped and has removed its unfinished files.
     _claim: Claim,
 }
 

@@ -15,11 +15,11 @@ use std::sync::Arc;
 /// The bytes to read and append at a time. A larger batch is copied whole.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// The log that was copied so far. The first records create it.
+/// The future replica's log in the target log directory. It is created when the first chunk is applied.
 #[derive(Default)]
 pub(crate) struct FutureReplica(Option<FutureLog>);
 
-/// The replica's response to one fetch by its copy.
+/// The source replica's response to one fetch by the future replica.
 pub(crate) struct Chunk {
     response: LeaderResponse,
     read: Option<Read>,
@@ -131,7 +131,8 @@ impl FutureReplica {
     }
 }
 
-/// The response to a copy with records that the replica has since truncated.
+/// Returns the response that makes the future replica (`copy`) drop records that the source replica has truncated.
+/// Returns `None` if the logs have not diverged.
 fn divergence_response(source: &Log, copy: &Log) -> Option<LeaderResponse> {
     let (log_start, end) = (source.log_start(), copy.log_end());
     let latest = copy.latest_epoch();

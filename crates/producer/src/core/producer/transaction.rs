@@ -1,4 +1,4 @@
-//! The batches of a transaction: its partitions, and its first failure.
+//! Tracks the open transaction: the partitions that it writes to, and the first error that failed it.
 //!
 //! [`Coordinator`](crate::calls::Coordinator) sends the transaction's requests to the coordinators.
 

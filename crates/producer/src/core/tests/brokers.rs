@@ -43,7 +43,7 @@ pub struct Log {
     producer: Option<ProducerState>,
 }
 
-/// All brokers of a cluster; they share logs, as after replication.
+/// The fake brokers of a cluster. They share one log per partition, as if replication were instant.
 #[derive(Debug)]
 pub struct Brokers {
     pub leaders: Vec<i32>,

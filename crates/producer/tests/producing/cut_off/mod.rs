@@ -1,6 +1,6 @@
-//! Broker 1 is cut off from the other nodes, but not from its clients. It names itself as leader,
-//! controller and coordinator, and fails each request that needs another node. The brokers are
-//! closures, and the clock is paused.
+//! Tests clients whose broker 1 is isolated from the other nodes but still reachable. It reports itself as leader,
+//! controller and coordinator, and fails each request that needs another node. The brokers are fakes, and the clock is
+//! paused.
 
 #[path = "../../../../client/tests/fake/mod.rs"]
 mod fake;
@@ -36,7 +36,8 @@ const APIS: &[ApiKey] = &[
     ApiKey::CreateTopics,
 ];
 
-/// Broker 1 answers `api` with `code`, or not at all.
+/// Builds a fake cluster in which the isolated broker 1 responds to `api` with the error `code`, or does not respond if
+/// `code` is `None`.
 fn cluster(api: ApiKey, code: Option<ErrorCode>) -> Box<MemoryTransport> {
     let cut_off = handler(move |received| match code {
         _ if received.api != api => answer(1, received, 0),

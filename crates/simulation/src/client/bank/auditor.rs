@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// How long a transaction may stay open: at most 10 s beyond its timeout (invariant I15).
 const OPEN_MAX: Micros = (TRANSACTION_TIMEOUT_MS + 10_000) * MS;
 
-/// Pause between two requests while the tellers work, in ms.
+/// The auditor's pause between two requests while the tellers (transactional producers) are running, in ms.
 const PAUSE_MS: u64 = 300;
 
 /// A `read_committed` consumer that verifies the bank's transfers.
@@ -44,7 +44,8 @@ pub struct Auditor {
 #[derive(Debug, Default)]
 struct FetchState {
     position: i64,
-    /// Whether the last response since the tellers stopped showed no open transaction and no more records.
+    /// Whether the partition is fully read: after the transactional producers stopped, its last fetch response showed
+    /// no open transaction and no more records.
     is_settled: bool,
 }
 

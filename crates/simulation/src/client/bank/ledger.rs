@@ -26,7 +26,7 @@ struct Transfer {
 pub struct Ledger {
     /// Indexed by transfer number.
     transfers: Vec<Transfer>,
-    /// The tellers that are still running.
+    /// The numbers of the tellers (transactional producers) that are still running.
     tellers: BTreeSet<u32>,
     /// The producer ids of each transactional id, in the order in which the tellers received them.
     producers: BTreeMap<&'static str, Vec<i64>>,
@@ -59,7 +59,7 @@ impl Ledger {
         self.transfers.is_empty()
     }
 
-    /// A transfer begins. Returns its number.
+    /// Records the start of a transfer, and returns the transfer's number.
     pub(super) fn begin(&mut self, id: &'static str, partitions: BTreeSet<i32>) -> usize {
         self.transfers.push(Transfer {
             id,
@@ -114,7 +114,8 @@ impl Ledger {
         Some(format!("the rest of transfer {number}: {one:?}"))
     }
 
-    /// The offset that the group of a transactional id must have: the number of its last transfer that was read.
+    /// Returns the expected committed offset of the group named `id`. Each transfer commits its own number as the
+    /// offset, so this is the number of the last transfer of `id` that was read.
     pub(super) fn offset_of(&self, id: &str) -> i64 {
         let last = self.transfers.iter().rposition(|one| one.id == id && !one.read.is_empty());
         last.and_then(|number| i64::try_from(number).ok()).unwrap_or(-1)

@@ -50,7 +50,7 @@ const FENCED_PAUSE_MAX_MS: u64 = 5_000;
 /// How many consecutive attempts may find no connection to a coordinator before the teller looks it up again.
 const MISSES_MAX: u32 = 3;
 
-/// How long markers may delay the next transaction in the absence of faults.
+/// How long the writing of a transaction's markers may delay the next transaction in the absence of faults.
 const MARKERS_MAX: Micros = 3 * crate::agenda::SECOND;
 
 /// The last epoch of a producer id in which a transaction can begin.

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-/// Distinguishes connections that must not block each other. Long polls have their own.
+/// Selects one of several connections to the same broker, so that long polls do not block other requests.
 pub type Purpose = u8;
 
 /// The key of a connection: its purpose and its peer.
@@ -61,8 +61,8 @@ struct Slot {
     state: State,
     backoff: Backoff,
     not_before_ms: u64,
-    /// The number of failed connection attempts; `last_error` has the latest error. A caller that waited for an attempt
-    /// that failed need not make its own.
+    /// The number of failed connection attempts; `last_error` has the latest error. If an attempt fails while a caller
+    /// waits for it, the caller need not make another one.
     failures: u64,
     last_error: Option<CallError>,
 }
@@ -147,7 +147,7 @@ impl ConnectionPool {
         shared.deliver_responses(name, oracle);
     }
 
-    /// Assigns `pipe` to the oldest requested connection.
+    /// Assigns the simulated socket `pipe` to the oldest connection request that has none yet.
     pub fn connecting(&self, pipe: PipeId) {
         let shared = &mut *self.shared.lock();
         let until_ms = shared.now / MS + millis(self.config.connect_timeout);
@@ -427,7 +427,7 @@ impl ConnectionPool {
     }
 }
 
-/// One connection.
+/// A handle to one broker connection in the pool.
 #[derive(Clone, Debug)]
 #[doc(alias = "Wire")]
 pub struct PooledConnection {
@@ -536,7 +536,7 @@ impl<R: Request> Future for Pending<R> {
     }
 }
 
-/// Where a broker runs.
+/// Returns the simulated machine that the broker runs on.
 fn machine_of(broker: &Broker) -> MachineId {
     let host = broker.address.rsplit_once(':').map_or("", |(host, _)| host);
     MachineId::of_host(host).unwrap_or(MachineId(0))

@@ -115,7 +115,8 @@ pub struct ConsumerProgram {
     unfinished: BTreeMap<Key, BTreeSet<i64>>,
     /// The offset commits in flight, each with a lower bound of the group's offset when it was sent.
     committing: BTreeMap<PartitionKey, PendingCommit>,
-    /// For each offset fetch, by ticket: lower bounds of the group's offsets when the request was sent.
+    /// For each OffsetFetch request, by ticket: the lowest committed offset that the group could have for each
+    /// partition when the request was sent.
     floors: BTreeMap<u64, BTreeMap<PartitionKey, i64>>,
     /// Whether a consumer is open. False before the first start and after a close.
     is_open: bool,
@@ -200,7 +201,7 @@ impl ConsumerProgram {
         context.oracle.history().assign(self.plan.process, keys, Start::Beginning);
     }
 
-    /// Runs the application's side. Returns whether it made progress.
+    /// Advances the simulated application that calls the consumer. Returns whether it made progress.
     fn run_application(&mut self, context: &mut ProgramContext<'_>) -> bool {
         self.release(context);
         match &self.activity {

@@ -50,7 +50,7 @@ pub trait Program {
     fn go_on(&mut self, context: &mut ProgramContext<'_>);
 }
 
-/// A program as a client of the simulation.
+/// Adapts a `Program` to the simulation's `Client` trait.
 pub struct Running<P> {
     program: P,
     random: Random,

@@ -189,7 +189,7 @@ impl ProducerProgram {
         self.activity = Activity::Sending;
     }
 
-    /// Runs the application's side. Returns whether it made progress.
+    /// Advances the simulated application that calls the producer. Returns whether it made progress.
     fn run_application(&mut self, context: &mut ProgramContext<'_>) -> bool {
         match self.activity {
             Activity::Sending => self.send_some(context),

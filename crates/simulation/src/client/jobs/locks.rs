@@ -1,4 +1,4 @@
-//! The records that one fetch has acquired, and their acknowledgements.
+//! Parses the record locks that a ShareFetch acquired, and builds their acknowledgements.
 
 use super::{check_code, job_in, key_of, record_event, records_in};
 use crate::client::workload::WorkloadContext;

@@ -1,4 +1,4 @@
-//! A worker's heartbeats and its assignment.
+//! Sends a worker's share group heartbeats, and tracks its assignment.
 
 use super::{GROUP_ID, RETRY_MS, TOPIC, check_code};
 use crate::agenda::{MS, Micros};

@@ -36,7 +36,7 @@ use std::collections::VecDeque;
 
 const TRANSACTIONAL_ID: &str = "submitter";
 const TRANSACTION_TIMEOUT_MS: i32 = 4_000;
-/// This version still uses topic names, and adds partitions to the transaction implicitly.
+/// This Produce version still uses topic names, and adds partitions to the transaction implicitly.
 const PRODUCE_VERSION: i16 = 12;
 /// The longest pause between two batches or transactions.
 const PAUSE_MAX: Micros = 400 * MS;

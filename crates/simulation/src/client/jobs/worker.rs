@@ -64,7 +64,7 @@ struct InFlightRequest {
     kind: Kind,
     sent_at: Micros,
     acks: Acks,
-    /// When the worker closes the connection instead of waiting.
+    /// The time at which the worker stops waiting for the response, and closes the connection.
     gives_up_at: Micros,
 }
 
@@ -83,7 +83,7 @@ enum Task {
     Share(InFlightRequest),
 }
 
-/// One worker.
+/// A share group member that fetches and acknowledges jobs.
 #[derive(Debug)]
 pub struct Worker {
     process: Process,

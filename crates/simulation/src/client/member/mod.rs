@@ -72,7 +72,7 @@ pub struct MemberPlan {
     pub every_ms: u64,
 }
 
-/// A member.
+/// A simulated consumer group member.
 #[derive(Debug)]
 pub struct Member {
     plan: MemberPlan,
@@ -88,7 +88,7 @@ pub struct Member {
     misses: u32,
     /// The owned partitions, with their positions.
     owned: BTreeMap<Key, OwnedPartition>,
-    /// Lower bounds of the committed offsets when the OffsetFetch was sent.
+    /// For each partition, the lowest committed offset that the group could have when the OffsetFetch was sent.
     floors: BTreeMap<Key, i64>,
     /// The subscribed topics, with their partition counts at the time of subscribing.
     subscribed: Vec<(String, i32)>,
@@ -247,7 +247,7 @@ impl Member {
         if !owes {
             self.reconciled_at = self.sent_at;
         }
-        // The margin of 10 ms covers clock drift.
+        // Subtract 10 ms from each timeout to allow for clock drift.
         let sure = |time_ms: i32| (u64::from(time_ms.unsigned_abs()) - 10) * MS;
         let until = (self.sent_at + sure(SESSION_MS)).min(self.reconciled_at + sure(REBALANCE_MS));
         self.member_until = until;

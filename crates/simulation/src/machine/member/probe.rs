@@ -1,4 +1,4 @@
-//! Watches the machine's disk, as the broker's shell does.
+//! Detects a hung disk on the machine, as the real broker does.
 
 use crate::agenda::Micros;
 use headwater_controller::{DiskHealth, DiskWatch};

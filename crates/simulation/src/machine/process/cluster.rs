@@ -25,8 +25,8 @@ impl Process {
         endpoints: Vec<Endpoint>,
         context: &mut MemberContext<'_>,
     ) -> Result<Member, String> {
-        // Choose the initial feature level at random. A cluster that starts at `version::FIRST` raises the level when
-        // it records its quorum members.
+        // Choose the initial `headwater.version` at random. A cluster that starts at `version::FIRST` raises it when it
+        // records its quorum members.
         let level = context.random.pick(&[version::FIRST, version::MEMBERS]).copied();
         let own = options.initialize.features.iter_mut().find(|(name, _)| name == version::FEATURE);
         if let Some(((_, own), level)) = own.zip(level) {

@@ -28,7 +28,8 @@ use std::time::Duration;
 /// How long a fetch waits for records. This also bounds how long a change to the fetched partitions takes to apply.
 const WAIT_MS_MAX: u64 = 500;
 pub(super) const WAIT_MAX: Duration = Duration::from_millis(WAIT_MS_MAX);
-/// How long a fetch waits when another partition will soon need a request.
+/// The shortest `max_wait_ms` of a fetch. It is used when another partition will soon need a request to the same
+/// leader.
 const WAIT_MS_MIN: u64 = 10;
 /// A partition's backoff after its first error. It doubles with each further error.
 const BACKOFF_MS_FIRST: u64 = 50;
@@ -44,7 +45,7 @@ const MISSING_MS_MIN: u64 = 5_000;
 /// The maximum number of partitions that one command to the controller changes, unless a single topic has more.
 const CHANGED_PARTITIONS_MAX: usize = 5_000;
 
-/// The local logs.
+/// The fetcher's access to the local partition logs that it copies into.
 pub(super) trait Logs {
     fn position(&mut self, key: TopicPartition) -> Option<MirrorPosition>;
     fn append(
@@ -78,7 +79,8 @@ pub(super) enum Call {
     /// A Fetch request and its version.
     Fetch(Box<FetchRequest>, i16),
     Epochs(OffsetForLeaderEpochRequest),
-    /// Two ListOffsets requests, because one request cannot name a partition twice.
+    /// ListOffsets requests for the source's earliest and latest offsets. Two are needed, because one request cannot
+    /// name a partition twice.
     Range {
         earliest: ListOffsetsRequest,
         latest: ListOffsetsRequest,
@@ -149,10 +151,12 @@ struct Partition {
     errors: u32,
     problem: Option<String>,
     last_fetch_ms: u64,
-    /// The sequence numbers of the partition's last call, and of the last call that returned records for it.
+    /// The sequence numbers of the last request that included this partition, and of the last one that returned records
+    /// for it. They are used to serve partitions fairly.
     requested_seq: u64,
     served_seq: u64,
-    /// The log end offsets before the last two appends, the older one first.
+    /// The local log end offsets before the last two appends, the older one first. While catching up, fetching pauses
+    /// until the high watermark reaches the older one.
     earlier_ends: [EndOffset; 2],
     source_end: EndOffset,
     /// Whether OffsetForLeaderEpoch has confirmed that the local log matches that of the current source leader.
@@ -167,8 +171,8 @@ struct Partition {
     /// source was truncated.
     truncation_confirmations: u32,
     gap: Option<Gap>,
-    /// The local leader epoch that this partition needs. Like `failure`, it is not yet recorded in this cluster's
-    /// metadata.
+    /// The value to which the local leader epoch must be raised. Like `failure`, it is not yet recorded in this
+    /// cluster's metadata.
     needed_epoch: Option<LeaderEpoch>,
     failure: Option<String>,
 }
@@ -218,7 +222,8 @@ pub(super) struct Fetcher {
 }
 
 impl Fetcher {
-    /// Sets the partitions to fetch from our own metadata. Returns whether any of them is new.
+    /// Sets the partitions that this broker must mirror, as given by the local cluster's metadata. Returns whether any
+    /// of them is new.
     pub fn assign(&mut self, assigned: Vec<AssignedTopic>, now_ms: u64) -> bool {
         let mut old = std::mem::take(self);
         (self.call_seq, self.is_metadata_suspect) = (old.call_seq, old.is_metadata_suspect);

@@ -1,4 +1,4 @@
-//! Chooses and builds the next call to a leader at the source.
+//! Chooses and builds the next request to a leader in the source cluster.
 
 use super::{
     BACKOFF_MS_FIRST, CONFIRMATIONS, Call, CallKind, Fetcher, InFlightCall, Leader, Logs, Next,
@@ -19,7 +19,7 @@ const RESPONSE_BYTES_MAX: i32 = 16 << 20;
 /// partitions.
 const PARTITION_BYTES_MIN: i32 = 1 << 20;
 const PARTITION_BYTES_MAX: i32 = 4 << 20;
-/// The first version of Fetch with `LastFetchedEpoch`, and the last one with the names of topics.
+/// The first Fetch version that has `LastFetchedEpoch`, and the last one that identifies topics by name.
 const LAST_EPOCH_FROM: i16 = 12;
 const NAMES_UNTIL: i16 = 12;
 /// The replica id of a consumer.
@@ -41,7 +41,7 @@ struct ReadyPartition {
 }
 
 impl Fetcher {
-    /// Chooses the next call to a leader whose highest Fetch version is `version`. A fetch requests at most
+    /// Chooses the next request to a source leader whose highest Fetch version is `version`. A fetch requests at most
     /// `bytes_max`.
     pub fn next_call(
         &mut self,

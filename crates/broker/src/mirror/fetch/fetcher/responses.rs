@@ -166,7 +166,7 @@ impl Fetcher {
         }
     }
 
-    /// Each partition's offset or error code.
+    /// Returns each partition's offset or error code from a ListOffsets response.
     fn offsets_in(
         &self,
         response: &ListOffsetsResponse,

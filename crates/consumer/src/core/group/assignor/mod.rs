@@ -37,7 +37,7 @@ impl Assignor {
     pub const ALL: [Assignor; 4] =
         [Self::Range, Self::RoundRobin, Self::Sticky, Self::CooperativeSticky];
 
-    /// The name that members of a group agree on.
+    /// Returns the assignor's protocol name, which members send in JoinGroup.
     pub fn name(self) -> &'static str {
         match self {
             Self::Range => "range",

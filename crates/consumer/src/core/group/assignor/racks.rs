@@ -15,7 +15,8 @@ pub(crate) type Racks = BTreeMap<TopicPartition, BTreeSet<Str>>;
 /// receiving member does not subscribe to its topic.
 const TRIED_MAX: usize = 32;
 
-/// Groups the partitions that are equivalent in a swap: their owner's rack and the racks of their replicas.
+/// The key for grouping partitions that are interchangeable in a rack-locality swap: the owning member's rack, and the
+/// racks of the partition's replicas.
 type SwapClass = (Option<Str>, BTreeSet<Str>);
 
 pub(super) fn swap_for_locality(

@@ -187,7 +187,8 @@ proptest! {
             let assignments = assignor.assign(&topics, &members, &racks);
             let counts = |assignments: &Assignments| assignments.values().map(BTreeSet::len).collect::<Vec<_>>();
             prop_assert_eq!(counts(&assignments), counts(&blind));
-            // A rack's local partitions are limited by how many it hosts, and by how many its members are assigned.
+            // Compute the highest possible number of rack-local partitions. In each rack, it is the lesser of the
+            // partitions hosted there and the partitions assigned to the members there.
             let taken: usize = counts(&assignments).iter().take(2).sum();
             let left = racks.values().filter(|racks| racks.contains("a")).count();
             let all = racks.len();

@@ -1,4 +1,5 @@
-//! The decisions about mirrors. Whenever a topic becomes read-only or writable, its leader epochs rise in the same decision.
+//! Handles the controller commands for mirrors. Whenever a topic becomes read-only or writable, the same command bumps
+//! its leader epochs.
 
 mod add;
 #[cfg(test)]
@@ -246,7 +247,7 @@ fn stop(
     put_mirror(out, mirror)
 }
 
-/// The highest leader epoch of a topic, plus a distance.
+/// Returns the highest leader epoch among the topic's partitions, plus `distance`.
 fn epoch_above(image: &Image, id: TopicId, distance: i32) -> ItemResult<LeaderEpoch> {
     let partitions = image.topic(id).into_iter().flat_map(|topic| topic.partitions());
     let highest = partitions.map(|(_, partition)| partition.leader_epoch.0).max().unwrap_or(0);

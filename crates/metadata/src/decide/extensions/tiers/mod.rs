@@ -1,4 +1,5 @@
-//! The decisions about tiered storage. A topic gets and loses its [`TierTopic`] in the same decision as its config.
+//! Handles the controller commands for tiered storage. The command that enables or disables tiering in a topic's config
+//! also creates or removes its [`TierTopic`].
 
 #[cfg(test)]
 mod tests;

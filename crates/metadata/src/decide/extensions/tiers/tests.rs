@@ -13,7 +13,7 @@ use headwater_types::{BrokerId, LeaderEpoch, TopicPartition};
 
 const STORED: Uuid = Uuid([7; 16]);
 
-/// A cluster with one broker that supports the levels up to `max_level`.
+/// A cluster with one broker that supports `headwater.version` up to `max_level`.
 fn cluster(max_level: i16) -> TestCluster {
     let mut cluster = TestCluster::default();
     let features = vec![(version::FEATURE.into(), version::FIRST)];
