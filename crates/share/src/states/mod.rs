@@ -26,6 +26,7 @@ const BATCHES_MAX: usize = 2 * RUNS_MAX;
 const CLEANUP_RETRY_MS: u64 = 1_000;
 
 /// The coordinator's view of the cluster.
+#[doc(alias = "StateWorld")]
 pub trait StateClusterView {
     /// Whether the partition exists.
     fn has_partition(&self, partition: TopicPartition) -> bool;
