@@ -21,8 +21,8 @@ const WAITING_MAX: usize = 256;
 /// and the client id's length.
 const CLIENT_ID_AT: usize = 14;
 
-/// How many bytes of a new connection are peeked at to recognise a broker. They cover the longest prefix of a broker's
-/// client id, or its TLS ClientHello.
+/// How many bytes of a new connection are peeked at to tell whether it comes from another broker. This is enough for
+/// the start of the client id, or for a TLS ClientHello.
 const PEEKED_BYTES: usize = 2048;
 
 /// The first byte of a TLS handshake.

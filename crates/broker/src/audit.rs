@@ -3,7 +3,7 @@
 use headwater_node::{AuditEntry, Node};
 use tracing::Level;
 
-/// The name under which operators set the level of this log.
+/// The `tracing` target of the audit log. Operators use it to set that log's level.
 const TARGET: &str = "headwater_audit";
 
 /// Writes the audit entries that are due at `now_ms` to the audit log. Pass `u64::MAX` to write all pending entries.

@@ -35,9 +35,9 @@ const UNSENT_BYTES_MAX: u64 = 1 << 20;
 /// The largest request, in bytes, that is copied out of the read buffer when it must wait behind earlier requests. A
 /// larger one fills much of its buffer, so a copy would free little.
 const COPIED_BYTES_MAX: usize = 16 << 10;
-/// How long a peer may read nothing of a response, in ms, unless `connections.max.idle.ms` is lower. Java's consumer
-/// reads only while it polls, and may not poll for 5 minutes (`max.poll.interval.ms`). A shorter timeout would
-/// disconnect well-behaved clients.
+/// How long sending a response may stall because the peer does not read, in ms. A lower `connections.max.idle.ms` takes
+/// precedence. Java's consumer reads only while it polls, and its polls can be 5 minutes apart
+/// (`max.poll.interval.ms`). A shorter timeout would disconnect well-behaved clients.
 const SEND_STALL_MAX_MS: u64 = 600_000;
 
 /// Why a connection ended.
@@ -213,10 +213,10 @@ struct Connection<'a> {
     close_reason: Option<CloseReason>,
     /// When bytes last arrived, by [`WorkerShell::elapsed_us`].
     active_us: u64,
-    /// When the last response was written to the socket, by [`WorkerShell::elapsed_ms`]. A request may wait for
-    /// minutes, and its client does not count as idle meanwhile.
+    /// When the last response was written to the socket, on the clock of [`WorkerShell::elapsed_ms`]. The idle timeout
+    /// restarts then, so that a request that was parked for minutes does not make its client look idle.
     last_response_ms: u64,
-    /// When the client of a SASL listener must have logged in, by [`WorkerShell::elapsed_ms`].
+    /// The deadline for completing the SASL login, on the [`WorkerShell::elapsed_ms`] clock.
     login_due_ms: Option<u64>,
     /// The timeout for the rest of a partly received frame.
     frame_clock: FrameClock,

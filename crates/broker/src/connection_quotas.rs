@@ -11,7 +11,7 @@ use thiserror::Error;
 /// Why a connection is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub(crate) enum Refusal {
-    /// `max.connections`.
+    /// The `max.connections` limit is reached.
     #[error("max.connections={max} are open")]
     TooMany { max: usize },
     /// `max.connections.per.ip`.

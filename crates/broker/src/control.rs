@@ -31,7 +31,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::{JoinSet, LocalSet};
 
-/// How often the broker checks whether logs are due for an fsync.
+/// The interval of the node's periodic work, such as checking whether logs are due for an fsync.
 const TICK_EVERY: Duration = Duration::from_millis(500);
 
 /// How long a starting broker delays accepting connections, at most, while it waits to become active in its cluster.

@@ -88,8 +88,8 @@ async fn wait_for_others(shared: &Arc<Shared>, limit: Duration) -> Vec<i32> {
     asked.join_all().await.into_iter().flatten().collect()
 }
 
-/// Waits until `broker` has applied the metadata up to `end`, or is itself stopping or fenced. A failed connection is
-/// retried, because it proves neither.
+/// Waits until `broker` has applied the metadata up to `end`, or is itself stopping or fenced. Connection failures are
+/// retried, because an unreachable broker may still be running with old metadata.
 async fn until_confirmed(shared: Arc<Shared>, broker: BrokerId, end: EndOffset, limit: Duration) {
     while shared.node.view().image.is_active(broker) {
         if let Some(target) = Target::of(&shared, broker) {
@@ -138,7 +138,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_others_know_the_new_leaders_when_a_broker_has_stopped() {
-        // Even on a slow machine, no session may expire and the hand-over must not time out.
+        // Use long timeouts, so that no session expires and the controlled shutdown does not time out even on a slow
+        // machine.
         let mut cluster = TestCluster::start_with(3, [("broker.session.timeout.ms", "86400000")]);
         let faults = &cluster.broker(2).faults;
         faults.shutdown_grace_ms.store(300_000, Ordering::Relaxed);

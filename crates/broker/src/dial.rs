@@ -123,8 +123,8 @@ impl Target {
     ) -> Result<Connection, PeerError> {
         let config = ConnectionConfig {
             client_id: Some(client_id(self.me, kind).into()),
-            // Disable the idle timeout, because the connection is idle for as long as the node takes to process the
-            // last response.
+            // Disable the idle timeout. No request is sent while the node processes the last response, and a slow node
+            // must not lose its connection for that.
             idle_ms_max: u64::MAX,
             response_bytes_max: answer_bytes_max,
             ..ConnectionConfig::default()

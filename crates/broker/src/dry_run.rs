@@ -84,9 +84,9 @@ fn check_hosts(server: &ServerConfig) -> Result<(), StartError> {
     Ok(())
 }
 
-/// Checks that a start would accept the configured log directories: their owner, whether they belong together, and
-/// whether a single node has everything that its metadata lists. Changes nothing on disk. A broker may be running on
-/// them.
+/// Checks that startup would accept the configured log directories: that they belong to this node and to one cluster,
+/// and, on a single node, that they hold everything that the metadata lists. It changes nothing on disk, so a broker
+/// may be running on them.
 ///
 /// # Errors
 /// The error with which a start would fail.
@@ -95,7 +95,8 @@ pub fn check_log_dirs(server: &ServerConfig) -> Result<(), StartError> {
     dry_run_on_copy(server).map(drop)
 }
 
-/// Runs the dry run on an in-memory copy of the log directories. The returned string is a warning about them.
+/// Does a dry run of startup on an in-memory copy of the log directories. Also returns the warning from the check of
+/// the real directories, if any.
 fn dry_run_on_copy(
     server: &ServerConfig,
 ) -> Result<(Node, Option<LastKnown>, Option<String>), StartError> {

@@ -1,4 +1,4 @@
-//! Gives up the replicas in a failed log directory, so that other brokers lead them.
+//! Takes the replicas in a failed log directory offline, so that other brokers take over their partitions.
 //!
 //! A failed fsync takes a log directory offline until the next start. The broker reports its remaining directories to
 //! the controller. If none remains, the broker hands over its leaderships and stops, as Apache Kafka does. A standalone

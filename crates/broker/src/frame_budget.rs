@@ -73,13 +73,13 @@ pub(crate) struct FrameClock {
 }
 
 impl FrameClock {
-    /// Starts the clock, unless it is running: the broker is waiting for more of the frame.
+    /// Starts the clock if it is not already running. Called when the broker waits for more of the frame.
     pub fn run(&mut self, now_ms: u64) {
         self.begun_ms.get_or_insert(now_ms);
     }
 
-    /// Resets the clock when the frame is complete or the broker pauses reading. The sender gets its full time again
-    /// afterwards.
+    /// Resets the timer. Call it when the frame is complete or the broker pauses reading. When reading resumes, the
+    /// sender gets the full timeout again.
     pub fn stop(&mut self) {
         self.begun_ms = None;
     }

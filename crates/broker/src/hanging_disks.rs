@@ -46,8 +46,8 @@ pub(crate) async fn watch(shared: Arc<Shared>, disk: Arc<dyn Disk>) {
         let (probe, sync) = (probe.lock().clone(), disk.oldest_sync());
         let sync = sync.filter(|(_, path)| !is_offline(&shared, path));
         let health = watch.check(number(&probe), number(&sync));
-        // Name a sync's path as the hung one only if that sync was already in flight at the previous check. A newer
-        // sync may be on a healthy disk.
+        // Report a sync's path as hung only if that sync was already in flight at the previous check. A newer sync may
+        // be on a healthy disk.
         let is_old = std::mem::replace(&mut last_sync, number(&sync)) == number(&sync);
         let sync = sync.filter(|(_, path)| is_old && !path.ends_with(PROBE_FILE));
         // Notify the controller before logging, because the log output may be on the same disk.

@@ -1,4 +1,5 @@
-//! A small thread pool for work that may block for a long time: opening, deleting and measuring directories.
+//! A small thread pool for work that may block for a long time, such as opening or deleting a directory, or computing
+//! its size.
 
 use headwater_node::{Outbox, Task};
 use parking_lot::Mutex;
@@ -32,9 +33,9 @@ pub(crate) struct JobPool {
 /// The state that the threads share.
 struct PoolState {
     work: Mutex<Receiver<Work>>,
-    /// Work that no thread has taken yet.
+    /// The number of queued jobs that no thread has taken yet.
     queued: AtomicUsize,
-    /// Threads that have nothing to do.
+    /// The number of idle threads.
     idle: AtomicUsize,
 }
 
@@ -74,7 +75,7 @@ impl JobPool {
             return;
         }
         let mut threads = self.threads.lock();
-        // A stopped pool has no threads, and must not get a new one.
+        // An empty thread list means that the pool has stopped, so do not add a thread to it.
         if (1..self.options.threads).contains(&threads.len())
             && let Err(error) = self.add_thread(&mut threads)
         {

@@ -1,6 +1,7 @@
 //! Fetches the keys that verify OAuth tokens (KIP-768), from a file or by HTTP.
 //!
-//! No login waits for a fetch, and only the settings determine the URL. If a fetch fails, the old keys stay in use.
+//! Logins never wait for keys to be fetched. The URL comes only from the configuration, never from a token. If a fetch
+//! fails, the old keys stay in use.
 
 use headwater_client::internal::ExponentialBackoff;
 use headwater_client::{Security, http};

@@ -32,7 +32,7 @@ pub(crate) struct RequestTimestamps {
     pub api_key: i16,
     /// When the request was fully received.
     pub received_us: u64,
-    /// When its handler began.
+    /// When the request's handler started.
     pub begun_us: u64,
     /// When its handler returned, either with a response or to park the request.
     pub handled_us: u64,
@@ -88,7 +88,7 @@ pub(crate) struct Summary {
 /// The distribution of one of the [`TIME_METRICS`] times, summed over all workers.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct HistogramSnapshot {
-    /// The average since the start, in ms.
+    /// The mean since the broker started, in ms.
     pub mean_ms: f64,
     /// The counts of recent requests, indexed by [`bucket_of`].
     buckets: Vec<u64>,
@@ -225,7 +225,7 @@ impl Summary {
 }
 
 impl HistogramSnapshot {
-    /// The `quantile` quantile of recent requests in ms, or 0 if there were none.
+    /// The latency of recent requests at the given quantile, in ms, or 0 if there were none.
     pub fn quantile_ms(&self, quantile: f64) -> f64 {
         let all: u64 = self.buckets.iter().sum();
         let wanted = ((all as f64 * quantile).ceil() as u64).max(1);

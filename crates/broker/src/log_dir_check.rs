@@ -30,7 +30,7 @@ pub(crate) fn check(
     )))
 }
 
-/// The log directory that has a metadata log although `metadata.log.dir` has none.
+/// If `metadata.log.dir` has no metadata log, returns another log directory that has one.
 fn misplaced_metadata<'a>(server: &'a ServerConfig, disk: &dyn Disk) -> Option<&'a Path> {
     // Ignore an unreadable directory here, because `start::check_log_dirs` reports it.
     let has = |log_dir: &Path, log: MetadataLog| {

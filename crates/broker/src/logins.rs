@@ -18,7 +18,7 @@ pub(crate) const LOGIN_TIME_MAX_MS: u64 = 60_000;
 /// unauthenticated clients could reserve all the memory that producers need. Only Kerberos has larger messages.
 pub(crate) const LOGIN_FRAME_BYTES_MAX: usize = SMALL_FRAME_MAX - PREFIX_BYTES;
 
-/// The listeners that need a login, by name, including the controller's.
+/// The SASL listeners by name, including controller listeners.
 pub(crate) struct Logins(BTreeMap<String, Arc<SaslListener>>);
 
 impl Logins {

@@ -61,8 +61,8 @@ pub(crate) async fn heartbeat_loop(shared: Arc<Shared>) {
     }
 }
 
-/// Closes all client connections, when the broker has been fenced but cannot apply that metadata change. It still acts
-/// as a leader, so its consumers would wait in vain, and records with acks=1 would be lost.
+/// Closes all client connections. Used when the broker is fenced but cannot apply that metadata change. It would keep
+/// acting as a leader, so consumers would wait in vain and records with acks=1 would be lost.
 fn disconnect_clients(shared: &Shared) {
     shared.faults.disconnect_all();
     for mailbox in &shared.mailboxes {

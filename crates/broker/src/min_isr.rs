@@ -15,7 +15,7 @@ pub(crate) fn warn(server: &ServerConfig, old: &Image, new: &Image) {
     }
 }
 
-/// Returns a warning if the cluster uses a different value than this node was started with.
+/// Returns a warning if the `min.insync.replicas` in this node's static config is not the cluster-wide value.
 pub(crate) fn ignored(server: &ServerConfig, image: &Image) -> Option<String> {
     let own = server.given().get(NAME)?.trim();
     let common = image.configs(&ConfigResource::all_brokers()).and_then(|all| all.get(NAME));

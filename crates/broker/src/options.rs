@@ -47,7 +47,7 @@ impl BrokerOptions {
     /// A broker for a test or a demo: one worker, a free port on loopback, a temporary directory and no metrics port.
     ///
     /// # Errors
-    /// None in practice: the settings are fixed ones.
+    /// Never fails in practice, because the settings are hard-coded.
     pub fn ephemeral() -> Result<Self, ServerConfigError> {
         let server = ServerConfig::embedded().build()?;
         Ok(Self { temporary: true, ..Self::from(server) })

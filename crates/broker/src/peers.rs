@@ -198,7 +198,8 @@ fn handle_response(
     }
 }
 
-/// Logs a connection to the wrong node, and a failed request of share groups. The node handles all other failures.
+/// Logs the failure if the connection reached the wrong node or the request was made for share groups. The node handles
+/// all other failures.
 fn log_failure(shared: &Shared, id: RequestId, response: &Result<PeerResponse, PeerError>) {
     let broker = id.broker;
     let is_news = |outcome: &str| {
@@ -227,7 +228,8 @@ type OpenConnection = (Address, Connection);
 /// The outcome of a request that has not failed.
 enum Exchange {
     Response(PeerResponse),
-    /// A newer request arrived before the response, or the broker is stopping.
+    /// A newer request replaced this one before its response arrived. It holds `None` if the broker is stopping
+    /// instead.
     Replaced(Option<Box<OutboundRequest>>),
 }
 
@@ -252,8 +254,9 @@ async fn exchange(
     let mut response = pin!(send(&connection, request));
     let (kept, outcome) = tokio::select! {
         response = &mut response => (connection.clone(), response.map(Exchange::Response)),
-        // A newer request replaces the one in flight. The other broker may delay its response to the old one, so open a
-        // new connection. Keep the old connection if that response comes first, because connecting may be slow or fail.
+        // A newer request supersedes the one in flight, which the peer may keep parked. So race a new connection
+        // against the old response. If the response wins, keep the old connection, because connecting may be slow or
+        // fail.
         newer = newer => tokio::select! {
             _ = response => (connection.clone(), Ok(Exchange::Replaced(newer))),
             Ok(opened) = dial() => (opened, Ok(Exchange::Replaced(newer))),

@@ -30,7 +30,7 @@ pub(crate) struct Receiver {
 /// The result of one read.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Received {
-    /// The read may have completed frames, and there may be more to read.
+    /// Bytes were read. They may have completed some frames, and more bytes may be waiting.
     Some,
     /// No bytes are available now.
     Blocked,
@@ -60,7 +60,7 @@ impl Receiver {
         self.partial.get(PREFIX_BYTES..).unwrap_or_default()
     }
 
-    /// Whether a frame is half received.
+    /// Whether only part of a frame has been received so far.
     pub fn is_within_frame(&self) -> bool {
         !self.partial.is_empty()
     }

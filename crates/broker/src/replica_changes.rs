@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 /// The maximum number of partitions listed in one log line, because a failover may change thousands at once.
 const NAMED_MAX: usize = 10;
 
-/// Counts since the broker started.
+/// The number of ISR shrinks, ISR expansions and unclean elections since the broker started.
 #[derive(Debug, Default)]
 pub(crate) struct ReplicaChanges {
     pub shrinks: AtomicU64,

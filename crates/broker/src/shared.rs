@@ -49,7 +49,7 @@ pub(crate) struct Shared {
     pub loads: Vec<AtomicUsize>,
     /// How long requests took, by worker.
     pub latencies: Vec<Latencies>,
-    /// How much of their time the workers wait.
+    /// The fraction of time that the worker threads are idle.
     pub idleness: Idleness,
     pub controller: OnceLock<ControllerHandle>,
     pub applier: Applier,

@@ -1,6 +1,7 @@
 //! Sends responses: bytes in memory with writev, and file ranges with sendfile.
 //!
-//! Short ranges are copied together with the bytes around them. One write costs less than three, and the client wakes once.
+//! A short file range is copied into one buffer with the bytes before and after it. One write costs less than three,
+//! and the client wakes only once.
 //!
 //! This module hides the Linux-only features (sendfile to a socket, `MSG_MORE`). On other systems a range is read into
 //! memory and written.
@@ -17,7 +18,7 @@ use tokio::net::TcpStream;
 
 /// The maximum number of buffers in one writev call.
 pub(crate) const WRITE_PIECES_MAX: usize = 64;
-/// Bytes read into memory at once where sendfile cannot be used.
+/// The chunk size for copying a file through memory when `sendfile` cannot be used.
 const COPY_CHUNK_BYTES: usize = 256 * 1024;
 
 /// File ranges up to this length are copied into a buffer instead of being sent with sendfile. `GATHERED_BYTES_MAX` is

@@ -274,8 +274,8 @@ fn open_controller_listeners(
     }
 }
 
-/// Opens the metrics port. If the default port is in use, for example by another broker, this takes a free one, because
-/// the operator did not choose it.
+/// Opens the metrics port. If `metrics.listener` is not set and the default port is in use, for example by another
+/// broker, falls back to any free port.
 fn open_admin(
     server: &ServerConfig,
     listener: &MetricsListener,

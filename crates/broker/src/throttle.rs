@@ -31,8 +31,8 @@ impl Throttle {
         bytes.and_then(|bytes| i32::try_from(bytes).ok()).unwrap_or(i32::MAX)
     }
 
-    /// Returns the remaining throttle time in ms, and charges the bytes only if it is 0. A changed rate resets the
-    /// bucket.
+    /// Charges `bytes` and returns 0 if the rate limit allows. Otherwise charges nothing, and returns the time to wait
+    /// in ms. A changed `rate` resets the bucket.
     pub fn admit(&mut self, rate: u64, bytes: u64, now_ms: u64) -> u64 {
         if self.rate != Some(rate.max(1)) {
             *self = Self::new(Some(rate), now_ms);

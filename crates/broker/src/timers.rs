@@ -5,7 +5,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use tokio::sync::Notify;
 
-/// Times on the monotonic clock, each with the work that is due then.
+/// The scheduled timers, ordered by their deadlines on the monotonic clock.
 ///
 /// Scheduling the same work for two different times keeps both timers, because the node relies on each one firing.
 #[derive(Default)]

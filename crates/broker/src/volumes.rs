@@ -7,8 +7,8 @@ use headwater_metadata::config::{ServerConfigBuilder, ServerConfigError};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-/// The default log directories of the Confluent, Bitnami and Apache images, each with the highest ancestor that users
-/// mount for it.
+/// The default log directories of the Confluent, Bitnami and Apache container images, each with the outermost directory
+/// at which users mount a volume for it.
 const IMAGE_LOG_DIRS: [(&str, &str); 4] = [
     ("/var/lib/kafka/data", "/var/lib/kafka"),
     ("/bitnami/kafka/data", "/bitnami"),
@@ -16,8 +16,8 @@ const IMAGE_LOG_DIRS: [(&str, &str); 4] = [
     ("/tmp/kafka-logs", "/tmp/kafka-logs"),
 ];
 
-/// If the user has set no log directory, and a volume is mounted where other Kafka images keep their data, makes that
-/// the default. A default directory that a broker has already used stays in use, with a warning.
+/// If the user has set no log directory, defaults to a volume that is mounted where Kafka container images keep their
+/// data. If a broker has already used the usual default directory, that directory stays in use, with a warning.
 ///
 /// # Errors
 /// Several such volumes are mounted. The user must set `log.dirs`.
@@ -25,7 +25,7 @@ pub fn use_kafka_volume(
     settings: ServerConfigBuilder,
 ) -> Result<ServerConfigBuilder, ServerConfigError> {
     // Read the mount table, because comparing device ids misses a mount from the same device as its parent directory.
-    // The file may be missing.
+    // Treat a missing table as empty.
     let table = std::fs::read("/proc/self/mountinfo").unwrap_or_default();
     choose(settings, &mounted(&String::from_utf8_lossy(&table), begins_device))
 }

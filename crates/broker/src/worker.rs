@@ -48,7 +48,8 @@ pub(crate) struct WorkerShell {
     wakeups: RefCell<BTreeMap<ConnectionId, Rc<Notify>>>,
     /// The read buffer that all of this worker's connections share.
     buffer: RefCell<BytesMut>,
-    /// When the request deadline timer fires, on the monotonic clock. It may be early, but never late.
+    /// When the timer for request deadlines fires, in monotonic ms. This may be before the earliest deadline, but never
+    /// after it.
     timer_ms: Cell<u64>,
     deadline_changed: Notify,
     stopping: Cell<bool>,
@@ -391,8 +392,8 @@ impl WorkerShell {
         self.worker.borrow_mut().connection(id).map_or(0, |connection| connection.in_flight())
     }
 
-    /// Reads once from a socket into the worker's shared buffer. `login_frame_bytes_max` replaces the usual frame size
-    /// limit.
+    /// Reads once from a socket into the worker's shared buffer. If set, `login_frame_bytes_max` overrides the normal
+    /// frame size limit.
     pub fn read(
         &self,
         login_frame_bytes_max: Option<usize>,

@@ -49,7 +49,7 @@ fn is_served(mut stream: &TcpStream) -> bool {
     gets_response(stream)
 }
 
-/// Reads one whole response.
+/// Reads one whole response, and returns whether it has the expected correlation id.
 fn gets_response(mut stream: &TcpStream) -> bool {
     let mut length = [0; 4];
     stream.read_exact(&mut length).expect("an answer in time");

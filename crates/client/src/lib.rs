@@ -8,8 +8,7 @@
 //! simulation run the same code. The feature `net` adds tokio's sockets and timers. Producers and consumers share
 //! the serializers in [`typed`], and [`metrics`].
 //!
-//! Start reading at `core/mod.rs`, then `calls/mod.rs`. The crate has no producer or consumer logic for records and
-//! groups.
+//! Start reading at `core/mod.rs`, then `calls/mod.rs`. Producing, consuming and group membership are in other crates.
 //!
 //! [`calls`] picks the broker and the version for a request, and updates the core from the response. Its async code
 //! does not depend on a specific runtime, so both tokio and the simulation run it. `net/names.rs` resolves host names,

@@ -114,7 +114,8 @@ async fn requests_of_many_callers_share_one_connection_in_order() {
             })
         }),
     );
-    // With more callers than in-flight slots, the later ones wait for a slot, not for each other's responses.
+    // Allow 10 requests in flight. Up to that limit, a caller sends without waiting for earlier responses; further
+    // callers wait for a free slot.
     let config = ConnectionConfig { in_flight_max: 10, ..Default::default() };
     let connection = open(&brokers, config).await.unwrap();
     let mut calls = Vec::new();
@@ -456,7 +457,7 @@ async fn admin_calls_fall_back_to_metadata_on_an_older_broker() {
     let topic = topics["t"].as_ref().unwrap();
     assert_eq!(topic.partitions.len(), 2);
     assert_eq!(topic.partitions[0].eligible, None, "Metadata does not say");
-    // Without a fallback, the client reports the missing API and does not retry.
+    // CreateTopics has no fallback API, so the client reports it as unsupported and does not retry.
     let outcomes = admin.create_topics(creation(&["a"])).await;
     let error = outcomes["a"].as_ref().unwrap_err();
     assert_eq!(error.disposition(), Disposition::Fatal);

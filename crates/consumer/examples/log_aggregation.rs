@@ -27,7 +27,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
 pub(crate) async fn aggregate(bootstrap: &str, every: Duration) -> Result<(), Box<dyn Error>> {
     let config = ConsumerConfig::new(bootstrap)?.group("log-aggregation");
-    // Lines are committed by hand, once their counts are printed.
+    // Turn off auto-commit. Offsets are committed manually, once the counts of their log lines are printed.
     let config = config.offset_reset(OffsetReset::Earliest).auto_commit(None);
     let mut consumer = Consumer::new(config)?;
     let counts = Counts::default();

@@ -36,7 +36,7 @@ pub struct Connections<B> {
     pub plain: B,
     /// For Fetch requests.
     pub fetching: B,
-    /// For the group's coordinator.
+    /// The connections for requests to the group coordinator.
     pub group: B,
     /// The group's id, for consumers that have one.
     pub group_id: Option<Arc<str>>,

@@ -86,7 +86,7 @@ pub use net::*;
 #[cfg(doctest)]
 struct Named;
 
-/// Compiles the guide's examples. They use both clients, and the producer is available in tests.
+/// Compiles the guide's examples as doctests. They also need the producer, which this crate's tests can use.
 #[cfg(all(doctest, feature = "net"))]
 #[doc = include_str!("../manual/from-rdkafka.md")]
 struct FromRdkafka;

@@ -73,8 +73,8 @@ async fn members_come_and_go(
                 }
             }
             match consumer.close().await {
-                // A connection broke while the member committed its revoked partitions. The next owner reads those
-                // records again and commits them.
+                // Accept `Rebalanced`: a connection may break while the member commits its revoked partitions. The next
+                // owner then reads those records again and commits them.
                 Ok(()) | Err(ConsumerError::Rebalanced) => {}
                 Err(error) => panic!("{error}"),
             }

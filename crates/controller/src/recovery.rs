@@ -32,7 +32,7 @@ pub enum RecoveryError {
     /// The directory holds no quorum metadata.
     #[error("{} holds no metadata of a quorum", .0.display())]
     NoQuorum(PathBuf),
-    /// The node is not a quorum member with this metadata directory.
+    /// The quorum has no member with this node id and metadata directory.
     #[error("this metadata directory does not belong to node {0}")]
     OtherNode(BrokerId),
     /// A counter is too close to the end of its range.
@@ -91,7 +91,7 @@ impl Recovery {
             }
             _ => return Err(RecoveryError::NoQuorum(path)),
         };
-        // Salvage the readable entries. Opening the storage then discards those that remain lost.
+        // Salvage the readable entries first, because opening the storage discards whatever was not salvaged.
         salvage(&*disk, log_dir)?;
         let Opened { storage, restored, .. } = Storage::open(Arc::clone(&disk), log_dir, now_ms)?;
         let Membership { raft_id, voters, report, .. } = membership;
@@ -128,7 +128,7 @@ impl Recovery {
         &self.image
     }
 
-    /// The other members of the quorum that the metadata does not describe, because they had not introduced themselves yet.
+    /// The other quorum members that have no entry in the metadata, because they had not sent their `Report` yet.
     pub fn undescribed_members(&self) -> impl Iterator<Item = BrokerId> {
         self.members
             .iter()
@@ -183,8 +183,8 @@ impl Recovery {
                 jumped.apply(&record).map_err(|error| CoreError::Apply { index, error })?;
             }
         }
-        // Write the `voter-set` file before the snapshot. That file changes the quorum's name, and the recovered log
-        // must never be sent under the old name.
+        // Write the `voter-set` file before the snapshot. That file gives the quorum its new identity, and the
+        // recovered log must never be sent under the old one.
         let set = VoterSet {
             cluster_id: cluster_id.clone(),
             voters: vec![Voter { node, folder }],
@@ -192,7 +192,8 @@ impl Recovery {
         };
         MetadataDirRecord { folder, cluster_id, stage: Stage::Committed(set) }
             .save(&*disk, storage.metadata_dir())?;
-        // The next start finds a snapshot beyond the log end, and restarts the log after it.
+        // The log needs no change: the next startup finds this snapshot beyond the log end, and restarts the log after
+        // the snapshot.
         let mark =
             SnapshotMark { index, term, voters: vec![raft_id_of(node)], learners: Vec::new() };
         storage.prepare_snapshot(mark, Arc::new(jumped.finish(image.position())), now_ms)?.run()?;
@@ -200,7 +201,7 @@ impl Recovery {
     }
 }
 
-/// Advances the counters in a snapshot record. Returns `None` if one would overflow.
+/// Advances the epochs or the next producer id in a snapshot record by a fixed jump. Returns `None` on overflow.
 fn jump_ahead(mut kind: Kind) -> Option<Kind> {
     match &mut kind {
         Kind::Partition(partition) => {

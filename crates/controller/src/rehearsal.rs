@@ -21,12 +21,12 @@ pub struct LastKnown {
     pub image: Arc<Image>,
     /// The voters and observers.
     pub quorum: QuorumStatus,
-    /// Whether this metadata directory is one of the voters.
+    /// Whether the node is a voter with this metadata directory.
     pub is_voter: bool,
 }
 
-/// Opens the metadata directory. This writes to it, so `options` should point at a copy. Returns `None` if it has
-/// joined no quorum.
+/// Opens the metadata directory as startup would. This modifies the directory, so `options` should point at a copy.
+/// Returns `None` if the node has not joined a quorum.
 ///
 /// # Errors
 /// Startup would reject the metadata directory.
@@ -55,10 +55,10 @@ pub fn dry_run(mut options: ControllerOptions) -> Result<Option<LastKnown>, DryR
 #[non_exhaustive]
 #[doc(alias = "RehearsalError")]
 pub enum DryRunError {
-    /// The record of its quorum cannot be used.
+    /// The metadata directory's record of its quorum cannot be used.
     #[error(transparent)]
     Folder(#[from] MetadataDirError),
-    /// Its log cannot be used.
+    /// The metadata log cannot be used.
     #[error(transparent)]
     Open(#[from] OpenError),
 }

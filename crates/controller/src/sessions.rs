@@ -29,9 +29,9 @@ const FIRST_CONTACT_TICKS: u32 = 10;
 pub struct Heartbeat {
     /// The broker.
     pub broker: BrokerId,
-    /// The epoch of its registration.
+    /// The broker epoch that it received when it registered.
     pub epoch: i64,
-    /// The end of the metadata that it has applied.
+    /// The metadata log offset up to which the broker has applied records (exclusive).
     pub applied: EndOffset,
 }
 
@@ -49,7 +49,7 @@ pub enum SessionState {
 pub(crate) enum FenceReason {
     /// Its session has expired.
     SessionExpired,
-    /// Its process is gone.
+    /// Connections to the broker are refused, so its process is gone.
     ConnectionRefused,
     /// Its disk hangs.
     DiskHangs,
@@ -58,9 +58,9 @@ pub(crate) enum FenceReason {
 /// The brokers that are active in the metadata, but that this controller has not heard from since it became active.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum SilentBrokers {
-    /// It is too early to tell, because their messages may still arrive.
+    /// The controller has only just become active, so the brokers' messages may still arrive.
     TooEarly,
-    /// They are dead or cut off.
+    /// These brokers are presumed dead or unreachable.
     Gone(Vec<BrokerId>),
 }
 
@@ -77,12 +77,12 @@ pub(crate) enum Verdict {
 #[derive(Debug)]
 pub(crate) struct Sessions {
     timeout_ticks: u32,
-    /// Empty while this node is not the active controller.
+    /// Each broker's session. Empty while this node is not the active controller.
     brokers: BTreeMap<BrokerId, Session>,
     /// The liveness of each other voter's process.
     nodes: BTreeMap<BrokerId, Process>,
-    /// The last other node that led the quorum. It sent Raft heartbeats to this node, so its silence counts towards its
-    /// session timeout.
+    /// The most recent quorum leader other than this node. Because it sent Raft heartbeats to this node, its broker
+    /// session times out relative to its last message, even one from before the election.
     last_leader: Option<BrokerId>,
     /// Ticks since this node became the active controller; 0 while it is not.
     active_ticks: u32,
@@ -102,15 +102,15 @@ struct Session {
 struct Process {
     /// Ticks since the last message from this process.
     silent_ticks: u32,
-    /// Ticks since its port has refused a connection, if it has.
+    /// Ticks since a connection to this process was refused; `None` if none was.
     refused_ticks: Option<u32>,
 }
 
 impl Process {
     fn tick(&mut self) {
         self.silent_ticks = self.silent_ticks.saturating_add(1);
-        // Forget the refused connection after a while. The process may have restarted without ever sending this node a
-        // message that would clear it.
+        // Expire the record of a refused connection. The peer may have restarted without contacting this node, and must
+        // not count as dead forever.
         self.refused_ticks =
             self.refused_ticks.map(|ticks| ticks + 1).filter(|&ticks| ticks < REFUSAL_TICKS);
     }
@@ -127,7 +127,7 @@ impl Sessions {
         Self { timeout_ticks, brokers, nodes, last_leader: None, active_ticks: 0 }
     }
 
-    /// Another node leads the quorum.
+    /// Records that another node leads the quorum.
     pub(crate) fn record_leader(&mut self, leader: BrokerId) {
         self.last_leader = Some(leader);
     }
@@ -137,7 +137,7 @@ impl Sessions {
         self.nodes.insert(node, Process::default());
     }
 
-    /// The port of another node has refused a connection.
+    /// Records that a connection to `node` was refused.
     pub(crate) fn record_refused_connection(&mut self, node: BrokerId) {
         self.nodes.entry(node).or_default().refused_ticks = Some(0);
     }
@@ -155,8 +155,8 @@ impl Sessions {
         self.brokers.retain(|&id, session| {
             image.broker(id).is_some_and(|known| known.epoch == session.epoch)
         });
-        // Wait `FIRST_CONTACT_TICKS` before fencing the previous leader for its silence, because this node may have
-        // been the one that was cut off.
+        // A newly active controller waits `FIRST_CONTACT_TICKS` before fencing a silent previous quorum leader, because
+        // the silence may mean that this node was isolated.
         let has_session_ended = |node: &Process| {
             self.active_ticks >= FIRST_CONTACT_TICKS && node.silent_ticks > self.timeout_ticks
         };
@@ -245,7 +245,7 @@ mod tests {
 
     const TIMEOUT: u32 = 10;
 
-    /// Metadata that ends at `end` and has brokers with an epoch, fenced or not.
+    /// Builds a metadata image with end offset `end`. Each broker is given as `(id, epoch, fenced)`.
     fn image(end: i64, brokers: &[(i32, i64, bool)]) -> Image {
         let mut image = ImageBuilder::new(&Image::default());
         for &(id, epoch, fenced) in brokers {

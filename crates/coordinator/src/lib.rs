@@ -21,8 +21,8 @@
 //!
 //! # Internals
 //!
-//! Start reading at `machine.rs`, then `shard.rs`. The crate does not know what a machine is about, or how a log is
-//! written.
+//! Start reading at `machine.rs`, then `shard.rs`. The crate knows nothing about a particular machine's logic, or about
+//! how a log is written.
 //!
 //! - Applying a record returns the record that undoes it. So the shard undoes a failed step with the same `apply`.
 //! - Responses to read-only requests also wait until earlier records are committed. So do effects, the actions that a
@@ -30,7 +30,7 @@
 //! - When the partition's leadership moves, the shard answers all waiting requests.
 //! - State that is only in memory, such as waiting members and times of heartbeats, must be safe to lose at a
 //!   failover.
-//! - Offsets of an open transaction are in the log, but the shard keeps them aside until the marker
+//! - Offsets committed in an open transaction are in the log, but the shard does not apply them until the commit marker
 //!   (`open_transactions.rs`).
 
 mod compat;
@@ -49,7 +49,7 @@ pub use shard::{Output, Replies, Shard};
 pub use timers::Timers;
 pub use turn::Turn;
 
-/// For our own crates. Any release may change it.
+/// Internal API for Headwater's own crates. It may change in any release.
 #[doc(hidden)]
 pub mod internal {
     pub use crate::turn::Conversions;

@@ -9,7 +9,7 @@ use headwater_types::{EndOffset, Now, Offset};
 /// How large a batch may be once it is uncompressed.
 const BATCH_BYTES_MAX: usize = 256 << 20;
 
-/// A machine that is being loaded. It cannot handle requests yet.
+/// A state machine that is being loaded from its log. It cannot handle requests yet.
 ///
 /// Unreadable records are skipped and counted, so that a bad record affects only its own key.
 pub struct Loader<M: Machine> {
@@ -22,7 +22,7 @@ pub struct Loader<M: Machine> {
 /// The records and batches that a loader could not read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Skipped {
-    /// How many records or batches.
+    /// The number of skipped records and batches.
     pub count: usize,
     /// The offset of the first skipped record or batch, and its error.
     pub first: Option<(Offset, String)>,
@@ -36,7 +36,7 @@ impl Skipped {
 }
 
 impl<M: Machine> Loader<M> {
-    /// Begins with an empty machine.
+    /// Starts loading into an empty state machine.
     pub fn new(machine: M) -> Self {
         Self {
             machine,

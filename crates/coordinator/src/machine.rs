@@ -71,9 +71,9 @@ pub trait Machine: Sized {
     /// When [`Machine::tick`] has something to do next, on the monotonic clock.
     fn next_deadline_ms(&self) -> Option<u64>;
 
-    /// Called after an append failed and the shard has undone its records, newest first. The machine must bring its
-    /// in-memory state in line, and return responses for the waiting requests that depended on the undone state. The
-    /// shard itself fails the responses that the machine produced together with those records.
+    /// Called after an append failed and the shard has undone its records, newest first. The state machine must update
+    /// its in-memory state to match, and return responses for the waiting requests that depended on the undone state.
+    /// The shard itself fails the responses that were produced together with those records.
     fn reverted(
         &mut self,
         now: Now,

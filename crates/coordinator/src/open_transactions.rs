@@ -7,7 +7,7 @@ use bytes::Bytes;
 use headwater_types::ProducerId;
 use std::collections::BTreeMap;
 
-/// The newest record of each key and producer.
+/// The records of open transactions. Only the newest record for each producer and key is kept.
 pub(crate) struct OpenTransactions<R> {
     /// The uncommitted records by producer and key, each with a sequence number that gives its order in the log.
     by_producer: BTreeMap<ProducerId, BTreeMap<Bytes, (u64, R)>>,
@@ -25,7 +25,7 @@ impl<R> OpenTransactions<R> {
         self.by_producer.is_empty()
     }
 
-    /// The records that may yet take effect.
+    /// The records of open transactions, which take effect if their transaction commits.
     pub fn records(&self) -> impl Iterator<Item = &R> {
         self.by_producer.values().flat_map(BTreeMap::values).map(|(_, record)| record)
     }
@@ -41,7 +41,7 @@ impl<R> OpenTransactions<R> {
         self.remove_older(key, u64::MAX);
     }
 
-    /// Handles a transaction marker. Returns the records that take effect.
+    /// Ends the producer's transaction. Returns its records on commit, and none on abort.
     pub fn end(&mut self, producer: ProducerId, commit: bool) -> Vec<R> {
         let written = self.by_producer.remove(&producer).filter(|_| commit).unwrap_or_default();
         let take = |(key, (number, record))| {

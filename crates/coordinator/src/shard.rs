@@ -1,4 +1,4 @@
-//! Runs a machine on one partition, and keeps clients from seeing state that may be rolled back.
+//! Runs a coordinator's state machine on one partition, and keeps clients from seeing state that may be rolled back.
 
 use crate::open_transactions::OpenTransactions;
 use crate::{LogRecord, Machine, Turn};
@@ -17,8 +17,8 @@ pub type Replies<R> = Vec<(Ticket, R)>;
 #[must_use]
 #[derive(Debug)]
 pub struct Output<R, E> {
-    /// If there are any, the owner must append them as one batch before any other input, and then call
-    /// [`Shard::appended`] or [`Shard::append_failed`].
+    /// The records to append. If there are any, the owner must append them as one batch before it passes in any other
+    /// input, and then call [`Shard::appended`] or [`Shard::append_failed`].
     pub records: Vec<LogRecord>,
     /// The responses to send now.
     pub replies: Replies<R>,
@@ -30,7 +30,7 @@ pub struct Output<R, E> {
 pub struct Shard<M: Machine> {
     machine: M,
     open_transactions: OpenTransactions<M::Record>,
-    /// The log end offset after the machine's last record.
+    /// The offset after the last record that the state machine has loaded or written.
     log_end: EndOffset,
     high_watermark: EndOffset,
     /// Responses that depend on uncommitted records, in offset order.
@@ -118,8 +118,8 @@ impl<M: Machine> Shard<M> {
         self.log_end = self.log_end.max(end);
     }
 
-    /// Removes and returns the actions that the machine requested with `Turn::effect` and whose records are now
-    /// committed, oldest first.
+    /// Removes and returns the effects that the state machine requested with `Turn::effect`, oldest first. An effect is
+    /// returned only once its records are committed.
     pub fn take_effects(&mut self) -> Vec<M::Event> {
         let ready = self.effects.partition_point(|(end, _)| *end <= self.high_watermark);
         self.effects.drain(..ready).map(|(_, effect)| effect).collect()
@@ -150,7 +150,7 @@ impl<M: Machine> Shard<M> {
         self.machine.next_deadline_ms().into_iter().chain(deadline_ms).min()
     }
 
-    /// Fails the responses that have waited too long for a commit. Their records may still be committed.
+    /// Fails the responses that have waited too long for a commit. Their records may still be committed later.
     fn expire_deferred(&mut self, now_ms: u64) -> Replies<M::Response> {
         let expired = self.deferred.partition_point(|deferred| deferred.deadline_ms() <= now_ms);
         let expired = self.deferred.drain(..expired).flat_map(|deferred| deferred.replies);
@@ -199,7 +199,8 @@ impl<M: Machine> Shard<M> {
         self.log_end = end;
         for LogRecord { key, value } in records {
             match producer {
-                // Decode the record as the loader does, so that it does not keep the request's buffer alive.
+                // Decode the record from its encoded bytes, as the loader does. The original record may point into the
+                // request's buffer, and storing it would keep that buffer alive.
                 Some(producer) => {
                     if let Ok(Some(record)) = M::decode(key.clone(), value) {
                         self.open_transactions.add(producer, key, record);

@@ -12,7 +12,8 @@ use headwater_types::{
 };
 use std::collections::BTreeMap;
 
-/// Adds to a counter, and responds with its value. Adding 0 only reads. A request with -1 waits forever.
+/// A test state machine. A request adds an amount to a counter, and gets the counter's value. An amount of 0 only
+/// reads, and a request with -1 waits forever.
 #[derive(Default)]
 struct Counters {
     values: BTreeMap<i16, i64>,

@@ -1,12 +1,12 @@
-//! Timers for machines that have many deadlines.
+//! Timers for coordinator state machines that have many deadlines.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Timers by name, at most one each.
 ///
 /// For a deadline that moves often, such as a session that each heartbeat extends, the caller stores the deadline
-/// itself and leaves the timer alone. When the timer fires, the caller checks the stored deadline and reschedules. So
-/// extending a deadline costs nothing.
+/// itself and does not reschedule on each change. When the timer fires, the caller checks the stored deadline and
+/// reschedules if needed. So extending a deadline costs nothing.
 #[derive(Clone, Debug)]
 pub struct Timers<K> {
     by_deadline: BTreeSet<(u64, K)>,
@@ -48,7 +48,7 @@ impl<K: Ord + Clone> Timers<K> {
         self.by_name.contains_key(name)
     }
 
-    /// The first deadline.
+    /// The earliest deadline of any timer.
     pub fn next_ms(&self) -> Option<u64> {
         self.by_deadline.first().map(|(at_ms, _)| *at_ms)
     }

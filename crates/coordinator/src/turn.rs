@@ -8,7 +8,7 @@ use std::ops::Deref;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::LazyLock;
 
-/// The context in which a machine handles one input.
+/// The context in which a state machine handles one input. It collects the resulting records, responses and events.
 pub struct Turn<'a, M: Machine> {
     /// The time.
     pub now: Now,

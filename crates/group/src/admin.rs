@@ -162,7 +162,8 @@ impl Group {
 }
 
 impl ClassicGroup {
-    /// The protocol and the members' metadata are reported only while the group is stable.
+    /// Describes the group for DescribeGroups. The protocol and the members' metadata are included only while the group
+    /// is stable.
     fn describe(&self, group_id: &Str) -> DescribedGroup {
         let protocol = self.protocol().filter(|_| self.is_stable());
         DescribedGroup {

@@ -1,4 +1,4 @@
-//! The requests that a partition's groups handle, and each API's error response.
+//! The requests that the group coordinator handles, and each API's error response.
 
 use crate::StreamsHeartbeatAnswer;
 use headwater_protocol::Refuse;
@@ -64,8 +64,8 @@ pub struct Caller {
 
 /// The request body of each group API.
 ///
-/// A request that names several groups, or none, covers only this partition's groups. The broker splits the client's
-/// request by partition, and merges the responses.
+/// A request for several or all groups covers only those in this partition of `__consumer_offsets`. The broker splits
+/// the client's request by partition, and merges the responses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Api {
     /// Become or stay a member of a classic group.
@@ -135,8 +135,8 @@ pub enum Response {
 }
 
 impl Api {
-    /// The group id of a membership request, which must not be empty. Offsets may be committed under an empty group id,
-    /// as old clients did.
+    /// The group id if this is a membership request, for which an empty id is invalid. Offset requests return `None`,
+    /// because old clients commit under an empty group id.
     pub(crate) fn member_group(&self) -> Option<&Str> {
         match self {
             Self::JoinGroup(it) => Some(&it.group_id),

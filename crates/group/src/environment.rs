@@ -39,7 +39,7 @@ pub trait ClusterView {
 /// A topic as groups see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Topic {
-    /// Its identity.
+    /// The topic id.
     pub id: TopicId,
     /// How many partitions it has; `>= 1`.
     pub partitions: i32,
@@ -68,7 +68,7 @@ pub struct StreamsSettings {
     pub heartbeat_interval_ms: i32,
     /// The least time between two assignments.
     pub assignment_interval_ms: i32,
-    /// How long an empty group waits for more members.
+    /// How long the first rebalance of an empty group is delayed, so that more members can join.
     pub initial_rebalance_delay_ms: i32,
     /// The number of standby replicas of each stateful task.
     pub standby_replicas: i32,
@@ -120,13 +120,13 @@ impl Default for ShareSettings {
 /// Whether groups may move between the classic and the consumer protocol while they are in use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MigrationPolicy {
-    /// Neither way.
+    /// Groups cannot migrate in either direction.
     Disabled,
     /// From the classic protocol to the consumer protocol.
     Upgrade,
     /// From the consumer protocol to the classic protocol.
     Downgrade,
-    /// Both ways.
+    /// From either protocol to the other.
     #[default]
     Bidirectional,
 }
@@ -162,7 +162,7 @@ pub struct Settings {
     pub group_consumer_assignors: Vec<String>,
     /// Whether groups may change their protocol.
     pub group_consumer_migration_policy: MigrationPolicy,
-    /// How often topic patterns are matched anew.
+    /// How often regex subscriptions are matched against the topics again.
     pub group_consumer_regex_refresh_interval_ms: i32,
 }
 

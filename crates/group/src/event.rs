@@ -12,7 +12,7 @@ pub enum Notification {
     TopicsChanged,
     /// Topics were deleted, so their committed offsets must be deleted too.
     TopicsDeleted(Vec<(TopicId, Str)>),
-    /// The broker has finished all share coordinator requests of the [`StateChange`] with this number, with these
+    /// All share coordinator requests of a [`StateChange`] have completed. Holds the change's `number` and any
     /// failures.
     StatesChanged(u64, Failures),
 }
@@ -55,7 +55,7 @@ pub enum Event {
         group: Str,
         /// The member's id.
         member: Str,
-        /// The deadline that it missed.
+        /// The deadline that the member missed.
         removal: Removal,
     },
 }

@@ -36,7 +36,7 @@ pub struct GroupCoordinator {
     pub(crate) timers: Timers<Timer>,
     /// The group id at which an interrupted offset expiry scan resumes.
     pub(crate) expiry_cursor: Option<Bound<Str>>,
-    /// Topics whose offsets are still to be removed: the ids that were deleted under each name.
+    /// The ids of deleted topics whose committed offsets must still be removed, by topic name.
     pub(crate) deleted_topics: BTreeMap<Str, BTreeSet<TopicId>>,
     /// Error responses for the JoinGroup and SyncGroup requests that were waiting when their classic group was replaced
     /// or deleted. They are sent once the current input has been handled.
@@ -113,7 +113,7 @@ impl Members {
 }
 
 impl Group {
-    /// The members, if they speak the classic protocol.
+    /// The group's membership state, if it is a classic group.
     pub fn classic_mut(&mut self) -> Option<&mut ClassicGroup> {
         match &mut self.members {
             Members::Classic(group) => Some(group),
@@ -176,7 +176,8 @@ impl GroupCoordinator {
         Record::GroupMetadata(GroupMetadataKey { group: group_id.clone() }, None)
     }
 
-    /// Applies a classic group's record. A value leaves the live members unchanged, and a tombstone removes them.
+    /// Applies a classic group's record, and returns the record that undoes it. A value replaces only the stored
+    /// metadata. A tombstone also removes the in-memory members.
     fn apply_classic(
         &mut self,
         key: GroupMetadataKey,
@@ -342,7 +343,8 @@ impl Machine for GroupCoordinator {
             return turn.reply(ticket, api.refuse(ErrorCode::InconsistentGroupProtocol));
         }
         match api {
-            // An empty group adopts the protocol of the first member that joins.
+            // An empty consumer group takes the classic path below, because an empty group adopts the protocol of the
+            // first member that joins.
             Api::JoinGroup(it) if self.is_consumer_group(&it.group_id, false) => {
                 self.join_consumer_group(turn, ticket, &caller, it);
             }
@@ -433,8 +435,8 @@ impl Machine for GroupCoordinator {
         cluster: &dyn ClusterView,
         reverted: &[Record],
     ) -> Replies<Response> {
-        // Move a running offset expiry scan past its current group, because the failed write may have been the scan's.
-        // The scan never writes share group records.
+        // The failed write may have come from the offset expiry scan, unless it had only share group records. Make the
+        // scan skip its current group, so that it does not repeat that write.
         if reverted.iter().any(|record| record.share_group().is_none()) {
             self.skip_failed_expiry();
         }

@@ -71,7 +71,7 @@ use groups::GroupCoordinator;
 pub use self::ClusterView as World;
 pub use self::GroupStats as GroupFigures;
 
-/// For our own crates. Any release may change it.
+/// Internal API for Headwater's own crates. It may change in any release.
 #[doc(hidden)]
 pub mod internal {
     pub use crate::api::{Api, Request, Response};

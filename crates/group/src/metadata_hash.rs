@@ -1,7 +1,7 @@
 //! The hash by which a group notices that one of its topics has changed (KIP-1101).
 //!
-//! The hash is stored in the group's record, so it is computed as in Apache Kafka: XXH3 over the same bytes. Either
-//! broker can then take over the other's log without rebalancing any group.
+//! The hash is stored in the group's record, so it is computed as in Apache Kafka: XXH3 over the same bytes. Headwater
+//! and Apache Kafka can then load each other's logs without rebalancing any group.
 
 use crate::ClusterView;
 use headwater_protocol::wire::Str;
@@ -12,7 +12,7 @@ use twox_hash::XxHash3_64;
 /// The format version with which Kafka prefixes the hashed bytes.
 const FORMAT_VERSION: u8 = 0;
 
-/// The hash of those of the named topics that exist.
+/// Hashes the metadata of the named topics, skipping those that do not exist.
 pub(crate) fn hash_of_topics(names: BTreeSet<&Str>, cluster: &(impl ClusterView + ?Sized)) -> i64 {
     let topics = names.into_iter().filter_map(|name| Some((name, cluster.topic(name)?)));
     hash_group(topics.map(|(name, topic)| {

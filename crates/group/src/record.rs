@@ -48,7 +48,7 @@ macro_rules! records {
             ///
             /// # Errors
             ///
-            /// The record has no format that Apache Kafka 4.3.1 or earlier writes.
+            /// The record is not in any format that Apache Kafka 4.3.1 or earlier writes.
             pub fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<Self>, DecodeError> {
                 let mut key = Reader::new(key);
                 let kind = key.i16()?;
@@ -59,7 +59,7 @@ macro_rules! records {
                     _ => (Reader::new(copy_bytes(&key.into_rest())), value.as_deref().map(copy_bytes)),
                 };
                 Ok(Some(match kind {
-                    // Offsets were written under this kind before Kafka 0.9.
+                    // Record type 0 is the offset commit format from before Kafka 0.9.
                     0 => Self::OffsetCommit(Message::decode(&mut key, 0)?, decode_value(value)?),
                     $($kind => Self::$variant(Message::decode(&mut key, 0)?, decode_value(value)?),)*
                     kind if IGNORED_TYPES.contains(&kind) => return Ok(None),
@@ -97,7 +97,7 @@ records! {
     GroupMetadata(GroupMetadataKey, GroupMetadataValue) = 2,
     /// The epoch of a consumer group.
     ConsumerGroupMetadata(ConsumerGroupKey, ConsumerGroupMetadataValue) = 3,
-    /// The topics of a consumer group. Kafka before 4.1 wrote it; now it is only removed.
+    /// The topics of a consumer group. Kafka wrote this record before 4.1. This coordinator writes only its tombstone.
     ConsumerGroupPartitionMetadata(ConsumerGroupKey, ConsumerGroupPartitionMetadataValue) = 4,
     /// A consumer group member's identity and subscription.
     ConsumerGroupMemberMetadata(ConsumerGroupMemberKey, ConsumerGroupMemberMetadataValue) = 5,

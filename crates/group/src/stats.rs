@@ -8,7 +8,7 @@ use headwater_protocol::wire::Str;
 #[derive(Clone, Copy, Debug)]
 #[doc(alias = "GroupFigures")]
 pub struct GroupStats<'a> {
-    /// Its id.
+    /// The group id.
     pub group: &'a Str,
     group_state: &'a Group,
 }
@@ -30,7 +30,7 @@ impl<'a> GroupStats<'a> {
         }
     }
 
-    /// Kafka's name of its state.
+    /// The group's state, as Kafka names it.
     pub fn state(&self) -> &'static str {
         match &self.group_state.members {
             Members::Classic(group) => group.state(),

@@ -33,7 +33,7 @@ pub(crate) enum Timer {
         /// The group id.
         group: Str,
     },
-    /// Offsets may have expired.
+    /// The check for expired offsets is due.
     Expiry,
     /// Offsets of deleted topics still have to be removed.
     DeletedTopics,

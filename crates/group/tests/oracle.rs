@@ -327,7 +327,8 @@ fn play(oracle: &str, group: &Str, seed: u64) -> usize {
                 continue;
             };
             if let Response::JoinGroup(it) = their {
-                // Kafka fails on a join that combines an instance id with a pending member id.
+                // Stop comparing here. Kafka returns UNKNOWN_SERVER_ERROR for a join that combines an instance id with
+                // a pending member id.
                 if it.error_code == ErrorCode::UnknownServerError.code() {
                     return alike;
                 }

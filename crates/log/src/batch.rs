@@ -10,7 +10,7 @@ use crate::config::CompressionChoice;
 /// Most bytes that the records of one batch may decompress to.
 pub(crate) const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 
-/// The codec that a topic asks for; `None` where the producer chooses.
+/// The codec that a topic's `compression.type` requires, or `None` to keep the producer's codec.
 pub(crate) fn wanted_compression(choice: CompressionChoice) -> Option<Compression> {
     let with_level = |codec, level| Some(Compression { codec, level: Some(level) });
     match choice {

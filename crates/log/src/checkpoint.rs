@@ -10,10 +10,10 @@ use headwater_types::TopicId;
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
 
-/// Largest file that is read: some millions of partitions.
+/// The size limit for reading a checkpoint file. It is enough for millions of partitions.
 pub(crate) const FILE_BYTES_MAX: u64 = 1 << 30;
 
-/// Begins the entry that holds the CRC-32 of all entries before it.
+/// The prefix of the checkpoint entry that holds the CRC-32 of all earlier entries.
 const CHECKSUM: &str = "#crc32=";
 
 /// An offset for each (topic, partition).
@@ -66,7 +66,7 @@ fn parse_partitions<V>(
         .collect()
 }
 
-/// Writes a file with a value for each partition.
+/// Formats the text of a checkpoint file with one value per partition.
 pub(crate) fn partitions_to_text<V: Display + Default>(
     values: &BTreeMap<(String, i32), V>,
 ) -> String {
@@ -80,7 +80,7 @@ pub(crate) fn partitions_to_text<V: Display + Default>(
     lines.iter().fold(format!("0\n{}\n", lines.len()), |text, line| text + line + "\n")
 }
 
-/// Reads a file of offsets.
+/// Parses a checkpoint file with one offset per partition.
 pub(crate) fn parse_offsets(text: &str) -> Result<Offsets, String> {
     parse_partitions(text, |offset| offset.parse().ok().filter(|offset| *offset >= 0))
 }
@@ -88,7 +88,7 @@ pub(crate) fn parse_offsets(text: &str) -> Result<Offsets, String> {
 /// The topic id of each (topic, partition).
 pub(crate) type Topics = BTreeMap<(String, i32), TopicId>;
 
-/// Reads a file of topics' ids.
+/// Parses a checkpoint file that maps each partition to its topic id.
 pub(crate) fn parse_topics(text: &str) -> Result<Topics, String> {
     parse_partitions(text, |id| id.parse().ok())
 }
@@ -113,7 +113,7 @@ pub(crate) fn parse_epochs(text: &str) -> Result<Vec<EpochEntry>, String> {
     if ascending { Ok(entries) } else { Err(String::from("the epochs do not ascend")) }
 }
 
-/// Writes `leader-epoch-checkpoint`.
+/// Formats the entries as the text of a `leader-epoch-checkpoint` file.
 pub(crate) fn epochs_to_text(entries: &[EpochEntry]) -> String {
     let mut text = format!("0\n{}\n", entries.len());
     for entry in entries {

@@ -3,7 +3,7 @@
 /// Which timestamp the records of a topic carry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TimestampType {
-    /// The producer's.
+    /// The timestamp that the producer set.
     #[default]
     CreateTime,
     /// The broker's clock at append.
@@ -15,7 +15,7 @@ pub enum TimestampType {
 pub enum RecordValidation {
     /// Header and CRC.
     Header,
-    /// Every record, as Apache Kafka does.
+    /// Validates every record, as Apache Kafka does.
     #[default]
     Full,
 }
@@ -32,16 +32,16 @@ pub enum CompressionChoice {
     Gzip(i32),
     /// snappy.
     Snappy,
-    /// lz4 at a level.
+    /// LZ4, with the given compression level.
     Lz4(i32),
     /// zstd at a level.
     Zstd(i32),
 }
 
-/// The configuration of one log. Limits that may be "unlimited" are `None` then.
+/// The configuration of one log. For an optional limit, `None` means unlimited.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogConfig {
-    /// `segment.bytes`: a segment is closed rather than grown beyond it.
+    /// `segment.bytes`: the log rolls a new segment if an append would exceed this size.
     pub segment_bytes: u32,
     /// `segment.ms`: a segment is closed when its records span more than this.
     pub segment_ms: i64,
@@ -77,7 +77,7 @@ pub struct LogConfig {
     pub cleanup_compact: bool,
     /// `delete.retention.ms`: how long a tombstone is kept.
     pub delete_retention_ms: u64,
-    /// `min.compaction.lag.ms`: for how long a record is not compacted.
+    /// `min.compaction.lag.ms`: the minimum age of a record before it can be compacted.
     pub min_compaction_lag_ms: u64,
     /// `max.compaction.lag.ms`: the longest time that a record stays uncompacted.
     pub max_compaction_lag_ms: u64,

@@ -8,7 +8,7 @@ use headwater_types::{
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// A log was not opened.
+/// Why a log could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// A file operation failed.
@@ -21,7 +21,7 @@ pub enum OpenError {
         folder: PathBuf,
         /// The id in its `partition.metadata`.
         found: TopicId,
-        /// The id that was asked for.
+        /// The topic id that the caller expected.
         expected: TopicId,
     },
     /// A file is corrupt below the point up to which it was known to be synced.
@@ -49,17 +49,17 @@ pub enum AppendError {
     /// A batch is larger than `max.message.bytes`.
     #[error("the batch of {bytes} bytes exceeds the topic's limit of {limit_bytes}")]
     BatchTooLarge {
-        /// Its size.
+        /// The batch's size.
         bytes: usize,
-        /// The limit.
+        /// The topic's `max.message.bytes`.
         limit_bytes: usize,
     },
     /// The batches together exceed the segment size.
     #[error("the set of {bytes} bytes exceeds the segment size of {limit_bytes}")]
     SetTooLarge {
-        /// Its size.
+        /// The total size of the batches.
         bytes: usize,
-        /// The limit.
+        /// The segment size, in bytes.
         limit_bytes: usize,
     },
     /// Timestamps out of the allowed window, or of a type only the broker may set.
@@ -67,7 +67,7 @@ pub enum AppendError {
     InvalidTimestamp {
         /// The error message, with Kafka's wording.
         message: String,
-        /// The records concerned, where known.
+        /// The records with invalid timestamps, if known.
         records: Vec<RecordProblem>,
     },
     /// The batch breaks a rule for what producers may write.
@@ -75,7 +75,7 @@ pub enum AppendError {
     InvalidRecord {
         /// The error message, with Kafka's wording.
         message: String,
-        /// The records concerned, where known.
+        /// The offending records, if they are known.
         records: Vec<RecordProblem>,
     },
     /// The records cannot be read, though the batch's CRC is right.
@@ -187,7 +187,7 @@ pub enum FollowError {
         /// The preceding leader epoch.
         latest: LeaderEpoch,
     },
-    /// An error that a leader's append can have too.
+    /// An append error that is not specific to followers.
     #[error(transparent)]
     Append(#[from] AppendError),
 }

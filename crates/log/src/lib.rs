@@ -36,11 +36,11 @@
 //! - Opening a log reads the last headers of each closed segment. A gap that `log/coverage.rs` does not allow is
 //!   damage. An empty segment stands in for a lost first one, so the log's start does not move and followers delete
 //!   nothing.
-//! - A log whose directory is gone is damaged if the journal or a checkpoint says that it held records. Kafka's
-//!   checkpoints know a partition only by name. `.headwater-topics` adds each entry's topic id, so that a new topic
-//!   is not blamed for the losses of an old one with the same name.
-//! - Fetches and searches by time checksum cold data without the partition's lock (`log/cold.rs`). Headers, index
-//!   entries and the scrubber's pieces of 128 KiB are read under the lock.
+//! - A log whose directory is gone counts as damaged if the journal or a checkpoint says that it held records. Kafka's
+//!   checkpoints identify a partition only by name. `.headwater-topics` adds each entry's topic id, so that an old
+//!   topic's entry does not make a new topic with the same name look damaged.
+//! - Fetches and timestamp searches verify the checksums of cold data without holding the partition's lock
+//!   (`log/cold.rs`). Headers, index entries and the scrubber's pieces of 128 KiB are read under the lock.
 //!
 //! A closed segment's index of aborted transactions is checked once against its `.txncrc`, under the partition's
 //! lock. A fetch then reads only the 4 KB blocks that it needs. After a mismatch the broker scans the segment
@@ -131,7 +131,7 @@ pub use self::LogDirSummary as FolderSurvey;
 pub use self::create_dir_durably as create_folder_durably;
 pub use self::inspect_log_dir as survey_folder;
 
-/// For our own crates. Any release may change it.
+/// Items for Headwater's own crates. Any release may change them.
 #[doc(hidden)]
 pub mod internal {
     pub use crate::log::{ClosedSegment, SegmentReader};

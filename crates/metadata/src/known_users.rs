@@ -5,8 +5,8 @@ use crate::image::Image;
 use headwater_security::sasl::{ScramCredential, ScramHash, TokenCredential, Users, token_hmac};
 use headwater_security::{Principal, Secret};
 
-/// A SCRAM login for an unknown user gets a decoy credential that is modelled on a real one. This limits how many users
-/// are searched for one with the same mechanism.
+/// The maximum number of users to search for a credential with the requested SCRAM mechanism. That credential is the
+/// model for the decoy that an unknown user's login gets.
 const DECOY_CANDIDATES_MAX: usize = 32;
 
 /// The credentials that a node knows at one position of the metadata log.

@@ -26,8 +26,8 @@
 //!
 //! # Internals
 //!
-//! The broker and the controller pass commands as `OpenCommand`, and `decide/dispatch.rs` decides them. `compat`
-//! converts for the released functions.
+//! The broker and the controller pass commands as `OpenCommand`, and `decide/dispatch.rs` decides them. The `compat`
+//! module converts between these and the types of the released public API.
 //!
 //! Successive images share their structure. `config/table/mod.rs` is the one table of all broker and topic
 //! settings, and `docs/reference/configuration.md` is generated from it.

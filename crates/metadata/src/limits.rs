@@ -9,15 +9,15 @@ pub const RECOVERY_EPOCH_JUMP: i32 = 1_000_000;
 /// entry, which is written and applied as a whole, at a few MiB.
 pub const RECORDS_PER_COMMAND_MAX: usize = 10_000;
 
-/// The maximum number of topics, resources or partitions in one command. More could never succeed within
-/// [`RECORDS_PER_COMMAND_MAX`], and each rejected item still needs a result.
+/// The maximum number of topics, resources or partitions in one command. A larger command could never fit in
+/// [`RECORDS_PER_COMMAND_MAX`], yet would need a result for every rejected item.
 pub const ITEMS_PER_COMMAND_MAX: usize = 20_000;
 
-/// Partitions of one topic. Each costs about 300 bytes in the image of every node.
+/// The maximum number of partitions in one topic. Each takes about 300 bytes in every node's metadata image.
 pub const PARTITIONS_PER_TOPIC_MAX: usize = 10_000;
 
-/// Partitions of the whole cluster. Bounds the image at about 300 MB and a snapshot below the
-/// largest file that start-up reads in one piece.
+/// The maximum number of partitions in a cluster. It keeps the metadata image within about 300 MB, and a snapshot small
+/// enough for startup to read in one piece.
 pub const PARTITIONS_PER_CLUSTER_MAX: usize = 1_000_000;
 
 /// The maximum number of replicas of one partition. It bounds the partition record, which has several replica lists.
@@ -27,13 +27,13 @@ pub const REPLICAS_PER_PARTITION_MAX: usize = 1_000;
 /// be described to any client.
 pub const CONFIG_VALUE_BYTES_MAX: usize = 32_767;
 
-/// Bytes of one config's name.
+/// The maximum length of a config name, in bytes.
 pub const CONFIG_NAME_BYTES_MAX: usize = 255;
 
 /// The maximum name size of a resource other than a topic (a group, a metrics subscription).
 pub const RESOURCE_NAME_BYTES_MAX: usize = 32_767;
 
-/// Configs of one resource. Kafka knows about 300 names in all.
+/// The maximum number of configs on one resource. Kafka defines about 300 config names in total.
 pub const CONFIGS_PER_RESOURCE_MAX: usize = 1_000;
 
 /// The maximum length of a topic name (Kafka's limit: the directory name `name-partition` must fit in 255 bytes).
@@ -59,7 +59,7 @@ pub const SECURITY_ENTRIES_MAX: usize = 1_000_000;
 /// may create tokens.
 pub const TOKENS_PER_REQUESTER_MAX: usize = 10_000;
 
-/// Mirrors of a cluster.
+/// The maximum number of mirrors in a cluster.
 pub const MIRRORS_MAX: usize = 100;
 
 /// The maximum number of partition failures recorded for a mirrored topic. One more fails the whole topic.

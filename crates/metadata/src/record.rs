@@ -1,7 +1,7 @@
 //! The records of the metadata log: what `decide` emits and `apply` takes.
 //!
-//! They are generated from `proto/headwater/metadata.proto`. Here are the words that connect them
-//! with the rest of the crate; nothing decides here.
+//! They are generated from `proto/headwater/metadata.proto`. This module only re-exports them and adds conversions to
+//! the crate's other types.
 
 pub use crate::generated::metadata::metadata_record::Kind;
 pub use crate::generated::metadata::{

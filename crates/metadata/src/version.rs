@@ -9,7 +9,7 @@ pub const FEATURE: &str = "headwater.version";
 /// can still open its directories.
 pub const FIRST: i16 = 1;
 
-/// The level that allows records about the members of the quorum.
+/// The feature level that introduces quorum member records.
 pub const MEMBERS: i16 = 2;
 
 /// The level that allows ACLs, SCRAM users, client quotas and delegation tokens. The cluster upgrades to it when the
@@ -25,7 +25,7 @@ pub const TIERS: i16 = 4;
 /// The levels that this program supports.
 pub const SUPPORTED: FeatureRange = FeatureRange { min_level: FIRST, max_level: MIRRORS };
 
-/// Kafka's feature for share groups (KIP-932). They work from level 1, and so do their dead letter topics.
+/// Kafka's feature flag for share groups (KIP-932). Level 1 enables both share groups and their dead-letter topics.
 #[doc(hidden)]
 pub const SHARE_FEATURE: &str = "share.version";
 

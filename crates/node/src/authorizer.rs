@@ -58,7 +58,7 @@ pub enum Verdict {
     Denied,
 }
 
-/// Decides on every operation of every request.
+/// Decides whether to allow each operation of a request.
 pub trait Authorizer: Send + Sync {
     /// Whether the client of `context` may perform `operation` on `resource`.
     fn authorize(

@@ -34,7 +34,7 @@ pub enum HandlerResult<T> {
     Later {
         /// The parked request. Its ticket comes from [`Call::ticket`].
         parked: Box<dyn Parked<Response = T>>,
-        /// When it is resumed with [`Wake::Deadline`], on the monotonic clock.
+        /// When the request times out and is resumed with [`Wake::Deadline`], on the monotonic clock.
         deadline_ms: Option<u64>,
     },
 }

@@ -19,9 +19,9 @@ use headwater_types::Ticket;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// How many requests of one connection may be in flight before the shell stops reading from it. Java's default is 5,
-/// and librdkafka's is 1,000,000, bounded by its own window. 100 keeps every client busy, and bounds the backlog of a
-/// client that reads no responses.
+/// The maximum number of in-flight requests per connection. At this limit the broker stops reading from the socket. The
+/// Java client sends up to 5 by default, and librdkafka up to 1,000,000, bounded by its own window. 100 keeps every
+/// client busy, and bounds the backlog of a client that reads no responses.
 pub const IN_FLIGHT_MAX: usize = 100;
 
 /// The sequence number of a request on its connection.
@@ -34,7 +34,7 @@ enum Slot {
     Waiting {
         /// The ticket of the parked request.
         ticket: Ticket,
-        /// Requests of this API may begin meanwhile, all others may not.
+        /// While this request is parked, later requests on the connection may start only if they are of this API.
         pipelined_api: Option<ApiKey>,
     },
     /// The response is ready, but must wait for the earlier ones.
@@ -162,7 +162,8 @@ impl Connection {
 
     /// Whether the shell may submit this request now. `frame` excludes the length prefix.
     pub fn may_begin(&self, frame: &[u8]) -> bool {
-        // Only the last waiting request matters, because each could begin only if the one before it allowed pipelining.
+        // Check only the last waiting request. All earlier ones must allow pipelining, or the last could not have
+        // begun.
         let last = self.slots.iter().rev().find_map(|slot| match slot {
             Slot::Waiting { pipelined_api, .. } => Some(*pipelined_api),
             Slot::Ready(_) | Slot::Silent => None,

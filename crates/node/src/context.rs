@@ -22,7 +22,8 @@ pub(crate) fn truncated_copy(text: &str) -> Str {
 pub struct RequestContext {
     /// The connection's id.
     pub connection: ConnectionId,
-    /// The listener that accepted it, e.g. `PLAINTEXT`; decides which addresses are advertised.
+    /// The listener that accepted the connection, e.g. `PLAINTEXT`. It determines which broker addresses are
+    /// advertised.
     pub listener: Arc<str>,
     /// The peer's address.
     pub peer: IpAddr,

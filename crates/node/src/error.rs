@@ -89,7 +89,7 @@ pub(crate) const ZSTD_FROM: i16 = 7;
 /// Why the records that a client sent for one partition are rejected.
 #[derive(Debug, Error)]
 pub(crate) enum RecordsError {
-    /// Nothing was sent.
+    /// The request has no record batch for the partition.
     #[error("a produce request must hold a record batch for each partition that it names")]
     NoBatch,
     /// More than one batch was sent.

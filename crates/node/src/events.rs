@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The maximum number of queued events. Further ones are only counted. A restart after a crash produces one per
-/// partition.
+/// The maximum number of queued events. Further events are dropped and counted. The limit is high because crash
+/// recovery produces one event per partition.
 const QUEUED_MAX: usize = 20_000;
 
 /// How long a full log directory must go without a rejected append before it counts as having space again, in ms. On a
@@ -26,7 +26,7 @@ const SPACE_RECOVERED_AFTER_MS: u64 = 10_000;
 pub enum NodeEvent {
     /// A log was recovered after an unclean shutdown, and is in service.
     LogRecovered {
-        /// Which partition.
+        /// The recovered replica.
         replica: Replica,
         /// The work that recovery did.
         recovered: Recovered,
@@ -35,12 +35,12 @@ pub enum NodeEvent {
     LogDamaged {
         /// Which partition.
         replica: Replica,
-        /// Where, and what is wrong.
+        /// The location and kind of the damage.
         damage: Arc<Damage>,
     },
     /// A log cannot be opened: its partition is out of service.
     LogUnusable {
-        /// Which partition.
+        /// The affected replica.
         replica: Replica,
         /// The error.
         problem: String,
@@ -57,9 +57,9 @@ pub enum NodeEvent {
         replica: Replica,
         /// The number of skipped records.
         count: usize,
-        /// The offset of the first one.
+        /// The offset of the first skipped record.
         first: Offset,
-        /// The error for the first one.
+        /// The reason why the first record was skipped.
         problem: String,
     },
     /// The groups or transactions of a partition cannot be coordinated: its log cannot be read.
@@ -71,14 +71,14 @@ pub enum NodeEvent {
     },
     /// A coordinator aborts a transaction, because it is open for longer than its timeout.
     TransactionTimedOut {
-        /// Its transactional id.
+        /// The transactional id.
         id: Str,
         /// Its timeout, in ms.
         timeout_ms: i32,
     },
     /// A coordinator aborts a transaction, because a new producer takes its id over.
     TransactionFenced {
-        /// Its transactional id.
+        /// The transactional id.
         id: Str,
     },
     /// Writing a transaction marker has been failing for a long time, or a partition cannot accept markers.
@@ -119,13 +119,13 @@ pub enum NodeEvent {
         /// The error.
         problem: String,
     },
-    /// Retention, or a deletion of records, has taken segments out of a log.
+    /// Retention or DeleteRecords has removed segments from a log.
     SegmentsRemoved {
-        /// Which partition.
+        /// The affected replica.
         replica: Replica,
         /// The number of segments.
         count: usize,
-        /// Their size.
+        /// The total size of the segments.
         bytes: u64,
     },
     /// A log was compacted.
@@ -139,7 +139,7 @@ pub enum NodeEvent {
     },
     /// A log cannot be compacted, and grows until the problem is fixed. Other logs are still compacted.
     LogUncleanable {
-        /// Which partition.
+        /// The affected replica.
         replica: Replica,
         /// The error.
         problem: String,
@@ -170,7 +170,7 @@ pub enum NodeEvent {
     },
     /// A replica has failed to copy its leader's records many times in a row. It goes on trying.
     FetchFailed {
-        /// Which partition.
+        /// The affected replica.
         replica: Replica,
         /// The leader.
         leader: BrokerId,
@@ -179,7 +179,7 @@ pub enum NodeEvent {
     },
     /// A replica has discarded its log. Unless it was reassigned, it copies the leader's log again.
     LogDiscarded {
-        /// Which partition.
+        /// The affected replica.
         replica: Replica,
         /// The reason.
         reason: DiscardReason,
@@ -229,12 +229,13 @@ pub enum DiscardReason {
     TopicDeleted,
 }
 
-/// Records that a replica truncates because its leader lacks them, though they were or may have been committed.
+/// A range of records that a replica truncates because its leader lacks them, even though they were or may have been
+/// committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 #[doc(alias = "CutRecords")]
 pub struct TruncatedRecords {
-    /// Which partition.
+    /// The affected replica.
     pub replica: Replica,
     /// The offset of the first truncated record.
     pub first: Offset,
@@ -331,7 +332,8 @@ impl NodeEvents {
         }
     }
 
-    /// Records that an append had enough space.
+    /// Records that an append had enough disk space. A full log directory counts as recovered if no write was refused
+    /// for `SPACE_RECOVERED_AFTER_MS`.
     pub fn record_has_space(&self, log_dir: &Path, now: Now) {
         if !self.any_full.load(Ordering::Acquire) {
             return;

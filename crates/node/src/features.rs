@@ -10,9 +10,9 @@ use headwater_metadata::version::{self, SHARE_FEATURE, SHARE_LEVELS};
 /// One feature and the levels that this broker supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Feature {
-    /// Kafka's name.
+    /// The feature's name in Kafka.
     pub name: &'static str,
-    /// Lowest level.
+    /// The lowest supported level.
     pub min_level: i16,
     /// Highest level.
     pub max_level: i16,
@@ -30,8 +30,8 @@ const METADATA_VERSION: i16 = 30;
 /// Level 1 says that voters can be added and removed (KIP-853).
 const KRAFT_VERSION: &str = "kraft.version";
 
-/// At level 2 each transaction has its own epoch (KIP-890). A new cluster begins there, and an older one stays at 0 until an
-/// operator raises it.
+/// At level 2, the producer epoch is bumped after every transaction (KIP-890). A new cluster starts at level 2. An
+/// older cluster stays at 0 until an operator upgrades it.
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 
 /// The levels of [`TRANSACTION_VERSION`].
@@ -43,7 +43,8 @@ pub(crate) fn is_in_metadata(name: &str) -> bool {
     [version::FEATURE, SHARE_FEATURE, TRANSACTION_VERSION].contains(&name)
 }
 
-/// Whether share groups are on. A new cluster has them, and an older one gets them when an operator raises the level.
+/// Whether share groups are enabled. They are in a new cluster; an older one needs an operator to raise the feature
+/// level.
 pub(crate) fn has_share_groups(image: &Image) -> bool {
     image.feature_level(SHARE_FEATURE) > 0
 }

@@ -26,10 +26,12 @@
 //!
 //! - A parked request is identified by a ticket: its worker, its index in that worker's table, and a generation that
 //!   detects reuse of the index.
-//! - Produces and offset commits let later requests of the same API begin early, so a producer's batches are
-//!   appended at once and committed together. Their answers wait in slots and leave in order.
-//! - `call.allows` is audited, and `would_allow` filters lists silently. The node counts audit entries in a bounded
-//!   table, and the shell writes them each second. An embedder's `Authorizer` is not asked on controller listeners.
+//! - Produce and offset commit requests are pipelined: a later request of the same API may begin before they complete.
+//!   So a producer's batches are appended at once and committed together. Responses are queued and sent in request
+//!   order.
+//! - `call.allows` writes to the audit log. `would_allow` does not, and is used to filter lists. The node counts audit
+//!   entries in a bounded table, and the shell writes them each second. An embedding program's `Authorizer` is not
+//!   consulted on controller listeners.
 //!
 //! ## Producing
 //!
@@ -85,7 +87,7 @@
 //!   missed a tombstone copies the whole log again (`partition/cleaning.rs`, and `markers.rs` in
 //!   `headwater-replication`).
 //! - A damaged replica also copies the log again, if another one is in sync (`partition/discarding.rs`).
-//! - A broker removes a replica that the metadata assigns elsewhere or knows as deleted. It keeps and lists the
+//! - A broker removes a replica that the metadata assigns elsewhere or marks as deleted. It keeps and lists the
 //!   replicas of unknown topics. After a quorum recovery it removes only replicas whose reassignment it has seen
 //!   (`storage/replica_maintenance.rs`).
 //! - A leader rejects a fetch offset beyond its log end only if each replica that may be elected has fetched within
@@ -110,14 +112,14 @@
 //! Start at `coordinators/mod.rs`. When the broker becomes the leader of an internal topic's partition, it loads that
 //! partition's coordinator state machine on an I/O thread. It drops the state machine when it loses the leadership.
 //!
-//! - A request's records are appended before the machine's lock is released, so the log has the order of the
-//!   decisions. The answer waits for the high watermark, like a produce with `acks=all`.
+//! - A request's records are appended before the state machine's lock is released, so the log has them in the order in
+//!   which they were decided. The response waits for the high watermark, like a produce with `acks=all`.
 //! - For work without a request the node schedules a `Timer`, and the shell calls `Node::run_timer` at once or at the
 //!   given time. So timers are as precise as the shell's, cost nothing while none is set, and run the same in the
 //!   simulation.
-//! - Between brokers, verifications and markers of transactions each have their own connection, with one request in
-//!   flight. In the second transaction protocol the verification adds the partition. The node retries markers until
-//!   all are committed.
+//! - Between brokers, transaction verifications and transaction markers each have their own connection, with one
+//!   request in flight. In transaction protocol V2 the verification also adds the partition to the transaction. The
+//!   node retries markers until all are committed.
 //! - Leaders and group coordinators reach the state of share groups through the persister (`share_state/mod.rs`).
 
 mod api;
@@ -187,7 +189,7 @@ pub use storage::log_dir::BrokerLogDir;
 pub use transactions::{Timed, TransactionMetrics};
 pub use worker::{FrameError, Worker};
 
-// Former names, which released programs use.
+// Former names, kept for compatibility with existing programs.
 pub use self::BrokerLogDir as Folder;
 pub use self::CleanerMetrics as CleaningFigures;
 pub use self::LogOffsets as Ends;

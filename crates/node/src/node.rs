@@ -94,7 +94,7 @@ pub struct Node {
     pub(crate) shares: ShareSubsystem,
 }
 
-/// A broker that was stopped cleanly has synced everything; one that is simply dropped has not.
+/// Dropping a node does not sync its logs. Only a clean stop does.
 impl Drop for Node {
     fn drop(&mut self) {
         // Break the `Arc` cycles formed by replica moves, waiting cleaners and dirty partitions, which would otherwise
@@ -135,7 +135,7 @@ impl Node {
         }
     }
 
-    /// This broker.
+    /// This broker's id.
     pub fn me(&self) -> BrokerId {
         self.me
     }
@@ -151,7 +151,7 @@ impl Node {
         self.storage.log_dirs.all()
     }
 
-    /// Whether one of the log directories held a partition when the broker started.
+    /// Whether any log directory held this partition when the broker started.
     pub(crate) fn was_found_at_startup(&self, key: TopicPartition) -> bool {
         self.storage.log_dirs.found(key).next().is_some()
     }
@@ -295,7 +295,7 @@ impl Node {
         }
     }
 
-    /// A task that was submitted to a disk has ended.
+    /// Handles the completion of a disk task.
     pub fn complete(&self, completion: Completion, out: &mut Outbox) {
         if let Some(log_dir) = self.log_dir_with_token(completion.token) {
             log_dir.complete(completion, out);
@@ -303,8 +303,8 @@ impl Node {
         self.report_changes(out);
     }
 
-    /// Partitions of the offsets topic whose groups have timers that have expired by `now`. While several threads call
-    /// [`Node::poll_groups`], this shows whether all of that work is done.
+    /// The partitions of the offsets topic that have group timers due at `now`. Use it to check whether any work
+    /// remains when several threads call [`Node::poll_groups`].
     pub fn groups_due(&self, now: Now) -> Vec<i32> {
         self.groups.coordinator.due_partitions(now)
     }
@@ -323,7 +323,7 @@ impl Node {
         self.storage.log_dirs.is_cordoned(log_dir, settings)
     }
 
-    /// The entries in a list of log directories to cordon that this broker does not have.
+    /// The paths in `list` that are not log directories of this broker. `list` names the directories to cordon.
     pub(crate) fn unknown_log_dirs<'n>(&self, list: &'n str) -> Vec<&'n str> {
         self.storage.log_dirs.unknown(list)
     }

@@ -13,14 +13,15 @@ use headwater_protocol::messages::tier::TierResponse;
 use headwater_share::internal::StateResult;
 use headwater_types::Ticket;
 
-/// Why a parked request is resumed. Payloads are boxed, because each waiting produce and fetch moves this value.
+/// Why a parked request is resumed. Payloads are boxed to keep this enum small, because every parked produce and fetch
+/// receives one.
 #[derive(Debug)]
 pub enum Wake {
     /// A partition has reached the awaited offset, or may have.
     Reached,
     /// Its deadline has passed.
     Deadline,
-    /// The controller has answered its command.
+    /// The controller has responded to the parked request's command.
     Command(Box<OpenOutcome>),
     /// The job that the request handed to the I/O threads is done.
     Job(JobOutcome),
@@ -105,7 +106,7 @@ impl Outbox {
         self.effects.push(Effect::Command { command: Box::new(command.into()), reply_to });
     }
 
-    /// Proposes ISR changes to the controller. The partitions' leaders get the reply.
+    /// Proposes ISR changes to the controller. The reply goes to the leader replicas that proposed them.
     pub(crate) fn alter_partition(&mut self, proposal: AlterPartition) {
         self.effects.push(Effect::AlterPartition(proposal));
     }

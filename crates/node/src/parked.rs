@@ -9,8 +9,8 @@ use crate::reply::Reply;
 use headwater_types::{Ticket, WorkerId};
 use std::collections::BTreeSet;
 
-/// How many requests may be parked on one worker. Beyond that, a connection is closed so that the table does not grow.
-/// 10,000 connections with their usual five requests each fit eight times over.
+/// The maximum number of parked requests per worker. A connection whose request exceeds the limit is closed. The limit
+/// is about ten times the need of 10,000 connections with five requests each.
 pub const PARKED_MAX: usize = 1 << 19;
 
 /// Whether a resumed request is done.
@@ -58,7 +58,7 @@ pub(crate) enum ResumeOutcome {
     },
 }
 
-/// A [`Parked`] of any API that can encode its own response.
+/// A type-erased [`Parked`] request. It encodes its own response, so the caller need not know its API.
 pub(crate) trait ParkedReply: Send {
     fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> ResumeOutcome;
     fn unregister(&mut self, node: &Node, ticket: Ticket);

@@ -10,7 +10,8 @@ use headwater_protocol::messages::describe_cluster::{
 };
 use headwater_types::{BrokerId, DirectoryId, Uuid};
 
-/// In a request: no bytes. In a response: the node id as an int32, big endian, then 16 bytes for each log directory.
+/// The tagged field for a broker's identity. It is empty in a request. In a response it holds the node id as a
+/// big-endian int32, then a 16-byte id for each log directory.
 const IDENTITY_TAG: u32 = 10_000;
 
 /// The broker at the other end of a connection.
@@ -19,7 +20,8 @@ const IDENTITY_TAG: u32 = 10_000;
 pub struct PeerIdentity {
     /// Its node id.
     pub broker: BrokerId,
-    /// The ids of its log directories. They differ even if operators have given two clusters the same id.
+    /// The ids of the broker's log directories. They tell two brokers apart even if operators have given their clusters
+    /// the same cluster id.
     pub folders: Vec<DirectoryId>,
 }
 

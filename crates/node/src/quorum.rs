@@ -10,11 +10,11 @@ pub struct QuorumReplica {
     pub node: BrokerId,
     /// The id of its metadata directory.
     pub directory: DirectoryId,
-    /// End of its metadata log.
+    /// The end offset of the replica's metadata log.
     pub log_end: i64,
     /// When it last fetched, by the leader's wall clock in ms; -1 if unknown.
     pub last_fetch_ms: i64,
-    /// When it last held everything the leader had, in ms; -1 if unknown.
+    /// When the replica was last caught up with the leader, in ms; -1 if unknown.
     pub last_caught_up_ms: i64,
 }
 
@@ -23,9 +23,9 @@ pub struct QuorumReplica {
 pub struct QuorumStatus {
     /// The leader, if one is known.
     pub leader: Option<BrokerId>,
-    /// Its term.
+    /// The leader epoch (the Raft term).
     pub epoch: i32,
-    /// Everything before it is committed.
+    /// All entries before this offset are committed.
     pub high_watermark: i64,
     /// The voting members.
     pub voters: Vec<QuorumReplica>,

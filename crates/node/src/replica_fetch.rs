@@ -4,16 +4,16 @@
 //!
 //! * The request carries the incarnation id of the broker's registration. Only the controller and the brokers know it,
 //!   so a client cannot pose as a replica.
-//! * The request carries its number. A follower sends fetches over two connections, and the leader must know
-//!   which of them is the newer one.
-//! * Each partition carries how far the follower's log is on stable storage. Kafka has no such field, because
-//!   its replicas count what they have in the page cache.
-//! * A partition says if the follower's log is damaged, so that the leader sends no consumer there.
-//! * A partition says if the follower works with `durability=fsync`. If only the leader does, the response says so.
-//!   They may learn of a change at different times, and the higher durability applies.
-//! * A partition says if the follower's disk is full, so that producers do not wait for it.
-//! * A partition says if the follower refuses to truncate because the leader lacks committed records. The leader then
-//!   hands over.
+//! * The request carries a sequence number. A follower sends fetches over two connections, and the leader must know
+//!   which fetch is newer.
+//! * Each partition carries the offset up to which the follower's log is on stable storage. Kafka has no such field,
+//!   because there a record counts as replicated once it is in the page cache.
+//! * A per-partition flag reports that the follower's log is damaged, so that the leader directs no consumer to it.
+//! * A per-partition flag reports that the follower uses `durability=fsync`. If only the leader does, the response says
+//!   so. The two may learn of a config change at different times, and the stronger durability applies.
+//! * A per-partition flag reports that the follower's disk is full, so that producers do not wait for that follower.
+//! * A per-partition flag reports that the follower refuses to truncate, because the leader lacks committed records.
+//!   The leader then gives up its leadership.
 //! * Each partition of the response says which tombstones compaction may have removed.
 
 use bytes::Bytes;
@@ -22,30 +22,30 @@ use headwater_protocol::messages::fetch::{FetchPartition, FetchRequest, Partitio
 use headwater_replication::RemovedMarkers;
 use headwater_types::{BrokerId, EndOffset, Uuid};
 
-// Former names, which released programs use.
+// Former names, kept for compatibility with existing programs.
 pub use self::refuses_truncation as refuses_cut;
 pub use self::set_refuses_truncation as set_refuses_cut;
 
-/// First version of Fetch with all fields that a replica sends.
+/// The first Fetch version that has all the fields that a follower sends.
 pub const REPLICA_FETCH_FROM: i16 = 18;
 
 /// Tag of the incarnation id in a request: 16 bytes.
 const INCARNATION_TAG: u32 = 10_000;
-/// Tag of the number of a request: an int64, big endian.
+/// The tagged field for a fetch request's sequence number, a big-endian int64.
 const NUMBER_TAG: u32 = 10_001;
-/// Tag of the durable end in a partition: an int64, big endian.
+/// The tag of the per-partition field with the follower's durable end offset: an int64, big endian.
 const DURABLE_END_TAG: u32 = 10_000;
-/// Tag that marks a partition as damaged: no bytes.
+/// Tag that marks a partition as damaged. It has no payload.
 const DAMAGED_TAG: u32 = 10_001;
 /// Tag of a partition whose records are committed only once they are synced to disk. It has no payload, and appears in
 /// requests and responses.
 const SYNC_TAG: u32 = 10_002;
-/// Tag of a partition whose disk is full: no bytes.
+/// The tagged field which reports that a partition's disk is full. It has no payload.
 const FULL_TAG: u32 = 10_003;
-/// Tag of a partition whose follower refuses the truncation that the leader requires: no bytes.
+/// The tagged field with which a follower refuses the truncation that its leader requires. It has no payload.
 const REFUSES_TRUNCATION_TAG: u32 = 10_004;
-/// Tag of the tombstones and transaction markers that compaction may have removed, in a response's partition: their end
-/// offset and their count, each an int64, big endian.
+/// The tag of a response partition's `RemovedMarkers`, which tracks the tombstones and transaction markers that
+/// compaction may have removed. The payload is `end` and then `count`, each a big-endian int64.
 const REMOVED_MARKERS_TAG: u32 = 10_000;
 
 /// One incarnation of a broker, as the controller has registered it.
@@ -53,9 +53,9 @@ const REMOVED_MARKERS_TAG: u32 = 10_000;
 pub struct ReplicaIdentity {
     /// The broker.
     pub broker: BrokerId,
-    /// The epoch of its registration.
+    /// The broker epoch.
     pub epoch: i64,
-    /// The random id that its process chose at startup.
+    /// The incarnation id: a random id that the broker process chose at startup.
     pub incarnation: Uuid,
 }
 
@@ -68,8 +68,8 @@ impl ReplicaIdentity {
         request.unknown_tagged_fields.insert(INCARNATION_TAG, incarnation);
     }
 
-    /// The broker that a fetch names as its sender. `None` if the fetch lacks one of the fields. The sender may
-    /// lie: see [`is_registered`](Self::is_registered).
+    /// Reads the sender's identity from a follower's fetch. `None` if the replica id or incarnation id is missing. The
+    /// identity is unverified: see [`is_registered`](Self::is_registered).
     pub fn read_from(request: &FetchRequest) -> Option<Self> {
         let incarnation = request.unknown_tagged_fields.get(INCARNATION_TAG)?;
         let state = &request.replica_state;
@@ -96,7 +96,8 @@ pub fn set_number(request: &mut FetchRequest, number: u64) {
     request.unknown_tagged_fields.insert(NUMBER_TAG, number);
 }
 
-/// A fetch's sequence number. Without the field, each fetch counts as the newest.
+/// The fetch's sequence number, or 0 if the tagged field is missing. If a follower never sends the field, none of its
+/// fetches is treated as stale.
 pub fn number(request: &FetchRequest) -> u64 {
     let number = request.unknown_tagged_fields.get(NUMBER_TAG);
     let number = number.and_then(|number| number.as_ref().try_into().ok());
@@ -109,7 +110,7 @@ pub fn set_durable_end(partition: &mut FetchPartition, end: EndOffset) {
     partition.unknown_tagged_fields.insert(DURABLE_END_TAG, end);
 }
 
-/// How far the follower's log is on stable storage. `None` if the field is missing or malformed.
+/// The offset up to which the follower's log is synced to disk. `None` if the tagged field is missing or malformed.
 pub fn durable_end(partition: &FetchPartition) -> Option<EndOffset> {
     let end = partition.unknown_tagged_fields.get(DURABLE_END_TAG)?;
     Some(EndOffset(i64::from_be_bytes(end.as_ref().try_into().ok()?)))
@@ -141,7 +142,7 @@ pub fn set_refuses_truncation(partition: &mut FetchPartition) {
     partition.unknown_tagged_fields.insert(REFUSES_TRUNCATION_TAG, Bytes::new());
 }
 
-/// Whether the follower keeps committed records that the leader lacks.
+/// Whether the follower refuses to truncate its log, because it has committed records that the leader lacks.
 #[doc(alias = "refuses_cut")]
 pub fn refuses_truncation(partition: &FetchPartition) -> bool {
     partition.unknown_tagged_fields.get(REFUSES_TRUNCATION_TAG).is_some()
@@ -175,7 +176,8 @@ pub fn set_removed_markers(data: &mut PartitionData, removed: RemovedMarkers) {
     }
 }
 
-/// The markers that compaction may have removed from the leader's log. Without the field there are none.
+/// Reads from a fetch response which tombstones and transaction markers compaction may have removed from the leader's
+/// log. If the tagged field is absent, none were removed.
 pub fn removed_markers(data: &PartitionData) -> RemovedMarkers {
     match data.unknown_tagged_fields.get(REMOVED_MARKERS_TAG).map(|field| field.as_chunks().0) {
         Some(&[end, count]) => RemovedMarkers {

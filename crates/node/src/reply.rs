@@ -1,4 +1,4 @@
-//! An encoded response: segments in memory with file ranges between them.
+//! An encoded response: in-memory buffers with file ranges between them.
 
 use bytes::Bytes;
 use headwater_log::FileSlice;
@@ -25,8 +25,7 @@ impl Reply {
         Self::assemble(segments, Vec::new())
     }
 
-    /// Replaces the encoder's placeholders with the file ranges. A placeholder without a range is skipped, but the
-    /// caller rules that out.
+    /// Replaces the encoder's placeholders with the file ranges. The caller must provide a range for every placeholder.
     pub(crate) fn assemble(segments: Vec<Segment>, files: Vec<FileSlice>) -> Self {
         let mut files: Vec<Option<FileSlice>> = files.into_iter().map(Some).collect();
         let parts = segments

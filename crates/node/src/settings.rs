@@ -53,7 +53,7 @@ pub(crate) fn topic_config(
     Arc::new(config)
 }
 
-/// The default of this config depends on the number of replicas.
+/// The config whose default depends on the topic's replication factor.
 const MIN_IN_SYNC: &str = "min.insync.replicas";
 
 /// Every config of a topic with the given replica count, as reported to clients.
@@ -84,13 +84,14 @@ pub struct NetworkSettings {
     pub connections_max: usize,
     /// `max.connections.per.ip`.
     pub connections_per_ip_max: usize,
-    /// `max.connections.per.ip.overrides`: address to count, without hosts that are given by name.
+    /// `max.connections.per.ip.overrides`: the connection limit per IP address. Overrides that use a host name are not
+    /// included.
     pub connections_per_ip_overrides: BTreeMap<IpAddr, usize>,
     /// `max.connection.creation.rate`, per second.
     pub connection_creation_rate: usize,
-    /// `socket.send.buffer.bytes`, where it was set.
+    /// `socket.send.buffer.bytes`, if it is set.
     pub send_buffer_bytes: Option<usize>,
-    /// `socket.receive.buffer.bytes`, where it was set.
+    /// `socket.receive.buffer.bytes`, if it is set.
     pub receive_buffer_bytes: Option<usize>,
 }
 
@@ -114,7 +115,7 @@ impl NetworkSettings {
     }
 }
 
-/// When a topic's records count as committed.
+/// The topic's durability mode, which decides whether records must be fsynced before they count as committed.
 pub(crate) fn durability(config: &TopicConfig) -> Durability {
     match config.durability {
         ConfiguredDurability::Fsync => Durability::Fsync,

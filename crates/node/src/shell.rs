@@ -38,7 +38,7 @@ pub trait Shell {
 pub enum Timer {
     /// [`Node::poll_groups`] for a partition.
     Groups(i32),
-    /// [`Node::replicate`] for a leader.
+    /// Runs [`Node::replicate`] to fetch from the given leader.
     Replication(BrokerId),
     /// The coordinator of a partition of `__transaction_state` has work.
     Transactions(i32),
@@ -68,7 +68,7 @@ pub enum Timer {
 pub enum Requester {
     /// A parked request.
     Request(Ticket),
-    /// The partition leaders that proposed these ISR changes.
+    /// The leader replicas that proposed the ISR changes in this AlterPartition command.
     InSync(AlterPartition),
 }
 
@@ -97,7 +97,8 @@ impl Outbox {
     }
 }
 
-/// The outcome of a job that has panicked. No request expects it, so the client gets an unknown error.
+/// The outcome of a job that has panicked. The waiting request does not recognize this type, so its client gets an
+/// unknown error.
 struct Panicked;
 
 fn run_job(job: impl FnOnce() -> JobOutcome, reply_to: Option<Ticket>, out: &mut Outbox) {

@@ -90,7 +90,7 @@ fn shell_quote(dir: &Path) -> String {
     if is_plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
-/// Why the broker must not start with a log directory.
+/// The reason why the broker must not start with this log directory, or `None` if it is usable.
 fn why_unusable(
     server: &ServerConfig,
     dir: &LogDirSummary,
@@ -131,11 +131,11 @@ fn why_unusable(
     None
 }
 
-/// Checks that no log directory is missing that holds a partition's only replica according to the metadata. Replicas of
-/// other partitions start over. Call it once the node knows the metadata, before the broker registers its log
-/// directories.
+/// Fails if the metadata places a partition's only replica in a missing log directory. Partitions with other replicas
+/// are not checked, because they can be replicated again. Call this after the metadata is loaded, before the broker
+/// registers its log directories.
 ///
-/// This is for a single-node cluster. A node of a larger cluster starts without those partitions.
+/// Only a single-node cluster uses this check. A node of a larger cluster starts without the affected partitions.
 ///
 /// # Errors
 /// A log directory is missing: its disk is not mounted, or `log.dirs` no longer lists it.
@@ -188,8 +188,8 @@ pub fn check_directories(node: &Node) -> Result<(), LogDirError> {
     })
 }
 
-/// Describes each topic with partitions that are offline because this broker lacks the log directory with their only
-/// copy.
+/// Returns a message for each topic that has offline partitions because their only replica is in a log directory that
+/// is missing on this broker.
 pub fn missing_copies(node: &Node) -> Vec<String> {
     let view = node.view();
     let own = view.image.broker(node.me()).and_then(|own| own.endpoints.first());
@@ -271,7 +271,7 @@ pub fn adopt_cluster(node: &Node, new: String) -> Result<String, LogDirError> {
     Ok(id)
 }
 
-/// The first command of a new cluster's first leader.
+/// The command with which the first active controller initializes a new cluster.
 pub fn initialize(cluster_id: String) -> InitializeCluster {
     let levels = [
         (version::FEATURE, version::FIRST),
@@ -362,7 +362,7 @@ pub fn lost_directories(node: &Node) -> Option<LoseDirectories> {
     })
 }
 
-/// Records in the log directories that [`lost_directories`] was reported to the cluster.
+/// Marks in each log directory that the losses from [`lost_directories`] have been reported to the cluster.
 ///
 /// # Errors
 /// A log directory cannot be written.
@@ -391,8 +391,8 @@ pub fn registration(node: &Node, endpoints: Vec<Endpoint>, incarnation_id: Uuid)
     }
 }
 
-/// Builds a registration command that names the broker epoch it replaces, because over the network it may arrive after
-/// this process has ended. After STALE_BROKER_EPOCH, a starting broker retries with a new command.
+/// Builds the broker's registration command. The command names the broker epoch that it replaces, because it may reach
+/// the controller after this process has ended. After STALE_BROKER_EPOCH, a starting broker retries with a new command.
 pub fn registration_command(node: &Node, registration: RegisterBroker) -> Command {
     let replaced_epoch = node.view().image.broker(node.me()).map_or(-1, |known| known.epoch);
     Command::RegisterBrokerAfter { registration, replaced_epoch }

@@ -6,8 +6,8 @@ use headwater_metadata::limits::TOPIC_NAME_CHARS_MAX;
 /// The metadata log's name; no topic may take it.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// Whether a name follows Kafka's rule: 1 to 249 of letters, digits, `.`, `_`, `-`, and neither
-/// `.` nor `..`.
+/// Whether a topic name is legal in Kafka: 1 to 249 characters, each an ASCII letter, a digit, `.`, `_` or `-`. The
+/// names `.` and `..` are not allowed.
 pub fn is_valid_topic_name(name: &str) -> bool {
     (1..=TOPIC_NAME_CHARS_MAX).contains(&name.len())
         && name != "."

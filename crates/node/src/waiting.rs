@@ -16,9 +16,10 @@ const JOB_WAIT_MAX_MS: i64 = 300_000;
 pub(crate) enum Condition {
     /// The log is open.
     Open,
-    /// A read of this many bytes from this offset needs no data that a task must first load from disk or validate.
+    /// This many bytes can be read from this offset at once, without a background task that first loads or validates
+    /// them.
     Warm(Offset, usize),
-    /// A search for this timestamp needs no data that a task must first load from disk or validate.
+    /// A search for this timestamp can run without a task first loading data from disk or validating it.
     WarmTime(i64),
     /// All records before this end are committed.
     Committed(EndOffset),
@@ -46,7 +47,7 @@ impl PartitionWait {
         (!pending.is_empty()).then_some(Self(pending))
     }
 
-    /// Returns whether each partition has met its condition or never will.
+    /// Returns true once every partition has either met its condition or can no longer meet it.
     pub fn poll(&mut self, call: &mut Call<'_>, ticket: Ticket) -> bool {
         self.0.retain(|(partition, condition)| keeps_waiting(call, partition, *condition, ticket));
         self.0.is_empty()
@@ -111,7 +112,7 @@ fn keeps_waiting(
 type Continuation<T> = Box<dyn FnOnce(&mut Call<'_>, Wake) -> HandlerResult<T> + Send>;
 
 struct Waiter<T> {
-    /// `None` if the request waits for a job.
+    /// The partitions that the request waits for, or `None` if it waits for a job.
     partitions: Option<PartitionWait>,
     /// The rest of the request handler. `None` once it has been called.
     then: Option<Continuation<T>>,

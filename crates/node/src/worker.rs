@@ -49,7 +49,7 @@ pub struct Worker {
     connections: BTreeMap<ConnectionId, Connection>,
     next_connection: u64,
     parked: ParkedTable,
-    /// Whether the cluster had quotas at the latest request.
+    /// Whether any client quotas were configured when this worker handled its latest request.
     has_quotas: bool,
 }
 
@@ -76,7 +76,7 @@ impl Worker {
         id
     }
 
-    /// A connection, from which the shell takes the responses.
+    /// Looks up a connection, so that the network layer can take its responses.
     pub fn connection(&mut self, id: ConnectionId) -> Option<&mut Connection> {
         self.connections.get_mut(&id)
     }
@@ -277,7 +277,7 @@ impl Worker {
         self.has_quotas
     }
 
-    /// Counts the time that a request of this connection has taken, for `request_percentage`.
+    /// Charges the time spent on a request to this connection's `request_percentage` quota.
     #[doc(hidden)]
     pub fn charge_time(&self, id: ConnectionId, spent: Duration, now: Now) {
         if let Some(throttle) = self.connections.get(&id).and_then(|one| one.throttle.as_ref()) {
@@ -311,12 +311,13 @@ impl Worker {
 
     /// Removes a connection and its parked requests.
     pub fn disconnect(&mut self, node: &Node, id: ConnectionId) {
-        // The outbox can be dropped, because the next tick releases the record locks of the connection's share
-        // sessions.
+        // The outbox can be discarded, because it only asks for the share sessions' record locks to be released at
+        // once. The next tick releases them anyway.
         self.disconnect_into(node, id, &mut Outbox::new());
     }
 
-    /// Like `disconnect`, but releases the records of its share sessions at once.
+    /// Like `disconnect`, but releases the record locks of the connection's share sessions at once instead of at the
+    /// next tick.
     #[doc(hidden)]
     pub fn disconnect_into(&mut self, node: &Node, id: ConnectionId, out: &mut Outbox) {
         let Some(connection) = self.connections.remove(&id) else { return };

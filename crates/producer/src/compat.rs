@@ -1,4 +1,4 @@
-//! The former names of released methods.
+//! Aliases that keep the method names of earlier releases working.
 
 use crate::core::{Dispatch, ProduceOutcome, Producer, ProducerIdAndEpoch};
 use crate::{ProduceError, RecordMetadata, Written};

@@ -4,7 +4,7 @@
 //!
 //! # Traces
 //!
-//! A record carries its trace in the header that W3C Trace Context names:
+//! To propagate a trace, add the W3C Trace Context header `traceparent` to a record:
 //!
 //! ```
 //! use headwater_producer::{Header, Record, TraceContext};
@@ -25,12 +25,12 @@
 //! [`core`] makes the decisions and does no I/O, and [`calls`] sends its requests. The feature `net` adds tokio's
 //! sockets and timers. `send` borrows a record, and copies it straight into its partition's batch.
 //!
-//! Start reading at `core/mod.rs`. The rules that keep batches in order are in `core/partition.rs`, and those of
-//! transactions in `core/producer/transaction.rs`. The crate does not know how a connection is made, or what a
-//! record means.
+//! Start reading at `core/mod.rs`. Batch ordering is in `core/partition.rs`, and transactions are in
+//! `core/producer/transaction.rs`. The crate leaves connections to `headwater-client`, and treats keys and values as
+//! opaque bytes.
 //!
-//! `send` takes one short lock. Its `Delivery` holds the outcome that the whole batch shares, and the record's
-//! index in the batch. A partition keeps each batch until it is answered.
+//! `send` briefly takes one lock. It returns a `Delivery`, which holds a handle to the batch's shared outcome and the
+//! record's index in the batch. A partition keeps each batch until the broker has responded to it.
 //!
 //! The core runs immediately on the thread that causes an event: a `send` fills a batch, a response frees an in-flight
 //! slot, or a linger timer fires. Each request goes to its broker's task. That task compresses the batches and writes

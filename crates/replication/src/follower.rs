@@ -20,9 +20,9 @@ use std::ops::Range;
 /// A leader epoch and its end offset in one replica's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEnd {
-    /// The largest epoch in that log that is not above the one asked for.
+    /// The largest leader epoch in the replica's log that does not exceed the requested epoch.
     pub epoch: LeaderEpoch,
-    /// Where it ends: the start of the next epoch, or the end of the log.
+    /// The epoch's end offset: the start of the next epoch, or the end of the log.
     pub end: EndOffset,
 }
 
@@ -48,7 +48,7 @@ pub struct LogPosition {
     /// Whether the replica fsyncs everything that it appends. If so, only its fsynced records count toward the high
     /// watermark, regardless of the leader's durability setting.
     pub syncs: bool,
-    /// Whether its disk has been full for a while.
+    /// Whether the replica's disk has been full for a while.
     pub is_full: bool,
     /// Whether some of its records cannot be read.
     pub is_damaged: bool,
@@ -59,7 +59,7 @@ pub struct LogPosition {
 pub struct FollowerFetch {
     /// The leader epoch that the follower expects.
     pub epoch: LeaderEpoch,
-    /// The state of the follower's log. The fetch starts at its end.
+    /// The state of the follower's log. The fetch offset is the log end offset.
     pub log: LogPosition,
 }
 
@@ -67,7 +67,7 @@ pub struct FollowerFetch {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[doc(alias = "FetchAnswer")]
 pub enum LeaderResponse {
-    /// Records that continue the follower's log, if there are any.
+    /// The fetch succeeded. Any returned records follow on from the follower's log end.
     Records {
         /// The leader's high watermark.
         high_watermark: EndOffset,
@@ -88,21 +88,21 @@ pub enum LeaderResponse {
 pub enum Step {
     /// Do nothing: the response belongs to another epoch, or to an earlier state of the log.
     Ignore,
-    /// Append the records up to an epoch, then call [`Follower::appended`].
+    /// Append the fetched batches whose leader epoch is at most `epoch_max`, then call [`Follower::appended`].
     Append {
-        /// Batches of later epochs are left out.
+        /// The highest leader epoch to append. Batches of later epochs are left out.
         epoch_max: LeaderEpoch,
         /// The leader's log start offset. The follower may delete the records before it.
         log_start: Offset,
     },
     /// Truncate the log at an offset, and remove the epochs that begin there.
     Truncate {
-        /// The new log end. It may equal the current one, if only epochs must be removed.
+        /// The new log end offset. It equals the current one if only leader epochs without records must be removed.
         end: EndOffset,
     },
-    /// Remove all records and continue at an offset.
+    /// Remove all records and restart the log at offset `start`.
     StartAt {
-        /// The new start and end.
+        /// The offset at which the emptied log starts and ends.
         start: Offset,
     },
 }
@@ -114,8 +114,8 @@ pub struct Follower {
     high_watermark: EndOffset,
     /// The leader's high watermark in the last response. The follower may not have all records before it yet.
     leaders_high_watermark: EndOffset,
-    /// The leader's `RemovedMarkers::count` at the last check that showed that this follower had missed no tombstone or
-    /// transaction marker. A different count means that the leader's compaction has removed more since.
+    /// The leader's `RemovedMarkers::count` when this follower last confirmed that it had missed no tombstone or
+    /// transaction marker. A different count means that the leader's compaction has removed more since then.
     safe_removals: Option<u64>,
     has_response: bool,
 }

@@ -26,9 +26,9 @@ pub struct IsrMetadata {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[doc(alias = "InSyncLimits")]
 pub struct IsrLimits {
-    /// A replica leaves if it has not fetched for longer than this, in ms.
+    /// A replica is removed from the ISR if it has not fetched for longer than this, in ms.
     pub silence_max_ms: u64,
-    /// A replica leaves if it has not caught up for longer than this, in ms.
+    /// A replica is removed from the ISR if it has not caught up for longer than this, in ms.
     pub lag_max_ms: u64,
     /// A tighter limit that caps `silence_max_ms` and `lag_max_ms` for a replica that is about to join the ISR, in ms.
     /// It is short, because all producers with acks=all wait for such a replica.
@@ -53,7 +53,7 @@ pub struct IsrProposal {
 pub enum IsrResponse {
     /// The controller has committed this ISR.
     Decided {
-        /// Its members.
+        /// The brokers in the committed ISR.
         in_sync: Vec<BrokerId>,
         /// The partition epoch of this ISR.
         partition_epoch: i32,
@@ -67,7 +67,7 @@ pub enum IsrResponse {
 /// The confirmed and pending ISR of one partition.
 #[derive(Clone, Debug)]
 pub(crate) struct IsrState {
-    /// The leader, which is always a member.
+    /// The partition leader, which is always in the ISR.
     leader_id: BrokerId,
     metadata: IsrMetadata,
     /// The ISR that the controller has committed.
@@ -138,8 +138,8 @@ impl IsrState {
         }
     }
 
-    /// Records the members of a requested ISR. Members of earlier requests still count, because those requests may have
-    /// succeeded too.
+    /// Records the members of a proposed ISR. Members of earlier proposals stay in the maximal ISR, because the
+    /// controller may have accepted those too.
     pub fn propose(&mut self, members: impl Iterator<Item = BrokerId>) {
         self.proposed.values_mut().for_each(|was_named_before| *was_named_before = true);
         for member in members {
@@ -182,7 +182,7 @@ impl IsrState {
         &self.committed
     }
 
-    /// All replicas that the high watermark waits for.
+    /// The maximal ISR: all replicas that must have a record before the high watermark can pass it.
     pub fn maximal(&self) -> &BTreeSet<BrokerId> {
         &self.maximal
     }

@@ -15,10 +15,10 @@ use std::collections::BTreeMap;
 /// Where a record must be stored on every in-sync replica before it counts as committed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Durability {
-    /// Stable storage: survives a power cut of all replicas at once.
+    /// On stable storage, so the record survives a power cut of all replicas at once.
     #[default]
     Fsync,
-    /// The page cache, as in Apache Kafka: survives as long as one in-sync replica keeps running.
+    /// The page cache, as in Apache Kafka. A record survives as long as one in-sync replica keeps running.
     Replicated,
 }
 
@@ -29,7 +29,7 @@ pub struct LeaderStart {
     pub me: BrokerId,
     /// The epoch in which this broker leads.
     pub epoch: LeaderEpoch,
-    /// Decides whether a record counts toward the high watermark once it is written, or only after an fsync.
+    /// When a record counts toward the high watermark: as soon as it is written, or only after an fsync.
     pub durability: Durability,
     /// The ISR that the controller confirmed. It contains `me`.
     pub in_sync: Vec<BrokerId>,
@@ -46,9 +46,9 @@ pub struct LeaderStart {
 pub struct FollowerReport {
     /// The follower.
     pub replica: BrokerId,
-    /// End of its log.
+    /// The follower's log end offset.
     pub log_end: EndOffset,
-    /// How far its log is on stable storage.
+    /// The offset up to which the follower's log is on stable storage.
     pub durable_end: EndOffset,
 }
 
@@ -67,9 +67,9 @@ pub struct FollowerRun {
 /// The result of the leader's check of a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fetched {
-    /// The follower's log is a prefix of the leader's, so its reported position counts.
+    /// The follower's log is a prefix of the leader's, so the leader accepts its reported position.
     InStep {
-        /// The new high watermark, if the report moved it.
+        /// The new high watermark, if the follower's reported position advanced it.
         moved: Option<EndOffset>,
     },
     /// The follower must truncate its log first.
@@ -109,7 +109,8 @@ impl EndOffsets {
     }
 }
 
-/// A log end offset of the leader, and the time when the leader had it.
+/// The leader's log end offset at time `at_ms`. A follower that reaches it counts as having been caught up at that
+/// time.
 #[derive(Clone, Copy, Debug)]
 struct CatchUpTarget {
     end: EndOffset,
@@ -124,11 +125,11 @@ struct FollowerState {
     log_start: Offset,
     is_damaged: bool,
     is_full: bool,
-    /// The broker epoch of its last fetch, or `None` if it has not fetched.
+    /// The broker epoch in the follower's last fetch, or `None` if it has not fetched.
     broker_epoch: Option<i64>,
-    /// The highest sequence number of its fetches.
+    /// The highest sequence number among this follower's fetches.
     fetch_number: u64,
-    /// When it last fetched.
+    /// When the follower last fetched.
     fetched_ms: Option<u64>,
     /// The log end that the follower must reach to count as caught up again.
     catch_up_target: Option<CatchUpTarget>,
@@ -137,8 +138,8 @@ struct FollowerState {
 }
 
 impl FollowerState {
-    /// Updates the last caught-up time. A busy leader's log end is always ahead, so the follower is compared with an
-    /// earlier log end.
+    /// Updates the follower's last caught-up time. Under load a follower never reaches the leader's current log end, so
+    /// reaching an earlier log end counts as being caught up at that earlier time.
     fn update_caught_up_time(
         &mut self,
         durability: Durability,
@@ -158,8 +159,8 @@ impl FollowerState {
         self.catch_up_target = Some(now);
     }
 
-    /// Whether the follower's last fetch and last caught-up time are both within the limits in `max`. `since_ms` stands
-    /// in for either time if it is not set yet.
+    /// Whether the follower has fetched and caught up recently enough for the limits in `max`. If it has not done
+    /// either of these yet, that time is measured from `since_ms`.
     fn is_caught_up(
         &self,
         has_all: bool,
@@ -174,7 +175,7 @@ impl FollowerState {
             && (has_all || !self.is_full && is_within(self.caught_up_ms, max.lag_max_ms))
     }
 
-    /// Whether the follower is close enough to the leader that producers can wait for it while it joins the ISR.
+    /// Whether the follower's lag is small enough that adding it to the ISR would not stall `acks=all` producers.
     fn is_nearly_caught_up(&self, has_all: bool, now_ms: u64, max: &IsrLimits) -> bool {
         let max = IsrLimits {
             silence_max_ms: max.silence_max_ms.min(max.join_lag_max_ms),
@@ -192,12 +193,12 @@ pub struct Leader {
     epoch: LeaderEpoch,
     /// The log end when this broker became leader. The log may have records of the same epoch before it.
     start: EndOffset,
-    /// Records before this offset are deleted, and a client may have seen that confirmed. A replica cannot join the ISR
-    /// until its log start offset reaches it.
+    /// A client may have been told that the records before this offset are deleted. So a replica cannot join the ISR
+    /// until its log start offset reaches this offset.
     deleted_before: Offset,
     durability: Durability,
     local: EndOffsets,
-    /// Followers that have reported in this epoch.
+    /// The followers that have reported their progress in this leader epoch.
     followers: BTreeMap<BrokerId, FollowerState>,
     isr: IsrState,
     /// The time of the first ISR check. A follower's inactivity counts only from then on.
@@ -263,13 +264,14 @@ impl Leader {
         self.isr.committed().len()
     }
 
-    /// The replicas that the high watermark waits for: those that are in sync, may be, or are about to be.
+    /// The maximal ISR, which the high watermark waits for: the committed ISR, plus replicas whose addition is pending
+    /// or has an unknown outcome.
     #[doc(alias = "counted")]
     pub fn maximal_isr(&self) -> impl Iterator<Item = BrokerId> {
         self.isr.maximal().iter().copied()
     }
 
-    /// Whether the high watermark waits for no other replica.
+    /// Whether the leader can advance the high watermark without waiting for any other replica.
     pub fn is_alone(&self) -> bool {
         self.isr.maximal().len() == 1 && !self.isr.is_under_min_isr()
     }
@@ -307,7 +309,7 @@ impl Leader {
         self.advance_high_watermark()
     }
 
-    /// Handles a follower's fetch. `known` is the lookup of the follower's latest epoch in the leader's log.
+    /// Handles a follower's fetch. `known` is where the follower's latest epoch ends in the leader's log.
     ///
     /// # Errors
     /// Leader and follower are in different epochs. The follower retries once it has newer metadata.
@@ -357,7 +359,7 @@ impl Leader {
         }
     }
 
-    /// The followers in sync from which a consumer can read at an offset.
+    /// The in-sync followers that can serve a consumer's fetch at `offset`.
     pub fn followers_with(&self, offset: Offset) -> impl Iterator<Item = BrokerId> {
         let has = move |one: &FollowerState| {
             !one.is_damaged && one.log_start <= offset && offset.as_end() <= one.ends.log
@@ -372,14 +374,14 @@ impl Leader {
         alive.any(|follower| follower.ends.log < self.high_watermark)
     }
 
-    /// Records that the log is deleted before an offset. A replica that still has those records cannot join the ISR,
-    /// because it would serve them again if it were elected.
+    /// Notes that the records below `before` were deleted. A replica that still has them cannot join the ISR, because
+    /// it would serve them again if it were elected.
     pub fn records_deleted(&mut self, before: Offset) {
         self.deleted_before = self.deleted_before.max(before);
     }
 
-    /// The lowest log start offset of the followers in `also` and those that the high watermark waits for. `None` if
-    /// there are none.
+    /// The lowest log start offset among the followers in the maximal ISR or in `also`. `None` if there are no such
+    /// followers.
     pub fn least_log_start(&self, also: impl Iterator<Item = BrokerId>) -> Option<Offset> {
         let others =
             self.isr.maximal().iter().copied().chain(also).filter(|id| *id != self.broker_id);
@@ -502,8 +504,8 @@ impl Leader {
         self.advance_high_watermark()
     }
 
-    /// Applies a change of the topic's durability. Returns the new high watermark if it moved. It never moves back,
-    /// because acknowledgements cannot be revoked.
+    /// Applies a change of the topic's durability. Returns the new high watermark if it advanced. A stricter mode never
+    /// lowers the high watermark, because acknowledgements cannot be revoked.
     pub fn durability_changed(&mut self, durability: Durability) -> Option<EndOffset> {
         self.durability = durability;
         self.advance_high_watermark()
@@ -527,7 +529,8 @@ impl Leader {
         self.isr.is_under_min_isr() || others.any(|replica| self.end_of(*replica) < end)
     }
 
-    /// The end offset of a replica that counts toward the high watermark.
+    /// How far a replica has got for the purpose of the high watermark: its log end offset, or its synced end offset if
+    /// the topic requires fsync.
     fn end_of(&self, replica: BrokerId) -> EndOffset {
         let ends = match replica == self.broker_id {
             true => self.local,

@@ -15,8 +15,8 @@
 //! how replicas reach each other.
 //!
 //! - The leader also decides which replicas should be in sync.
-//! - The high watermark is the lowest end of all replicas that are in sync, may be, or are about to be. The
-//!   topic's durability decides whether the written or the durable end counts.
+//! - The high watermark is the lowest end offset among the replicas that are in the ISR, may be in it, or are about to
+//!   join it. The topic's durability setting decides whether that is the written or the fsynced end offset.
 //! - The high watermark never moves back, and never passes the leader's log end. It stands still while fewer than
 //!   `min.insync.replicas` replicas are in sync.
 //! - A follower truncates to the last epoch that both logs have, never to its own high watermark.

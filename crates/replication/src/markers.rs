@@ -18,12 +18,12 @@ use headwater_types::EndOffset;
 pub struct RemovedMarkers {
     /// Compaction has removed no tombstone or transaction marker at or after this offset.
     pub end: EndOffset,
-    /// Rises with each removal. Only counts of the same leader epoch can be compared.
+    /// Increases with each removal. Counts are comparable only within one leader epoch.
     pub count: u64,
 }
 
 impl RemovedMarkers {
-    /// Records that markers before `end` may have been removed.
+    /// Records that compaction may have removed tombstones or transaction markers before `end`.
     pub fn note(&mut self, end: EndOffset) {
         *self = Self { end: self.end.max(end), count: self.count.wrapping_add(1) };
     }

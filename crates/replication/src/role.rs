@@ -12,7 +12,7 @@ pub enum Role {
     Leader(Leader),
     /// Another broker leads.
     Follower(Follower),
-    /// The partition has no leader, or the replica was assigned away.
+    /// The partition has no leader, or a reassignment has removed this broker from its replicas.
     Unassigned {
         /// The last known high watermark.
         high_watermark: EndOffset,
@@ -20,7 +20,8 @@ pub enum Role {
 }
 
 impl Role {
-    /// The role of the replica that `start` describes. `leader` is the broker to follow, if there is one.
+    /// Chooses the role of the replica that `start` describes. `leader` is the partition's leader, if any, which may be
+    /// this broker.
     pub fn new(leader: Option<BrokerId>, start: LeaderStart, isr_metadata: IsrMetadata) -> Self {
         let high_watermark = start.high_watermark.min(start.log_end);
         match leader {

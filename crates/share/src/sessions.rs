@@ -30,7 +30,7 @@ pub struct SessionRequest<'a> {
     pub connection: ConnectionKey,
     /// Whether the request is a ShareFetch. A ShareAcknowledge cannot change the session's partitions.
     pub is_fetch: bool,
-    /// Whether it has acknowledgements.
+    /// Whether the request carries acknowledgements.
     pub has_acks: bool,
     /// The partitions to add.
     pub named: &'a [TopicPartition],
@@ -102,7 +102,7 @@ impl Sessions {
         Ok(step)
     }
 
-    /// A member's new session replaces its old one.
+    /// Opens a share session. It replaces the member's previous session, if any.
     fn open(
         &mut self,
         request: &SessionRequest<'_>,

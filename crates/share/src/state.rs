@@ -27,11 +27,11 @@ impl fmt::Display for ShareKey {
 /// The stored state of a record. A lock is not stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DeliveryState {
-    /// It will be delivered.
+    /// The record is available for delivery.
     Available = 0,
-    /// A member has accepted it.
+    /// A member has acknowledged the record as successfully processed.
     Acknowledged = 2,
-    /// Its dead letter is not written yet (KIP-1191).
+    /// The record is waiting to be written to the dead letter topic (KIP-1191).
     Archiving = 3,
     /// The broker has stopped delivering the record, or the offset has no record for the group.
     Archived = 4,
@@ -62,9 +62,9 @@ pub struct StateBatch {
     pub first: Offset,
     /// The last offset, inclusive.
     pub last: Offset,
-    /// Their state.
+    /// The delivery state of every record in the range.
     pub state: DeliveryState,
-    /// How often each was delivered.
+    /// How many times each record in the range has been delivered.
     pub delivery_count: i16,
 }
 
@@ -89,7 +89,8 @@ impl StateBatch {
 pub struct ShareState {
     /// The group's epoch when it initialised or reset the state.
     pub state_epoch: i32,
-    /// The epoch of the last leader that read the state; -1 if none has since the initialisation.
+    /// The epoch of the last partition leader that read this state, or -1 if no leader has read it since it was
+    /// initialised.
     pub leader_epoch: LeaderEpoch,
     /// The start offset. All records before it are acknowledged or archived. It is -1 until a leader has chosen it.
     pub start: Offset,
@@ -116,7 +117,8 @@ impl ShareState {
     }
 }
 
-/// A leader's state of a share partition. The coordinator merges it, so a late or repeated write undoes nothing.
+/// The state of a share partition, as its leader writes it. The share coordinator merges it into the stored state, so a
+/// late or repeated write undoes nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StateWrite {
     /// The state epoch that the leader read.
@@ -135,11 +137,11 @@ pub struct StateWrite {
 /// undo a newer one. Kafka's requests have no such token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StateOp {
-    /// InitializeShareGroupState. With a start of -1 it leaves an existing state as it is.
+    /// InitializeShareGroupState. If `start` is -1, an existing state is not changed.
     Initialize {
         /// The group's epoch.
         state_epoch: i32,
-        /// The new start.
+        /// The new start offset.
         start: Offset,
         /// The request's fencing token. The coordinator stores the greatest one that it has seen.
         fence: Option<Fence>,
@@ -147,7 +149,7 @@ pub enum StateOp {
         /// that no leader has read is replaced, even if `start` is -1.
         is_first: bool,
     },
-    /// ReadShareGroupState, which fences the leaders before this epoch.
+    /// ReadShareGroupState. It also fences partition leaders whose epoch is older than this one.
     Read(LeaderEpoch),
     /// WriteShareGroupState.
     Write(StateWrite),
@@ -156,7 +158,7 @@ pub enum StateOp {
         /// The request's fencing token, which must be greater than the stored one.
         fence: Option<Fence>,
     },
-    /// ReadShareGroupStateSummary. Its response has no batches.
+    /// ReadShareGroupStateSummary. Its response omits the state batches.
     Summary,
 }
 

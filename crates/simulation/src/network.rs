@@ -43,7 +43,7 @@ impl MachineId {
 /// An endpoint of connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Party {
-    /// A client: it only connects.
+    /// A client, which opens connections but accepts none.
     Client(ClientId),
     /// A machine: it accepts connections, and connects to other machines.
     Machine(MachineId),
@@ -52,7 +52,7 @@ pub enum Party {
 /// A port of a machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Port {
-    /// Clients and other brokers connect to it.
+    /// The broker's listener, for clients and other brokers.
     Broker,
     /// The other voters connect to it.
     Controller,
@@ -149,8 +149,8 @@ const CONNECT_RETRY: Micros = SECOND;
 ///
 /// * The machine responds. It accepts the connection, or refuses it because the port is closed.
 /// * The machine has no power, or a link is cut. There is no response until the fault ends.
-/// * A machine loses power later: its connections have *vanished*. The other side learns of it only
-///   some time after it has sent something.
+/// * The connection succeeds, but the machine loses power later, so the connection *vanishes*. The peer notices only
+///   after it sends data and a delay passes.
 #[derive(Debug)]
 pub struct Network {
     pipes: BTreeMap<PipeId, Pipe>,
@@ -297,7 +297,8 @@ impl Network {
         self.powered_off.remove(&machine);
     }
 
-    /// The machine at a connection's end is gone, as after a power cut. The client learns of it when it sends.
+    /// Drops the server side of a connection without closing it, as in a power cut. The client notices only when it
+    /// next sends.
     pub fn vanish(&mut self, id: PipeId) {
         self.lose_side(id, Side::Server);
     }

@@ -17,23 +17,23 @@ use headwater_types::{EndOffset, Offset, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// How long a response that is due may take in the absence of faults. The simulated disk and network are far faster,
-/// even with a backlog.
+/// Without faults, a response must arrive within this time of becoming due. The simulated disk and network are far
+/// faster, even with a backlog.
 const RESPONSE_TIME_MAX: Micros = 1_500 * MS;
 
 /// The kinds of test topics. Each kind says how a topic may lose records, so that its clients know which losses to
 /// expect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TopicKind {
-    /// No changes: acknowledged records stay.
+    /// The topic never loses acknowledged records.
     Stable,
-    /// DeleteRecords removes its oldest records.
+    /// The topic loses its oldest records to DeleteRecords requests.
     Trimmed,
     /// Retention deletes its oldest records.
     Aging,
     /// Compaction removes all but the newest record of each key.
     Compacted,
-    /// It is deleted, and created again under the same name.
+    /// The topic is deleted, and created again under the same name.
     Passing,
     /// The topic may lose records: its only copy may be damaged, or discarded in an unclean election.
     Victim,
@@ -146,7 +146,7 @@ pub struct Oracle {
     flipped_topics: BTreeSet<TopicId>,
     /// The metadata log offset up to which each machine has applied records.
     applied: BTreeMap<MachineId, EndOffset>,
-    /// For each machine, the metadata images that it applied for the first time, in order and with their times.
+    /// The metadata images that each machine has applied, oldest first, each with the time when it was first applied.
     image_history: BTreeMap<MachineId, Vec<(Micros, Arc<Image>)>>,
     history: History,
     topics: BTreeMap<String, Topic>,
@@ -168,9 +168,9 @@ pub struct Oracle {
     jobs: Jobs,
     /// Event counts, by their names in a report.
     counts: BTreeMap<&'static str, u64>,
-    /// Whether a fault has set the wall clock of a machine.
+    /// Whether a fault has made any machine's wall clock jump.
     clocks_differ: bool,
-    /// When each transaction coordinator last moved, by its partition.
+    /// When the coordinator of each `__transaction_state` partition last changed.
     coordinator_moved_at: BTreeMap<i32, Micros>,
     /// When a transaction coordinator last moved while the wall clocks differed.
     skewed_move_at: Option<Micros>,
@@ -272,7 +272,7 @@ impl Oracle {
         self.deleting.get(name).copied()
     }
 
-    /// A topic's deletion was confirmed.
+    /// Records that a topic's deletion was confirmed.
     pub fn topic_deleted(&mut self, name: &str) {
         self.deleted.extend(self.deleting.remove(name));
     }
@@ -282,7 +282,7 @@ impl Oracle {
         self.deleted.contains(&id)
     }
 
-    /// Records that a partition was acknowledged to a producer up to the offset `before`.
+    /// Records that a producer has received acknowledgements for this partition up to the offset `before`.
     #[doc(alias = "told")]
     pub fn record_acknowledged(&mut self, key: Key, before: i64) {
         let told = self.acknowledged.entry(key).or_default();
@@ -304,7 +304,7 @@ impl Oracle {
         told.get(told.partition_point(|(before, _)| *before <= offset)).map(|(_, at)| *at)
     }
 
-    /// Records below an offset may be gone from now on.
+    /// Notes that the partition's records before offset `below` may be deleted from now on.
     pub fn trimmed(&mut self, key: Key, below: i64) {
         self.history.deleted_below(key, Offset(below));
     }
@@ -318,7 +318,7 @@ impl Oracle {
         self.allow_loss(key);
     }
 
-    /// The clients of a partition may lose records from now on.
+    /// Stops treating lost records in this partition as a violation.
     fn allow_loss(&mut self, key: Key) {
         self.history.damaged(key, Offset(0));
         self.lossy.insert(key);
@@ -376,7 +376,7 @@ impl Oracle {
         *known = offset.max(*known);
     }
 
-    /// The highest offset that a group has surely committed for a partition.
+    /// The highest offset that a group is known to have committed for a partition.
     pub fn group_committed(&self, group: &str, key: Key) -> i64 {
         self.group_offsets.get(&(group.to_owned(), key)).copied().unwrap_or(0)
     }
@@ -401,7 +401,8 @@ impl Oracle {
         &mut self.jobs
     }
 
-    /// A broker has acknowledged a record of a user's program, or has served it. `content` is a digest of the record.
+    /// Notes that a broker has acknowledged or served a record of a user's program, and checks that no different record
+    /// had the same offset. `content` is a digest of the record.
     pub fn note_program_record(&mut self, id: TopicPartition, offset: i64, content: u64) {
         if !self.was_unclean(id) && !self.program_records.record(id, offset, content) {
             let topic = self.image().and_then(|image| image.topic(id.topic));
@@ -428,7 +429,7 @@ impl Oracle {
         &self.counts
     }
 
-    /// A fault has set the wall clock of a machine.
+    /// Records that a fault has changed a machine's wall clock.
     pub(crate) fn record_clock_change(&mut self) {
         self.clocks_differ = true;
     }
@@ -444,7 +445,8 @@ impl Oracle {
         &mut self.claims
     }
 
-    /// Describes a partition of a stable topic that has no owner in some group with members.
+    /// Finds a partition of a `TopicKind::Stable` topic that some non-empty group has not assigned to any member, and
+    /// describes it.
     pub fn unread(&self) -> Option<String> {
         let stable = self.partitions().filter(|partition| partition.kind == TopicKind::Stable);
         let keys: Vec<Key> = stable.map(|partition| partition.key).collect();
@@ -504,7 +506,7 @@ impl Oracle {
         }
     }
 
-    /// A rule was broken.
+    /// Records a violation of `rule`.
     pub fn violated(&mut self, rule: &'static str, what: String) {
         self.violations.push(Violation { at: self.now, rule, what });
     }
@@ -514,7 +516,7 @@ impl Oracle {
         &self.violations
     }
 
-    /// The counts of the clients' work.
+    /// The totals of the clients' operations, such as records acknowledged and read.
     pub fn tally(&self) -> Tally {
         self.tally
     }

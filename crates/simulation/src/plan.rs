@@ -25,10 +25,11 @@ use std::sync::Arc;
 const FAULTS_START: Micros = 5 * SECOND;
 /// The time at which faults end on a single machine.
 const RUN_TIME: Micros = 240 * SECOND;
-/// The time at which faults end in a cluster. It is earlier, because a cluster does more work per second.
+/// The time at which faults end in a cluster. It is earlier than on a single machine, because a cluster does more work
+/// per simulated second.
 const CLUSTER_RUN_TIME: Micros = 80 * SECOND;
 
-/// The share of runs, per mille, that check for expired offsets frequently.
+/// The fraction of runs, per mille, that use a short check interval for offset expiration.
 const EXPIRY_PER_MILLE: u64 = 100;
 
 /// One machine of a run.
@@ -36,11 +37,11 @@ const EXPIRY_PER_MILLE: u64 = 100;
 pub struct MachinePlan {
     /// The machine and its broker.
     pub config: MachineConfig,
-    /// Its clocks.
+    /// The machine's simulated clocks.
     pub clock: Clock,
 }
 
-/// A whole run.
+/// The plan for one simulation run.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The source of all randomness.
@@ -51,19 +52,19 @@ pub struct Plan {
     pub machines: Vec<MachinePlan>,
     /// The cluster's setup, if there are several machines.
     pub cluster: Option<ClusterPlan>,
-    /// The network.
+    /// The speed of the simulated network.
     pub speed: Speed,
     /// The administrator, which changes topics.
     pub admin: AdminPlan,
     /// The clients that write.
     pub producers: Vec<ProducerPlan>,
-    /// The clients that read meanwhile.
+    /// The clients that read while the producers write.
     pub readers: Vec<ReaderPlan>,
     /// The members of groups.
     pub members: Vec<MemberPlan>,
     /// How many transactional producers make transfers in the bank.
     pub tellers: u32,
-    /// The factor by which the pauses of the tellers and of the table writer are multiplied.
+    /// Multiplies the pauses of the tellers (the bank workload's transactional producers) and of the table writer.
     pub slowdown: u64,
     /// The programs that write with our own library.
     pub producer_programs: Vec<ProgramPlan>,
@@ -74,7 +75,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// How many machines a seed draws for [`Plan::draw_with_machines`]: 1, 3 or 5.
+    /// The cluster size that `seed` selects for [`Plan::draw_with_machines`]: 1, 3 or 5 machines.
     pub fn machines_of(seed: u64) -> usize {
         Random::named(seed, "machines").pick(&[1, 3, 3, 3, 5]).copied().unwrap_or(1)
     }
@@ -89,7 +90,7 @@ impl Plan {
         !self.setting("durability").is_some_and(is_replicated)
     }
 
-    /// The run of a seed with one machine.
+    /// Generates the plan of a single-machine run from a seed.
     ///
     /// # Errors
     /// The broker's configuration is refused, which is a bug.
@@ -97,7 +98,7 @@ impl Plan {
         Self::draw_with_machines(seed, 1)
     }
 
-    /// The run of a seed with `machines` machines.
+    /// Generates the plan for `seed` with `machines` machines.
     ///
     /// # Errors
     /// A broker's configuration is refused, which is a bug.
@@ -108,7 +109,8 @@ impl Plan {
         }
         let often = [("offsets.retention.check.interval.ms".to_owned(), "500".to_owned())];
         let plan = Self::draw_with(seed, machines, cluster, &often)?;
-        // An empty group expires, and then its generations restart. The checks of group members cannot handle that.
+        // Leave out group members and consumers. In this run an empty group may expire and restart its generations,
+        // which the membership checks cannot handle.
         Ok(Self { members: Vec::new(), consumer_programs: Vec::new(), tellers: 3, ..plan })
     }
 
@@ -257,7 +259,7 @@ impl Plan {
         usize::try_from(settings.offsets_topic_replication_factor).unwrap_or(0)
     }
 
-    /// The same run with its fault phase divided by `divisor`. Later faults are dropped.
+    /// The same plan, with the duration of its fault phase divided by `divisor`. Faults after the new end are dropped.
     #[must_use]
     pub fn shortened(&self, divisor: u64) -> Self {
         let heals_at = self.heals_at / divisor.max(1);
@@ -266,7 +268,7 @@ impl Plan {
         Self { heals_at, faults, ..self.clone() }
     }
 
-    /// The same run without faults, without a minority that stays away, and without a recovery.
+    /// The same plan with no faults, no machines that stay down, and no quorum recovery.
     #[must_use]
     pub fn calm(&self) -> Self {
         let mut calm = self.with_faults(Vec::new());
@@ -283,7 +285,8 @@ impl Plan {
     }
 }
 
-/// One mix of faults until a time, in order. It has only faults that the machines are set up to survive.
+/// Draws a random mix of faults up to the time `until`, sorted by time. It includes only faults that the machines are
+/// set up to survive.
 fn draw_faults(
     seed: u64,
     machines: usize,
@@ -297,7 +300,7 @@ fn draw_faults(
     }
     let hazard = hazard_of(cluster);
     let survivable = |fault: Fault| match fault.kind {
-        // Three machines are never removed from the voters, because a quorum of two cannot survive the loss of one.
+        // Always keep the last three machines as voters, because a quorum of two cannot survive the loss of one.
         FaultKind::Demote { .. } if hazard == Hazard::LostDisks && machines > 3 => {
             Some(Fault { machine: fault.machine % (machines - 3), ..fault })
         }
@@ -306,7 +309,7 @@ fn draw_faults(
     faults.into_iter().filter_map(survivable).collect()
 }
 
-/// The risk that the topics are set up for. A single machine must survive power cuts.
+/// The class of faults that the topics are configured to survive. For a single machine, that is power cuts.
 pub(crate) fn hazard_of(cluster: Option<&ClusterPlan>) -> Hazard {
     cluster.map_or(Hazard::PowerCuts, |cluster| cluster.hazard)
 }

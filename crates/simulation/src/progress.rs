@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 pub struct Progress {
     /// All records before this offset are done.
     before: i64,
-    /// The later offsets that are done.
+    /// The offsets above `before` that are already done.
     ahead: BTreeSet<i64>,
 }
 
 impl Progress {
-    /// Marks a record as done. It may be done already.
+    /// Marks a record as done. Marking it twice has no effect.
     pub fn done(&mut self, offset: i64) {
         if offset >= self.before {
             self.ahead.insert(offset);

@@ -9,7 +9,7 @@ pub struct Random {
 }
 
 impl Random {
-    /// The stream of a seed.
+    /// Creates a generator from a seed.
     pub fn new(seed: u64) -> Self {
         Self { stream: SplitMix64::new(seed) }
     }
@@ -51,7 +51,7 @@ impl Random {
         all.get(index)
     }
 
-    /// A duration around `mean` with a long tail, of at most 20 times that.
+    /// A random duration that averages about `mean`, with rare outliers of up to 20 times `mean`.
     pub fn around(&mut self, mean: u64) -> u64 {
         let half = self.below(mean) + self.below(mean);
         if self.per_mille(20) { half * self.between(2, 10) } else { half }

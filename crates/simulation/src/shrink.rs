@@ -3,8 +3,8 @@
 use crate::faults::Fault;
 use crate::plan::Plan;
 
-/// Leaves out the machines, faults and clients that are not needed for `fails` to hold. Each list of the plan gets
-/// `tries` runs at most.
+/// Shrinks a failing plan by removing machines, faults and clients while `fails` still returns true. Shrinking each
+/// list in the plan takes at most `tries` runs.
 pub fn shrink_plan(plan: &Plan, tries: usize, fails: impl Fn(&Plan) -> bool) -> Plan {
     let redraw = |machines| {
         let drawn = Plan::draw_with_machines(plan.seed, machines).ok()?;
@@ -13,8 +13,8 @@ pub fn shrink_plan(plan: &Plan, tries: usize, fails: impl Fn(&Plan) -> bool) -> 
     shrink_plan_with(plan, tries, redraw, fails)
 }
 
-/// Like `shrink_plan`, for a plan that was changed after it was generated. `redraw` makes such a plan for fewer
-/// machines.
+/// Like `shrink_plan`, for a plan that was modified after it was generated. `redraw` generates a plan with the same
+/// modifications for a given, smaller machine count.
 pub fn shrink_plan_with(
     plan: &Plan,
     tries: usize,

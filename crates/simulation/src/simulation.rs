@@ -36,7 +36,7 @@ use verification::Verification;
 /// How often all logs and resources of the brokers are checked.
 const SWEEP_EVERY: Micros = 15 * SECOND;
 /// How often the end offsets of all replicas in a cluster are checked. They are also checked after each metadata change
-/// and each fetch, and before a broker is ended.
+/// and each fetch, and before a broker is stopped or killed.
 const END_OFFSET_CHECK_INTERVAL: Micros = 250 * MS;
 /// The replicas are compared once in this many sweeps (periodic checks of all logs).
 const SWEEPS_PER_COMPARISON: u32 = 4;
@@ -50,7 +50,7 @@ const LONGEST_DOWN: Micros = 4 * SECOND;
 /// The last octet of the IP address from which machines connect.
 pub(crate) const PEER_OF_MACHINES: u8 = 250;
 
-/// The name under which a run counts the different records that users' programs have written or read.
+/// The name of the counter for the distinct records that users' programs have written or read.
 pub(crate) const PROGRAM_RECORDS: &str = "records of programs";
 
 /// An event in the simulation's queue.
@@ -66,8 +66,7 @@ enum Event {
     Fault(usize),
     /// A machine's full disk has room again.
     DiskSpaceFreed(MachineId),
-    /// The broker has not reached the disk operation at which it was scheduled to crash, and the wait for it has timed
-    /// out.
+    /// A scheduled crash is overdue: the broker did not reach the triggering disk operation in time.
     CrashOverdue(MachineId),
     /// A machine is replaced.
     Replace {
@@ -82,7 +81,7 @@ enum Event {
     Sweep,
     /// Checks the end offsets of all replicas.
     CheckEndOffsets,
-    /// A rolling restart reaches a machine, with this downtime.
+    /// It is this machine's turn in a rolling restart. The second field is its downtime.
     Roll(MachineId, Micros),
 }
 
@@ -101,7 +100,7 @@ pub struct Outcome {
     pub tally: Tally,
     /// Faults that happened.
     pub faults: Vec<Fault>,
-    /// How often brokers were started or ended, all machines together.
+    /// The total number of broker starts and stops on all machines.
     pub lives: u32,
     /// The rules that were broken.
     pub violations: Vec<Violation>,
@@ -246,7 +245,7 @@ impl Simulation {
         }
     }
 
-    /// Adds a client that the plan does not name. It may work until `work_until`.
+    /// Adds a client that is not in the plan, and extends the workload phase to at least `work_until`.
     #[cfg(feature = "cluster")]
     pub(crate) fn add_client(&mut self, client: Box<dyn Client>, work_until: Micros) {
         self.clients.push(client);
@@ -684,7 +683,8 @@ impl Simulation {
             || place.is_some_and(|place| self.oracle.is_flipped(place.key))
         {
             if self.oracle.is_cluster() {
-                // Allow delays from now on, because the repair begins when the damage is detected, however old it is.
+                // Start a new grace period for delayed responses. The damage may be old, but its repair begins only now
+                // that the broker has detected it.
                 self.oracle.record_disruption(self.queue.now() + self.grace_period);
             }
         } else if !machine.has_failing_sync()
@@ -736,7 +736,8 @@ pub(crate) fn panic_message(panic: &(dyn Any + Send)) -> &str {
     words.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("without a word")
 }
 
-/// Distinguishes the events of different machines in the hash of a run.
+/// A per-machine value that is mixed into the run's hash, so that the same event hashes differently on different
+/// machines.
 fn of_machine(id: MachineId) -> u64 {
     (id.0 as u64).rotate_right(8)
 }

@@ -57,7 +57,7 @@ impl fmt::Display for Recorded {
 }
 
 impl Trace {
-    /// A trace that also keeps text, which is slower.
+    /// A trace that also keeps a line of text for each event, which is slower.
     pub fn in_words() -> Self {
         Self { keeps_text: true, ..Self::default() }
     }
@@ -143,7 +143,7 @@ impl Trace {
         self.lines.push_back(line);
     }
 
-    /// A hash of all events, which differs between different runs.
+    /// A hash of all events, for checking whether two runs were identical.
     pub fn hash(&self) -> u64 {
         self.hash
     }
@@ -159,7 +159,7 @@ impl Trace {
     }
 }
 
-/// Virtual time in seconds.
+/// Displays virtual time in seconds.
 struct Seconds(Micros);
 
 impl fmt::Display for Seconds {

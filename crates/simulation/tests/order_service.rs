@@ -95,7 +95,7 @@ fn the_guide_quotes_this_code_exactly() {
     let page =
         concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/rust/simulating-your-application.md");
     let page = std::fs::read_to_string(page).unwrap();
-    // The guide omits `should_panic`, so that the reader's test fails.
+    // The guide omits `should_panic`, because its reader is meant to see the test fail.
     let source =
         include_str!("order_service.rs").replace("#[should_panic = \"never billed\"]\n", "");
     let blocks: Vec<_> = page.split("```rust\n").skip(1).collect();

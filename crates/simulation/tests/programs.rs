@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// One broker without faults, whose run can end after a second.
+/// A fault-free cluster of one broker, whose simulation may end after just one second.
 fn small() -> Cluster {
     Cluster::new(1).calm().fault_time(SECOND)
 }

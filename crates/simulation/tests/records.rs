@@ -20,8 +20,8 @@ fn topic_with(configs: &[(&str, &str)]) -> NewTopic {
     NewTopic { configs: configs.collect(), ..NewTopic::default() }
 }
 
-/// Creates a topic, and writes a record each second. Each record uses a new producer, which is unaffected by earlier
-/// losses. While a record is overdue, the program requests an election.
+/// Creates a topic, and writes a record each second. Each record gets a new producer, so that earlier data loss cannot
+/// affect it. While a record is unacknowledged, the program requests a leader election every 2 s.
 fn write(cluster: Cluster, topic: NewTopic, count: u32, election: ElectionType) -> Report {
     cluster.without_comparison().run(move |scenario| {
         let topics = [("t".to_owned(), topic.clone())].into();

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The memory limit for idle buffers.
 const IDLE_BYTES_MAX: usize = 32 << 20;
-/// Smaller buffers are left to the allocator.
+/// Buffers smaller than this are not pooled.
 const BUFFER_BYTES_MIN: usize = 1 << 20;
 
 #[derive(Clone, Default)]

@@ -20,7 +20,8 @@ use std::time::Duration;
 /// meanwhile.
 const RETRIES_MAX: usize = 2;
 
-/// No retry begins after this time. Each request times out after 30 s, unless the option `timeout` says otherwise.
+/// No retry starts once this much time has passed since the first attempt. Each attempt times out after 30 s, unless
+/// the `timeout` option overrides that.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(45);
 
 /// Makes the store for an `s3://`, `gs://` or `az://` URL. It sends no request and starts no thread.

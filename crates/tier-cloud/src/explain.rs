@@ -106,7 +106,7 @@ pub(crate) fn too_short(key: &str) -> Error {
     Error::new(ErrorKind::Damaged, format!("the object {key} is damaged: it is cut short"))
 }
 
-/// The first line of the first XML element of this name.
+/// The first line of text inside the first XML element called `name`, or an empty string if there is none.
 fn xml_element<'a>(text: &'a str, name: &str) -> &'a str {
     let rest = text.split_once(&format!("<{name}>")).map_or("", |(_, rest)| rest);
     rest.split(['<', '\n', '\r']).next().unwrap_or_default()

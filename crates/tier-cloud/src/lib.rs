@@ -1,7 +1,8 @@
-//! The stores of tiered storage for `s3://`, `gs://` and `az://`, on `object_store`.
+//! Tiered storage backends for `s3://`, `gs://` and `az://`, built on the `object_store` crate.
 //!
-//! Programs hand `open` to the broker, so a broker without cloud stores does not compile their clients. Each call has a
-//! deadline, and no error repeats a secret. The items are only for Headwater's own crates.
+//! The embedding program passes `open` to the broker, so a broker without cloud stores need not compile the cloud
+//! clients. Each call has a deadline, and no error message contains a secret. This API is only for Headwater's own
+//! crates.
 //!
 //! ```
 //! use headwater_tier::internal::StoreSettings;

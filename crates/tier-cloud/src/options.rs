@@ -40,7 +40,7 @@ const AMAZON_CREDENTIALS: &[&str] = &[
     "aws_container_credentials_full_uri",
 ];
 
-/// The endpoint options, in the library's order of precedence.
+/// The endpoint options, in the `object_store` crate's order of precedence.
 const ENDPOINTS: [&str; 4] =
     ["aws_endpoint_url_s3", "aws_endpoint", "google_base_url", "azure_storage_endpoint"];
 
@@ -52,7 +52,7 @@ const OTHER_URLS: [&str; 5] = [
     "azure_msi_endpoint",
 ];
 
-/// Pairs of options in which the library would silently ignore the first without the second.
+/// Pairs of an option and its prerequisite. `object_store` silently ignores the option if the prerequisite is not set.
 const OPTION_DEPENDENCIES: [(&str, &str); 3] = [
     ("aws_sse_kms_key_id", "aws_server_side_encryption"),
     ("aws_sse_customer_key_base64", "aws_server_side_encryption"),
@@ -226,7 +226,7 @@ fn configured_options(
     Ok(options)
 }
 
-/// Rejects values that are invalid in a header or a URL, because the library panics on them.
+/// Rejects values that are invalid in an HTTP header or a URL, because the `object_store` crate panics on them.
 fn check_values(options: &mut Options) -> Result<(), Error> {
     for (name, value) in options.iter_mut() {
         let name = name.as_str();
@@ -273,7 +273,8 @@ fn add_defaults(cloud: Cloud, options: &mut Options) {
         ("allow_http", is_http),
         // No request uses TLS, so the system needs no CA certificates.
         ("disable_system_certificates", is_http && has_key),
-        // Each call deletes one object, and not every store has DeleteObjects.
+        // Disable bulk deletes: objects are deleted one at a time anyway, and not every S3-compatible store supports
+        // DeleteObjects.
         ("aws_disable_bulk_delete", cloud == Cloud::Amazon),
     ] {
         if applies {

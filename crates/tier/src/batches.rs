@@ -25,8 +25,8 @@ pub(crate) struct Batch {
     pub has_records: bool,
 }
 
-/// Checks frames and checksums, and that the offsets rise from `from` to at most `end`. The first batch may begin
-/// before `from`. The error is a phrase for an error message.
+/// Checks the batches' framing and checksums, and that their offsets ascend from `from` without passing `end`. The
+/// first batch may begin before `from`. On failure, returns a phrase to embed in an error message.
 pub(crate) fn check(bytes: &Bytes, from: Offset, end: EndOffset) -> Result<Vec<Batch>, String> {
     let received = ReceivedBatches::parse(bytes.clone(), BatchLimits::NONE)
         .map_err(|error| format!("after offset {from} it has {error}"))?;
@@ -52,7 +52,8 @@ fn inspect(received: ReceivedBatch, position: usize) -> Result<Batch, BatchError
         let last = received.bytes().first_chunk::<8>().copied().unwrap_or_default();
         let base = Offset(i64::from_be_bytes(last));
         let max_timestamp = match record_times(received) {
-            // Accept a message that cannot be decompressed, because its own checksum was right.
+            // Accept a legacy message that cannot be decompressed, because its outer checksum is valid. Its timestamp
+            // is then unknown.
             Err(BatchError::Compression { .. }) => NO_TIMESTAMP,
             times => largest(times?).unwrap_or(NO_TIMESTAMP),
         };

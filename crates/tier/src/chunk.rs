@@ -16,11 +16,11 @@ use std::ops::Range;
 /// reaches this size.
 pub const CHUNK_BYTES: usize = 4 << 20;
 
-/// The number of chunks that one request to the object store reads. A store may load each multipart upload part that a
-/// range touches in full, so reading short ranges is wasteful.
+/// The number of chunks read per object store request. Short reads are wasteful, because a store may load a whole
+/// multipart upload part to serve any range within it.
 pub const CHUNKS_PER_REQUEST: usize = 4;
 
-/// Whole batches of a segment in the store.
+/// A part of a remote segment, consisting of whole batches.
 pub struct Chunk {
     bytes: Bytes,
     /// The batches before `end`.
@@ -86,7 +86,7 @@ impl Chunk {
         Ok(Self { bytes, batches, end })
     }
 
-    /// The memory that it holds.
+    /// The chunk's size in memory, in bytes.
     pub fn memory_bytes(&self) -> usize {
         self.bytes.len() + self.batches.capacity() * size_of::<Batch>()
     }
@@ -117,8 +117,8 @@ impl Chunk {
         }
     }
 
-    /// The offset, timestamp and epoch of the first record in `from..upper` with at least that timestamp. If this chunk
-    /// has none, the error is the next offset.
+    /// The offset, timestamp and leader epoch of the first record in `from..upper` with a timestamp of at least
+    /// `timestamp_ms`. If this chunk has none, returns `Err` with the offset at which to continue the search.
     pub fn find_time(
         &self,
         timestamp_ms: i64,

@@ -11,7 +11,8 @@ pub(crate) fn is_blank(local: &LocalState) -> bool {
     local.end == EndOffset(0) && local.has_uploads
 }
 
-/// Drops the producer snapshots, because no leader will end the transactions that are open in them.
+/// Removes the producer snapshots from the manifest. This is used when the leader starts without the old local log,
+/// because the transactions that are open in those snapshots would never end.
 pub(crate) fn drop_snapshots(manifest: &mut Manifest) {
     for segment in &mut manifest.segments {
         segment.snapshot = None;
@@ -20,11 +21,11 @@ pub(crate) fn drop_snapshots(manifest: &mut Manifest) {
 
 /// The offset at which the manifest diverges from this log after an unclean election, if it does.
 pub(crate) fn divergence(manifest: &Manifest, local: &LocalState) -> Option<Offset> {
-    // Find the first local epoch after that of the leader that last wrote the manifest. That leader cannot have had
-    // this epoch's records, so the manifest and the log diverge where it starts.
+    // Find the first local leader epoch that is newer than the manifest's. The manifest's writer cannot have seen that
+    // epoch's records, so anything in the manifest from that epoch's start offset on diverges.
     let later = local.epochs.iter().find(|one| one.epoch > manifest.leader_epoch);
-    // Offsets before the local start cannot be compared directly. But epochs never decrease, so the manifest diverges
-    // if it has a higher epoch there than the local log's first.
+    // Below the local log start there are no local epochs to compare with. But epochs never decrease, so a manifest
+    // epoch in that range diverges if it is higher than the first local epoch.
     let unknown = local.epochs.first().and_then(|first| {
         let above = manifest.epochs.iter().find(|one| one.epoch > first.epoch);
         above.filter(|one| one.start < local.start)
@@ -111,7 +112,8 @@ pub(crate) fn retained_start(
     local: &LocalState,
     now_ms: i64,
 ) -> Option<Offset> {
-    // As in Kafka, a local segment whose first part is in the store adds nothing to the size. So no byte counts twice.
+    // As in Kafka, do not count the size of a local segment whose start is already uploaded, so that no byte is counted
+    // twice.
     let remote_end = manifest.end();
     let counted = |base: Offset, bytes: u64| if remote_end.covers(base) { 0 } else { bytes };
     let remote = manifest.segments.iter().map(|one| (one.end, one.bytes, one.newest_ms));
@@ -146,8 +148,8 @@ pub(crate) fn local_start(manifest: &Manifest, local: &LocalState, now_ms: i64) 
     end.map_or(manifest.start, EndOffset::next)
 }
 
-/// Applies Kafka's retention to the end, size and time of each closed segment. Returns the end of the last expired
-/// segment, which is at most `limit`.
+/// Applies Kafka's retention rules to closed segments, each given as `(end offset, size, largest timestamp)`. Returns
+/// the end offset of the last expired segment, which is at most `limit`.
 fn expired_end(
     segments: impl Iterator<Item = (EndOffset, u64, i64)> + Clone,
     active_bytes: u64,
@@ -170,7 +172,7 @@ fn expired_end(
     last
 }
 
-/// Whether the objects of this name may be deleted, given a manifest that this leader has written.
+/// Whether the remote objects of segment `name` may be deleted. `manifest` must have been written by this leader.
 ///
 /// Objects after the manifest's last segment or in a gap are kept, so that rolling the manifest back to an older
 /// version destroys no data.

@@ -13,7 +13,7 @@ pub enum ErrorKind {
     Unavailable,
     /// The operator has to change credentials, a setting or the store.
     Misconfigured,
-    /// The object is not the one that was written.
+    /// The object is corrupt: its content differs from what was uploaded.
     Damaged,
     /// A later leader owns the manifest, or this broker no longer leads.
     Fenced,

@@ -52,7 +52,7 @@ struct FileStore {
     root: PathBuf,
 }
 
-/// A file that is removed unless it was renamed.
+/// A temporary file that is removed on drop, unless it has been renamed.
 struct TempFile(PathBuf);
 
 impl Drop for TempFile {
@@ -246,8 +246,8 @@ fn is_missing(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::NotFound
 }
 
-/// Derives an object's version from its length and content hash. The hash may change between releases, because versions
-/// are compared only within one process.
+/// Derives an object's version from its length and content hash. The hash need not be stable across releases, because
+/// versions are compared only within one process.
 fn version_of(bytes: &[u8]) -> Version {
     let mut hasher = DefaultHasher::new();
     hasher.write(bytes);

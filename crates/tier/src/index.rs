@@ -61,7 +61,7 @@ impl Index {
         }
     }
 
-    /// The memory that it holds.
+    /// The index's size in memory, in bytes.
     pub fn memory_bytes(&self) -> usize {
         size_of::<Self>()
             + size_of_val(self.entries.as_slice())
@@ -73,7 +73,7 @@ impl Index {
         self.entries.partition_point(|entry| entry.end < self.end) + 1
     }
 
-    /// The size of a chunk, or 0 if there is none of that number.
+    /// The size of the chunk at index `number`, or 0 if there is no such chunk.
     pub fn chunk_bytes(&self, number: usize) -> usize {
         self.entries.get(number).map_or(0, |entry| entry.length as usize)
     }

@@ -11,15 +11,15 @@ use std::sync::Arc;
 /// A closed local segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LocalSegment {
-    /// Its first offset, which may lie before the local start.
+    /// The segment's base offset, which may be below the local log start offset.
     pub base: Offset,
-    /// The end of its offsets.
+    /// The segment's end offset (exclusive).
     pub end: EndOffset,
-    /// Its size.
+    /// The segment's size.
     pub bytes: u64,
     /// Its largest timestamp, or its modification time if it has no timestamps.
     pub newest_ms: i64,
-    /// The time of its last change.
+    /// The segment's modification time.
     pub modified_ms: i64,
 }
 
@@ -49,9 +49,9 @@ pub struct LocalState {
     pub epochs: Vec<EpochStart>,
     /// The requested log start offset. Earlier records are to be deleted from both tiers.
     pub requested_start: Offset,
-    /// The limits for both tiers together.
+    /// The total retention limits, for the local and the remote tier together.
     pub retention: Retention,
-    /// The limits for the local tier.
+    /// The retention limits for the local tier.
     pub local_retention: Retention,
     /// `remote.log.copy.disable`.
     pub is_copy_disabled: bool,
@@ -66,7 +66,7 @@ pub struct LocalState {
 /// An aborted transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedTxn {
-    /// Its producer.
+    /// The transaction's producer id.
     pub producer: ProducerId,
     /// The offset of the transaction's first record.
     pub first: Offset,
@@ -76,20 +76,22 @@ pub struct AbortedTxn {
 
 /// The content of one upload.
 pub struct UploadSource {
-    /// The bytes of the segment's file from the first wanted batch on, unchecked.
+    /// The unvalidated bytes of the segment file, starting at the first batch to upload.
     pub batches: Box<dyn Read + Send>,
-    /// All aborted transactions that overlap those offsets, also if their markers are in later segments.
+    /// All aborted transactions that overlap the uploaded offsets, even if their abort markers are in later segments.
     pub aborted: Vec<AbortedTxn>,
     /// The producer snapshot at the segment's end, in Kafka's format.
     pub snapshot: Option<Bytes>,
 }
 
-/// A log during one leader epoch. Its reads may block on the disk, and fail as fenced once that leadership has ended.
+/// The leader's local log, valid for one leader epoch. Reads may block on disk I/O, and fail with `Fenced` once that
+/// leadership has ended.
 pub trait LocalLog {
-    /// The present state.
+    /// The current state of the log and its topic.
     fn state(&self) -> Result<LocalState, Error>;
 
-    /// Opens the closed segment that ends at `end`, from the batch that has `from`, or the next one.
+    /// Opens the closed segment that ends at `end` for upload. Reading starts at the first batch that contains or
+    /// follows offset `from`.
     fn open(&self, from: Offset, end: EndOffset) -> Result<UploadSource, Error>;
 
     /// Called when a manifest with a new start offset has been written during an upload, so that DeleteRecords need not

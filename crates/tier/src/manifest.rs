@@ -46,7 +46,8 @@ impl RemoteLocation {
         self.prefix() + &object_name(name, extension)
     }
 
-    /// Deletes all objects of a segment. A snapshot may exist although the manifest has dropped it.
+    /// Deletes all objects of a segment. This always includes the producer snapshot, which may exist even if the
+    /// manifest no longer lists it.
     pub(crate) fn delete(&self, store: &dyn Store, name: SegmentName) -> Result<(), Error> {
         EXTENSIONS.into_iter().try_for_each(|extension| store.delete(&self.key_of(name, extension)))
     }
@@ -67,7 +68,7 @@ pub(crate) fn parse_object_name(text: &str) -> Option<SegmentName> {
 /// The size and checksum of an object that is read whole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BlobDigest {
-    /// Its size.
+    /// The object's size in bytes.
     pub bytes: u64,
     /// Its CRC-32C.
     pub crc: u32,
@@ -93,7 +94,8 @@ impl BlobDigest {
 pub struct Segment {
     /// Its first offset.
     pub base: Offset,
-    /// The end of its offsets. After an unclean election the object may hold further batches, which do not count.
+    /// The segment's end offset, exclusive. After an unclean election the stored object may hold batches beyond it,
+    /// which are ignored.
     pub end: EndOffset,
     /// The manifest's `term` when the segment was uploaded.
     pub term: u64,
@@ -101,11 +103,11 @@ pub struct Segment {
     pub bytes: u64,
     /// The largest timestamp of its records, or -1.
     pub max_timestamp: i64,
-    /// The time from which retention counts its age.
+    /// The timestamp from which retention measures the segment's age.
     pub newest_ms: i64,
-    /// The index of its chunks and aborted transactions.
+    /// The digest of the segment's index, which lists its chunks and aborted transactions.
     pub index: BlobDigest,
-    /// The state of the producers at `end`.
+    /// The size and checksum of the producer state snapshot at `end`, if one is stored.
     pub snapshot: Option<BlobDigest>,
 }
 
@@ -120,7 +122,7 @@ impl Segment {
 pub struct EpochStart {
     /// The epoch.
     pub epoch: LeaderEpoch,
-    /// Its first offset.
+    /// The first offset written in this leader epoch.
     pub start: Offset,
 }
 
@@ -129,7 +131,7 @@ pub struct EpochStart {
 pub struct Manifest {
     /// The partition's location in the store.
     pub location: RemoteLocation,
-    /// The cluster that may change it.
+    /// The id of the cluster that is allowed to change this manifest.
     pub cluster_id: String,
     /// The epoch of the last leader that took ownership of the manifest.
     pub leader_epoch: LeaderEpoch,
@@ -137,17 +139,17 @@ pub struct Manifest {
     pub term: u64,
     /// Increases with each write, so that no two writes have the same content.
     pub revision: u64,
-    /// The start of the partition for clients. It may lie inside a segment, or in the local log.
+    /// The log start offset that clients see. It may lie inside a remote segment, or in the local log.
     pub start: Offset,
     /// Sorted, without overlaps, and each ends after `start`. The records in a gap are lost.
     pub segments: Vec<Segment>,
-    /// The epochs of those segments, sorted.
+    /// The leader epochs in `segments` with their start offsets, in ascending order.
     pub epochs: Vec<EpochStart>,
     /// Segments that were truncated after an unclean election. They are kept for the operator.
     pub cut: Vec<Segment>,
     /// The topic's number of partitions.
     pub partitions: i32,
-    /// The topic's own configs.
+    /// The topic's config overrides.
     pub configs: BTreeMap<String, String>,
 }
 
@@ -168,7 +170,7 @@ impl Manifest {
         self.segments.get(at).filter(|segment| segment.base <= offset)
     }
 
-    /// The epoch of a record in the store.
+    /// The leader epoch of the record at `offset`, if a remote segment holds it.
     pub fn epoch_of(&self, offset: Offset) -> Option<LeaderEpoch> {
         self.segment_of(offset)?;
         epoch_at(&self.epochs, offset)

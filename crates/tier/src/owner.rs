@@ -30,7 +30,8 @@ pub fn check_owner(store: &dyn Store, cluster_id: &str) -> Result<(), Error> {
     }
 }
 
-/// Creates or checks `cluster.json`, and proves that the store honours both kinds of conditional write.
+/// Creates or checks `cluster.json`, and verifies that the store enforces both kinds of conditional write:
+/// create-if-absent, and replace-if-version-matches.
 pub fn check_store(store: &dyn Store, cluster_id: &str, node_id: i32) -> Result<(), Error> {
     let found = owner(store)?;
     if let Some(other) = found.as_deref().filter(|found| *found != cluster_id) {
@@ -50,7 +51,7 @@ pub fn check_store(store: &dyn Store, cluster_id: &str, node_id: i32) -> Result<
     check_owner(store, cluster_id)
 }
 
-/// Makes this cluster the owner of the prefix.
+/// Makes this cluster the owner of the store's key prefix, replacing any previous owner.
 pub fn take_over_store(store: &dyn Store, cluster_id: &str) -> Result<(), Error> {
     let found = if_found(store.get(KEY, BYTES_MAX))?;
     match found.as_ref().map(|(bytes, _)| decode(bytes)) {
@@ -90,7 +91,7 @@ fn check_conditional_writes(store: &dyn Store, key: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// Turns the error of a failed condition into `None`.
+/// Returns `None` instead of an error if a conditional write failed its precondition.
 fn unless_conflict(written: Result<Version, Error>) -> Result<Option<Version>, Error> {
     match written {
         Err(error) if error.kind == ErrorKind::Conflict => Ok(None),

@@ -9,7 +9,7 @@ use std::sync::Arc;
 /// Identifies the content of an object for a conditional write. Each store uses the fields that it needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Version {
-    /// The entity tag.
+    /// The object's ETag.
     pub tag: Option<String>,
     /// The generation or version id.
     pub id: Option<String>,
@@ -26,7 +26,7 @@ pub(crate) type ThrottleFn<'a> = dyn FnMut(usize) -> Result<(), Error> + 'a;
 ///
 /// Each call blocks, so no async task may make one. A write is atomic, and durable when it returns.
 pub trait Store: Send + Sync {
-    /// Reads a whole object. One of more than `bytes_max` counts as damaged.
+    /// Reads a whole object. An object larger than `bytes_max` is reported as damaged.
     fn get(&self, key: &str, bytes_max: u64) -> Result<(Bytes, Version), Error>;
 
     /// Reads exactly this range. An object that is too short counts as damaged.
@@ -53,7 +53,7 @@ pub trait Store: Send + Sync {
     fn put_if(&self, key: &str, bytes: Bytes, expected: Option<&Version>)
     -> Result<Version, Error>;
 
-    /// Writes an object of any size. An error of `parts` ends the upload, and is returned.
+    /// Writes an object of any size. If `parts` yields an error, the upload stops and returns that error.
     fn upload(&self, key: &str, parts: &mut Parts<'_>) -> Result<(), Error>;
 
     /// The sorted names directly below `dir`, which is empty or ends in `/`. The names of directories end in `/`.
@@ -68,7 +68,7 @@ pub trait Store: Send + Sync {
 pub struct StoreSettings {
     /// `url`.
     pub url: String,
-    /// `endpoint`.
+    /// `remote.log.storage.endpoint`.
     pub endpoint: Option<String>,
     /// `region`.
     pub region: Option<String>,

@@ -11,7 +11,7 @@ use headwater_types::{LeaderEpoch, PartitionIndex, Uuid};
 /// The maximum attempts to take over a manifest from a leader that still writes it.
 const TAKE_OVER_TRIES_MAX: usize = 5;
 
-/// The names and tier ids of the topics in the store, by listing alone.
+/// The names and tier ids of the topics in the store. It only lists object keys, and reads no manifest.
 pub fn stored_topics(store: &dyn Store) -> Result<Vec<(String, Uuid)>, Error> {
     let mut topics = Vec::new();
     for name in list_dirs(store, "topics/")? {
@@ -22,8 +22,8 @@ pub fn stored_topics(store: &dyn Store) -> Result<Vec<(String, Uuid)>, Error> {
     Ok(topics)
 }
 
-/// The manifests of a topic, by partition. A partition with objects and no manifest is an error. One with neither is
-/// left out.
+/// Loads the manifest of each of a topic's partitions. Fails if a partition has objects in the store but no manifest.
+/// Skips a partition that has no objects.
 pub fn stored_manifests(
     store: &dyn Store,
     name: &str,
@@ -52,7 +52,7 @@ pub fn take_over_topic(
     tier_id: Uuid,
 ) -> Result<Vec<Manifest>, Error> {
     check_owner(store, cluster_id)?;
-    // Nothing is written unless all manifests can be read.
+    // Read all manifests first, so that nothing is written if one of them is unreadable.
     let manifests = stored_manifests(store, name, tier_id)?;
     manifests.iter().map(|manifest| take_over(store, cluster_id, &manifest.location)).collect()
 }

@@ -93,8 +93,8 @@ impl Chunker {
         Ok(Some(bytes))
     }
 
-    /// Reads up to the end of the batch that reaches `CHUNK_BYTES`. It stops at an impossible length, which the check
-    /// of the batches then reports.
+    /// Reads `CHUNK_BYTES`, and then on to the end of the current batch. Stops early at an invalid batch length, which
+    /// the batch validation then reports.
     fn read(&mut self) -> io::Result<Vec<u8>> {
         let left = self.local.bytes.saturating_sub(self.position);
         let left = usize::try_from(left).unwrap_or(usize::MAX);

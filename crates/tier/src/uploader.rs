@@ -23,7 +23,7 @@ const DELETIONS_MAX: usize = 16;
 /// The result of [`Uploader::step`].
 #[derive(Clone, Debug)]
 pub struct Step {
-    /// The confirmed manifest. It is the same `Arc` while nothing changes.
+    /// The latest manifest that the store has confirmed. Steps return the same `Arc` until the manifest changes.
     pub manifest: Arc<Manifest>,
     /// The local log may delete everything before this offset, which is at most the manifest's end.
     pub local_start: Offset,
@@ -73,7 +73,7 @@ struct Claim {
     /// the partition has uploads.
     is_waiting: bool,
     is_listed: bool,
-    /// Segments that may have objects although the manifest does not name them.
+    /// Segments that the manifest does not list, but that may still have objects in the remote store.
     orphans: BTreeSet<SegmentName>,
 }
 
@@ -102,8 +102,8 @@ impl Uploader {
     /// number of objects. An idle step does not call the store. `throttle` gets the size of each chunk, index or
     /// snapshot that is uploaded or verified. It may block, and its error ends the step.
     ///
-    /// After an error, the next step claims the manifest again. It returns right after that only if the reported
-    /// offsets have changed. Otherwise it continues with its work, so that a persistent problem fails every step.
+    /// After an error, the next step claims the manifest again. If the offsets are the same as last reported, that step
+    /// also goes on with its work, so that a persistent problem fails every step.
     pub fn step(
         &mut self,
         store: &dyn Store,
@@ -169,8 +169,8 @@ impl Uploader {
         Ok(Claim { manifest, version, is_waiting, is_listed: false, orphans: BTreeSet::new() })
     }
 
-    /// Creates the first manifest. Fails if there has ever been one, because a new one would hide the records in the
-    /// store, and then delete them.
+    /// Creates the partition's first manifest. Fails if a manifest has ever existed, because an empty one would hide
+    /// the records in the store and lead to their deletion.
     fn first_manifest(&self, store: &dyn Store, local: &LocalState) -> Result<Manifest, Error> {
         let key = self.location.manifest_key();
         check_owner(store, &self.cluster_id)?;
@@ -333,7 +333,8 @@ impl Uploader {
     }
 }
 
-/// Uploads a local segment from an offset on, and reads it back. Returns the manifest to write, and the size of the objects.
+/// Uploads a local segment, starting at offset `from`, and reads it back to verify it. Returns the manifest to write,
+/// and the size of the uploaded objects.
 fn copy_segment(
     store: &dyn Store,
     log: &dyn LocalLog,
@@ -373,8 +374,8 @@ fn copy_segment(
 }
 
 impl Claim {
-    /// Adds the stored objects that the manifest does not list to `orphans`. It lists the store only once per claim of
-    /// the manifest.
+    /// Adds the stored objects that are not in the manifest to `orphans`. Scans the store only once each time that this
+    /// leader takes ownership of the manifest.
     fn list_orphans(&mut self, store: &dyn Store) -> Result<(), Error> {
         if !self.is_listed {
             let objects = store.list(&self.manifest.location.prefix())?;

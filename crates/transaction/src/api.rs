@@ -19,11 +19,11 @@ pub enum Request {
 /// An operation of a producer, or of a partition's leader on its behalf.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// InitProducerId: the sender takes the id over, and fences the producer before it.
+    /// InitProducerId: the sender takes over the transactional id, and fences the previous producer.
     Init {
-        /// How long its transactions may stay open, in ms.
+        /// The producer's transaction timeout, in ms.
         timeout_ms: i32,
-        /// The sender's present identity, if it only wants a new epoch (KIP-360).
+        /// The sender's current producer id and epoch, if it only wants to bump the epoch (KIP-360).
         expected: Option<Producer>,
     },
     /// Adds partitions to the transaction. Adding the first ones begins it.
@@ -56,9 +56,9 @@ pub enum Change {
 /// The response to a [`Request`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Response {
-    /// The transactional id of the request; empty for a list.
+    /// The request's transactional id; empty for ListTransactions.
     pub id: Str,
-    /// Errors are those of the newest versions of the APIs.
+    /// The result. Its error code is the one for the newest version of the API.
     pub outcome: Result<Answer, ErrorCode>,
 }
 
@@ -67,7 +67,7 @@ pub struct Response {
 pub enum Answer {
     /// The change succeeded. The sender continues with this producer id and epoch.
     Changed(Producer),
-    /// The state of the id.
+    /// The state of the requested transactional id.
     Described(Box<Transaction>),
     /// The transactional ids that pass the ListTransactions filter, each with its producer id and state.
     Listed(Vec<(Str, ProducerId, State)>),

@@ -5,13 +5,13 @@ use crate::{Change, ClusterView, Partitions, Producer, Protocol, State, Transact
 use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, ProducerId, buggify};
 
-/// The size limit of a transaction's partitions in its record. The log accepts 1 MiB by Kafka's default, and the record
-/// that ends the transaction must fit.
+/// The maximum size of a transaction's partition list in its `__transaction_state` record. It keeps the record that
+/// ends the transaction within Kafka's default batch limit of 1 MiB.
 const PARTITIONS_BYTES_MAX: usize = 512 << 10;
 
 /// The coordinator's next action for a producer's request that it has not rejected.
 pub(crate) enum Verdict {
-    /// The state stays, and the sender continues with this producer id and epoch.
+    /// The transaction state does not change. The producer continues with this producer id and epoch.
     Unchanged(Producer),
     /// The transactional id moves to this state. The sender continues with the producer id and epoch that the state's
     /// `next_producer` returns.
@@ -97,8 +97,8 @@ fn init_producer_id(
             || current.previous_epoch.is_some() && is_retry_after_epoch_overflow(current, sender)
     };
     let is_current = |sender| sender == current.producer || sender == current.next_producer();
-    // Reject a fenced sender before looking at the transaction's state. Unlike in Apache Kafka, it then cannot abort
-    // its successor's transaction.
+    // Reject a fenced producer before looking at the transaction's state, so that it cannot abort its successor's
+    // transaction, as it can in Apache Kafka.
     if expected.is_some_and(|sender| !is_current(sender) && !is_repeat(sender)) {
         return Err(ErrorCode::ProducerFenced);
     }

@@ -27,7 +27,8 @@ pub struct Settings {
     pub expiration_ms: i64,
     /// `transaction.remove.expired.transaction.cleanup.interval.ms`.
     pub expiration_check_interval_ms: u64,
-    /// `add.partitions.to.txn.retry.backoff.max.ms`: how long a request waits for the previous transaction's markers.
+    /// `add.partitions.to.txn.retry.backoff.max.ms`: the longest that a request waits for the previous transaction's
+    /// commit or abort markers to be written.
     pub hold_max_ms: u64,
 }
 
@@ -56,12 +57,12 @@ pub struct Decision {
     pub commit: bool,
     /// The transaction protocol. It determines how a partition's log validates the marker's producer epoch.
     pub protocol: Protocol,
-    /// When the transaction was decided, in wall-clock ms. Before `transaction.version` 2, only this distinguishes a
-    /// producer's transactions.
+    /// When the commit or abort was decided, in wall-clock ms. Before `transaction.version` 2, a producer's
+    /// transactions share one epoch, so only this timestamp tells them apart.
     pub decided_ms: i64,
 }
 
-/// The markers of one transaction.
+/// The commit or abort markers to write for one transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Markers {
     /// The content of each marker.
@@ -74,7 +75,7 @@ pub struct Markers {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[doc(alias = "News")]
 pub enum Notification {
-    /// All partitions have committed the marker of this decision.
+    /// This decision's transaction marker is committed in all of the transaction's partitions.
     MarkersWritten(Decision),
     /// Like `MarkersWritten`, but some partitions rejected the marker because they know a newer producer epoch. This
     /// means that the transaction log has lost records of the transactional id.
@@ -93,7 +94,7 @@ pub enum Event {
         /// The timeout, in ms.
         timeout_ms: i32,
     },
-    /// The coordinator aborts a transaction, because a new producer takes its id over.
+    /// The coordinator aborts a transaction because a new producer has taken over the transactional id.
     Fenced {
         /// The transactional id.
         id: Str,

@@ -29,7 +29,7 @@ impl Filter {
     /// The filter of a request.
     ///
     /// # Errors
-    /// Its pattern is not a regular expression.
+    /// The request's transactional id pattern is not a valid regular expression.
     pub fn new(request: &ListTransactionsRequest) -> Result<Self, ErrorCode> {
         let names = &request.state_filters;
         let states = names.iter().filter_map(|name| State::from_name(name));

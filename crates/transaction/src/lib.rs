@@ -41,7 +41,7 @@ pub use record::Record;
 pub use transaction::{Partitions, Producer, Protocol, State, Transaction};
 pub use transactions::Transactions;
 
-// Former names, which released programs use.
+// Former names, kept for programs written against earlier releases.
 pub use self::ClusterView as World;
 pub use self::Notification as News;
 

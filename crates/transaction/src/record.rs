@@ -21,7 +21,7 @@ const DEAD: i8 = 6;
 pub struct Record {
     /// The transactional id.
     pub id: Str,
-    /// `None` deletes the id.
+    /// The new state, or `None` for a tombstone that deletes the transactional id.
     pub transaction: Option<Transaction>,
 }
 

@@ -13,7 +13,7 @@ pub type Partitions = BTreeMap<Str, BTreeSet<i32>>;
 /// A producer id with an epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Producer {
-    /// Its id.
+    /// The producer id.
     pub id: ProducerId,
     /// The producer epoch. A higher epoch of the same id fences this producer.
     pub epoch: ProducerEpoch,
@@ -36,12 +36,13 @@ impl Producer {
 pub enum Protocol {
     /// The producer adds its partitions itself, and keeps its epoch (`transaction.version` 0 and 1).
     First,
-    /// Writes add their partitions, and the end of each transaction raises the epoch (`transaction.version` 2, KIP-890).
+    /// Produce requests add their partitions implicitly, and each commit or abort bumps the producer epoch
+    /// (`transaction.version` 2, KIP-890).
     Second,
 }
 
 impl Protocol {
-    /// The protocol of a level of `transaction.version`.
+    /// The transaction protocol used at this `transaction.version` level.
     pub fn of_version(version: i16) -> Self {
         if version >= 2 { Self::Second } else { Self::First }
     }
@@ -60,7 +61,7 @@ impl Protocol {
 pub enum State {
     /// The producer has begun no transaction.
     Empty = 0,
-    /// A transaction has partitions.
+    /// A transaction is open: at least one partition has been added to it.
     Ongoing = 1,
     /// The commit is decided, and its markers are being written.
     PrepareCommit = 2,
@@ -82,7 +83,7 @@ impl State {
         Self::CompleteAbort,
     ];
 
-    /// Kafka's name.
+    /// The state's name in Kafka.
     pub fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -94,7 +95,7 @@ impl State {
         }
     }
 
-    /// The state of that name.
+    /// Parses Kafka's name for a state.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|state| state.name() == name)
     }
@@ -104,12 +105,13 @@ impl State {
         matches!(self, Self::PrepareCommit | Self::PrepareAbort)
     }
 
-    /// Whether a partition may have records without a marker.
+    /// Whether the transaction is unfinished, so that a partition may still lack its commit or abort marker.
     pub fn is_open(self) -> bool {
         self == Self::Ongoing || self.is_prepared()
     }
 
-    /// Whether the last transaction commits, if that is decided.
+    /// Returns true if the latest transaction ends with a commit, false if with an abort, and `None` if that is not
+    /// decided.
     pub(crate) fn commits(self) -> Option<bool> {
         match self {
             Self::Empty | Self::Ongoing => None,
@@ -134,16 +136,17 @@ pub struct Transaction {
     pub state: State,
     /// The partitions in the transaction. Empty unless the transaction is open.
     pub partitions: Partitions,
-    /// The protocol of the last change.
+    /// The transaction protocol version that the last state change used.
     pub protocol: Protocol,
-    /// When it last changed, on the wall clock.
+    /// The wall-clock time of the transaction's last change.
     pub updated_ms: i64,
     /// When the newest transaction began, on the wall clock; -1 if there was none.
     pub started_ms: i64,
     /// The producer's previous epoch, which identifies a retried InitProducerId. As in Kafka, it is not stored in the
     /// log.
     pub(crate) previous_epoch: Option<ProducerEpoch>,
-    /// Whether all markers are written, and only the Complete record is missing. The log does not keep it.
+    /// Whether all transaction markers are written, and only the Complete record is missing. This flag is not
+    /// persisted.
     pub(crate) has_markers: bool,
 }
 

@@ -15,12 +15,12 @@ use std::ops::Bound;
 /// The pause before a rejected append is retried, in ms.
 const RETRY_MS: u64 = 100;
 
-/// The maximum number of requests that may wait for the markers of one transactional id. A producer's writes cause one
-/// such request from each partition leader.
+/// The maximum number of requests per transactional id that may wait for its transaction markers to be written. Each
+/// partition leader that the producer writes to sends one such request.
 const HELD_MAX: usize = 64;
 
-/// Requests stop waiting for a transaction's markers once those have been pending this long, in ms. Partition leaders
-/// batch the requests of several producers, so one waiting request delays the others.
+/// Once a transaction's markers have been pending this long, in ms, requests get CONCURRENT_TRANSACTIONS instead of
+/// waiting. Partition leaders batch the requests of several producers, so one waiting request delays the others.
 const STUCK_AFTER_MS: i64 = 1_000;
 
 /// The number of ids that one step of the expiry scan checks.
@@ -35,7 +35,7 @@ const EXPIRY_SCAN_PAUSE_MS: u64 = 10;
 
 type Turn<'a> = headwater_coordinator::Turn<'a, Transactions>;
 
-/// The transactional ids of one partition.
+/// The transaction coordinator's state for one `__transaction_state` partition.
 #[derive(Debug, Default)]
 pub struct Transactions {
     by_id: BTreeMap<Str, Transaction>,
@@ -61,9 +61,9 @@ struct HeldChange {
 enum Timer {
     /// An open transaction needs attention: it has timed out, or its markers or its Complete record are missing.
     Open(Str),
-    /// A change that waits for markers has timed out.
+    /// A request for this transactional id has timed out while it waited for the transaction markers to be written.
     Held(Str),
-    /// The scan for expired ids.
+    /// The scan for expired transactional ids is due.
     Expiry,
 }
 
@@ -73,12 +73,12 @@ impl Transactions {
         Self::default()
     }
 
-    /// All ids with their states. Some of these may not be committed yet.
+    /// All transactional ids with their states. A state's record may not be committed in the transaction log yet.
     pub fn iter(&self) -> impl Iterator<Item = (&Str, &Transaction)> {
         self.by_id.iter()
     }
 
-    /// The number of ids.
+    /// The number of transactional ids.
     pub fn count(&self) -> usize {
         self.by_id.len()
     }
@@ -121,7 +121,7 @@ impl Transactions {
         self.held.entry(id.clone()).or_default().push(held);
     }
 
-    /// Retries the requests that were waiting for this transactional id's markers.
+    /// Retries the requests that were waiting for this transactional id's commit or abort markers to be written.
     fn retry_held(&mut self, turn: &mut Turn<'_>, id: &Str) {
         self.timers.cancel(&Timer::Held(id.clone()));
         let mut held = self.held.remove(id).unwrap_or_default();
@@ -191,8 +191,8 @@ impl Transactions {
         }
     }
 
-    /// Takes the coordinator's own next step for an open transaction: completes it, requests its markers, or aborts it
-    /// after a timeout.
+    /// Advances an open transaction without a client request: completes it, requests the writing of its commit or abort
+    /// markers, or aborts it after a timeout.
     fn advance(&mut self, turn: &mut Turn<'_>, id: &Str) {
         let Some(current) = self.by_id.get(id) else { return };
         match decision_of(id, current) {
@@ -344,8 +344,9 @@ impl Machine for Transactions {
             current.has_markers = true;
             return self.advance(turn, id);
         }
-        // A partition rejected the marker's producer epoch, so the transaction log has lost records. Exhaust the epochs
-        // to force a new producer id. Otherwise the next producer could commit a transaction whose records are lost.
+        // A partition rejected the marker's producer epoch, so the transaction log has lost records. Set the epoch to
+        // its maximum, which forces a new producer id. Otherwise the next producer could commit a transaction that the
+        // coordinator has lost track of.
         let producer = Producer::new(current.producer.id.0, i16::MAX);
         let retired =
             Transaction { producer, previous_epoch: None, ..current.completed(turn.now.wall_ms) };
@@ -354,8 +355,8 @@ impl Machine for Transactions {
     }
 
     fn tick(&mut self, turn: &mut Turn<'_>) {
-        // Run only one timer per tick, because a failed append drops all actions that the tick requested from the
-        // broker, such as writing markers.
+        // Run only one timer per tick. A failed append discards all of the tick's effects, such as writing transaction
+        // markers, and must not discard those of other timers.
         match self.timers.pop_due(turn.now.monotonic_ms) {
             Some(Timer::Open(id)) => self.advance(turn, &id),
             Some(Timer::Held(id)) => self.retry_held(turn, &id),

@@ -156,7 +156,7 @@ impl Harness {
         }
     }
 
-    /// Writes the markers that were asked for, and returns them.
+    /// Tells the coordinator that all transaction markers it requested were written, and returns them.
     fn write_markers(&mut self) -> Vec<Markers> {
         let markers = std::mem::take(&mut self.markers);
         for one in &markers {

@@ -5,8 +5,8 @@ use headwater_security::{Principal, Secret};
 use hyper::StatusCode;
 use std::net::IpAddr;
 
-/// The port's name in `listener.name.metrics.ssl.*`. It cannot clash with a Kafka listener, because their names are
-/// upper case.
+/// The listener name of the metrics port, as in `listener.name.metrics.ssl.*`. It cannot clash with a Kafka listener,
+/// whose name is upper case.
 pub(crate) const LISTENER: &str = "metrics";
 
 const TLS: &str = "metrics.ssl.enable";
@@ -54,8 +54,8 @@ pub(crate) fn check(server: &ServerConfig) -> Result<(), String> {
     }
 }
 
-/// Returns a warning if other machines can use the port insecurely, although the operator has set a token or secured a
-/// listener.
+/// Returns a warning if other machines can make changes through the admin port, and either its token travels
+/// unencrypted, or it has no authentication although a listener is secured.
 pub(crate) fn warning(server: &ServerConfig) -> Option<String> {
     let host = &server.metrics_listener.as_ref()?.host;
     if !server.metrics_remote_changes

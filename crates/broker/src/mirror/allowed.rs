@@ -54,7 +54,7 @@ pub(super) fn check_files(settings: &Settings, allowed: &str) -> Result<(), Stri
     Ok(())
 }
 
-/// Whether a setting names no file, or an allowed one.
+/// Whether the mirror may use this setting: either it refers to no file, or the file is under a path in `allowed`.
 fn may_read(name: &str, text: &str, allowed: &str) -> bool {
     let path = match (name, text) {
         // The special value `probe` selects the system's CA certificates, so it is not a path.

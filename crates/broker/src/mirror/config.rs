@@ -51,7 +51,7 @@ const CLIENT_ID: &str = "headwater-mirror";
 /// A mirror's parsed settings, without those that configure the client for the source cluster.
 #[derive(Clone)]
 pub(super) struct Config {
-    /// The replication rate limit of each broker, in bytes per second.
+    /// The rate limit for copying records from the source, in bytes per second. It applies to each broker separately.
     pub throttle: Option<u64>,
     /// -1 means this cluster's default replication factor.
     pub replication_factor: i16,

@@ -50,7 +50,7 @@ pub(crate) struct Mirrors {
 enum Thread {
     #[default]
     NotStarted,
-    /// The thread ends when the sender is dropped.
+    /// The mirror thread is running. Dropping the sender stops it.
     Running(oneshot::Sender<()>, JoinHandle<io::Result<()>>),
     Stopped,
 }
@@ -235,7 +235,8 @@ async fn change(
     })
 }
 
-/// The value to raise our leader epoch to, if it is not far enough above the source's.
+/// The epoch to which the local leader epoch must be raised to stay ahead of the source's. `None` if it is already far
+/// enough ahead.
 fn needed_epoch(ours: LeaderEpoch, source: LeaderEpoch) -> Option<LeaderEpoch> {
     let is_near = ours.0 < source.0.saturating_add(EPOCH_HEADROOM_MIN);
     is_near.then_some(LeaderEpoch(source.0.saturating_add(EPOCH_HEADROOM)))

@@ -23,7 +23,8 @@ const PREFIX: &str = "confluent.";
 /// The schema registry client's settings, such as `schema.registry.url`, `basic.auth.user.info` and `ssl.*`.
 type Settings = BTreeMap<String, String>;
 
-/// Returns the settings for a registry in the same process, once that registry has its port.
+/// A callback that waits until the in-process schema registry has bound its port, and returns the settings for
+/// connecting to it.
 pub type EmbeddedRegistry =
     Arc<dyn Fn() -> Pin<Box<dyn Future<Output = Settings> + Send>> + Send + Sync>;
 

@@ -13,11 +13,11 @@ pub(super) const URL: &str = "schema.registry.url";
 /// The timeout of one request to one schema registry server.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The largest response: a schema, or the list of subjects that hold one.
+/// The size limit of a registry response, which is a schema or the list of subjects that use a schema.
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
 
-/// The pause before a lookup that found no schema is repeated. Only the second miss counts, because a follower registry
-/// may not have a new registration yet.
+/// The pause before retrying a lookup that found no schema. The schema is treated as unknown only after a second miss,
+/// because a follower registry may not have a new registration yet.
 const CONFIRMATION_PAUSE: Duration = Duration::from_millis(250);
 
 /// The most registry contexts that are tried when a record names its schema by GUID. The schema has a numeric id in

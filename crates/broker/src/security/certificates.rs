@@ -29,7 +29,7 @@ pub(crate) struct Certificates {
 pub(crate) struct Stores {
     pub name: String,
     pub current: CurrentTls,
-    /// Whether nodes connect to each other with these stores.
+    /// Whether this is the inter-broker listener or a controller listener.
     is_inter_node: bool,
     last_load: Mutex<LoadAttempt>,
 }
@@ -143,9 +143,9 @@ impl Stores {
         }
         let (next, reading) = load(&self.name, layers);
         *last = reading;
-        // Skip `check_next` if the settings have changed, because `check` validated them when they were altered. After
-        // a restart, the current stores come from the broker's config file and may be several certificate rotations
-        // behind.
+        // Skip `check_next` if the settings have changed, because `check` validated them when they were altered. It
+        // could also wrongly reject them: after a restart, the current TLS stores come from the broker's config file
+        // and may be several certificate rotations old.
         let checked = next.and_then(|next| match has_new_settings && next.has_key() {
             true => Ok(next),
             false => self.check_next(&next, false).map(|()| next),
@@ -178,12 +178,14 @@ impl Stores {
         Ok(())
     }
 
-    /// Checks that `next` can replace the current stores. With `is_gradual` it must also work with nodes that still use
-    /// the old ones. Changed files skip that check, because they may change on all nodes at once.
+    /// Checks that `next` can replace the current keystore and truststore. With `is_gradual`, it must also be
+    /// compatible with nodes that still use the old stores. A reload of changed files skips that compatibility check,
+    /// because the files may change on all nodes at once.
     fn check_next(&self, next: &ListenerTls, is_gradual: bool) -> Result<(), TlsError> {
         let (old, now) = (self.current.get(), UnixTime::now());
         old.check_successor(next, now)?;
-        // Skip the peer checks if the current stores already fail between nodes, so that they can be replaced.
+        // Skip the peer checks if nodes cannot connect to each other with the current stores, so that broken stores can
+        // be replaced.
         if self.is_inter_node && old.check_peer(&old, now).is_ok() {
             next.check_peer(next, now)?;
             if is_gradual {

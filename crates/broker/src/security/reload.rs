@@ -35,8 +35,8 @@ pub(crate) fn applies_to(shared: &Shared, command: &OpenCommand) -> bool {
     !shared.certificates.listeners.is_empty() && own_changes(shared, command).is_some()
 }
 
-/// Sends an authorized config change to the controller if its TLS stores are valid. The broker loads them before it
-/// replies.
+/// Validates the TLS key and trust stores in an authorized config change, and sends the change to the controller. The
+/// broker reloads the stores before it replies.
 pub(crate) fn submit(
     shared: &Arc<Shared>,
     command: OpenCommand,

@@ -21,7 +21,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-/// Bytes that are decrypted or encrypted for one system call. They fit into the processor's cache.
+/// The number of bytes to decrypt or encrypt per system call. It is small enough to fit in the CPU cache.
 const BATCH_BYTES: usize = 128 << 10;
 /// The extra bytes that a socket read requests beyond the wanted plaintext, to cover the headers and authentication
 /// tags of the TLS records.
@@ -36,7 +36,7 @@ thread_local! {
     static FROM_FILES: RefCell<Vec<u8>> = RefCell::new(vec![0; BATCH_BYTES]);
 }
 
-/// Completes the handshake of a new connection. It counts and logs a failure.
+/// Performs the TLS handshake of a new connection. Failures are counted and logged.
 pub(crate) async fn handshake(
     shared: &Shared,
     tls: &ListenerTls,
@@ -50,7 +50,8 @@ pub(crate) async fn handshake(
         stream.peek(&mut [0]).await.ok().filter(|count| *count > 0)?;
         Some(TlsAcceptor::from(tls.server_config()).accept(stream).into_fallible().await)
     };
-    // Pin the future here, so that after a timeout the socket stays open until the failure is counted.
+    // Keep the future, which owns the socket, alive beyond `timeout`. The failure is then counted before the client
+    // sees the connection close.
     let attempt = std::pin::pin!(attempt);
     let Ok(outcome) = timeout(time_max, attempt).await else {
         refuse("slow clients", "the TLS handshake took too long".to_owned());
@@ -85,7 +86,7 @@ pub(crate) async fn handshake(
     None
 }
 
-/// A connection's TLS after the handshake.
+/// A connection's TLS session, after the handshake.
 pub(crate) struct Session {
     tls: ServerConnection,
     /// Encrypted bytes that were read from the socket, but whose plaintext did not fit into the caller's buffer in the
@@ -160,7 +161,8 @@ impl Session {
         Ok(Some(count))
     }
 
-    /// Encrypts one batch from the front of `parts`, and returns its size. Small parts share a TLS record.
+    /// Encrypts up to `BATCH_BYTES` from the front of `parts`, and returns the number of plaintext bytes taken. Small
+    /// parts share a TLS record.
     pub fn encrypt(&mut self, parts: &VecDeque<ReplyPart>) -> io::Result<usize> {
         FROM_FILES.with_borrow_mut(|space| {
             let mut space = space.as_mut_slice();
@@ -199,7 +201,8 @@ impl Session {
         self.tls.write_tls(&mut Socket(stream))
     }
 
-    /// Sends `close_notify` if the socket has room. OpenSSL reports a close without it as an error.
+    /// Sends the TLS `close_notify` alert if the socket's send buffer has room. Without that alert, OpenSSL clients
+    /// report the close as an error.
     pub fn close(&mut self, stream: &TcpStream) {
         if !self.has_unsent() {
             self.tls.send_close_notify();

@@ -26,7 +26,7 @@ const WAIT_MAX: Duration = Duration::from_secs(300);
 /// cluster.wait_until_in_sync();
 /// ```
 ///
-/// Topics have as many replicas as there are brokers, at most three, unless a test wants another number.
+/// The default replication factor is the broker count, capped at three. A test may choose another.
 #[derive(Debug)]
 pub struct TestCluster {
     brokers: Vec<TestBroker>,
@@ -92,7 +92,7 @@ impl TestCluster {
     /// it is added to the voters, or joins them by itself if the cluster has `controller.quorum.auto.join.enable=true`.
     ///
     /// # Panics
-    /// It cannot be started.
+    /// The node cannot be started.
     #[track_caller]
     pub fn add_combined(&mut self) -> usize {
         self.add("broker,controller", Some(must("get a port", Port::take())))
@@ -152,7 +152,8 @@ impl TestCluster {
         self.wait_until_active();
     }
 
-    /// Advances the clocks of all brokers: see [`TestBroker::advance`]. Broker sessions at the controller do not age.
+    /// Advances the clocks of all brokers: see [`TestBroker::advance`]. This does not expire the brokers' sessions at
+    /// the controller.
     pub fn advance(&self, by: Duration) {
         self.brokers.iter().for_each(|broker| broker.advance(by));
     }

@@ -171,7 +171,7 @@ impl Disk for FaultyDisk {
     }
 }
 
-/// Removes the directory syncs from a task, because the inner disk would really perform them.
+/// Removes the directory syncs from a task. This test disk skips all fsyncs, but the wrapped disk would perform these.
 fn without_dir_syncs(task: DiskTask) -> DiskTask {
     match task {
         DiskTask::Sync { files, .. } => DiskTask::Sync { files, folders: vec![] },

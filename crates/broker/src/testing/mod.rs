@@ -98,7 +98,7 @@ impl TestBroker {
     /// ```
     ///
     /// # Panics
-    /// It cannot be started.
+    /// The broker cannot be started.
     #[track_caller]
     pub fn start_with<'s>(settings: impl IntoIterator<Item = (&'s str, &'s str)>) -> Self {
         let mut broker = Self::new(settings, None);
@@ -152,8 +152,8 @@ impl TestBroker {
     }
 
     /// Advances the broker's clocks. When this returns, all work that became due is done: retention has deleted old
-    /// records, silent members have lost their sessions, offsets have expired and requests have timed out. Otherwise
-    /// the clocks run normally, so a test that does not advance them is unaffected.
+    /// records, silent members have lost their sessions, offsets have expired and requests have timed out. Between
+    /// calls the clocks run normally, so a test that never advances them is unaffected.
     ///
     /// Advancing the clocks does not close idle connections.
     pub fn advance(&self, by: Duration) {

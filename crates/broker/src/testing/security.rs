@@ -22,8 +22,8 @@ const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginMod
 /// }
 /// ```
 ///
-/// The brokers are the super user `User:broker`. A certificate for `alice` gives the principal `User:alice`.
-/// The listener keeps its name `PLAINTEXT`.
+/// The brokers authenticate as the super user `User:broker`. A certificate for `alice` gives the principal
+/// `User:alice`. The listener keeps its name `PLAINTEXT`.
 #[derive(Default)]
 #[must_use]
 pub struct TestSecurity {

@@ -17,7 +17,7 @@ const FAILURE_MS: u64 = 1_000;
 
 #[derive(Clone, Copy)]
 pub(super) struct Limits {
-    /// The limit for the cached objects and the running downloads together.
+    /// The maximum total size of cached objects and running downloads, in bytes.
     pub bytes: usize,
     /// The maximum number of concurrent requests to the store.
     pub downloads: usize,
@@ -80,7 +80,7 @@ struct PendingDownload {
     /// The cache space reserved for the download. Zero while it is still queued.
     bytes: usize,
     is_demanded: bool,
-    /// Whether this object is the last of the adjacent objects that one request to the store downloads.
+    /// Whether this is the last object of its store request. One request can download several adjacent objects.
     ends_request: bool,
     tickets: Tickets,
 }

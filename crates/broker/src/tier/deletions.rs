@@ -1,4 +1,5 @@
-//! Deletes the objects of topics that were deleted, or are no longer tiered. The active broker with the lowest id does it.
+//! Deletes the remote objects of topics that were deleted or are no longer tiered. This runs on the active broker with
+//! the lowest id.
 
 use super::pool::Pool;
 use super::{Tier, backoff_ms};

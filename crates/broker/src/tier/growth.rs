@@ -7,9 +7,9 @@ use headwater_types::{DirectoryId, TopicPartition};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 
-/// The time between two samples, unless the task interval is shorter.
+/// The time between two samples of disk usage, unless `remote.log.manager.task.interval.ms` is shorter.
 const SAMPLE_EVERY_MS: u64 = 10_000;
-/// The number of samples in an estimate: five minutes' worth by default.
+/// The number of samples used to estimate when a disk will be full: five minutes' worth by default.
 const SAMPLES_MAX: usize = 31;
 
 #[derive(Default)]
@@ -25,7 +25,7 @@ struct State {
     seconds_until_full: Option<u64>,
 }
 
-/// The size of each replica, with its log directory.
+/// The size of each replica, by log directory and partition.
 type Sizes = BTreeMap<(DirectoryId, TopicPartition), u64>;
 
 #[derive(Default)]

@@ -347,7 +347,7 @@ fn backoff_ms(settings: &BrokerConfig, failures: u32) -> u64 {
         .min(settings.remote_retry_backoff_max_ms)
 }
 
-/// Submits a change to the controller. The outcome arrives once this node's view has the result.
+/// Submits a change to the controller. The outcome arrives once this node's metadata reflects the change.
 fn submit(shared: &Arc<Shared>, change: TierChange) -> Receiver<OpenOutcome> {
     let (sender, receiver) = channel();
     let extension = Extension::Tier(change);

@@ -121,8 +121,8 @@ impl Entry {
                 } else if kind == StepKind::Quick {
                     self.upload.is_wanted = true;
                 }
-                // Do not reset the failure count after a step that only prepared for uploads. Taking ownership of the
-                // manifest may succeed before every failed upload, and would otherwise keep resetting the backoff.
+                // Do not reset the failure count after a step that only prepared for uploads, such as taking ownership
+                // of the manifest. Such steps can succeed between failing uploads, so the backoff would never grow.
                 if kind == StepKind::Quick || (has_more && !has_uploaded) {
                     return None;
                 }
@@ -193,7 +193,8 @@ impl Schedule {
         self.is_open = false;
     }
 
-    /// Resumes scheduling once the object store works. Each partition's uploader runs soon, regardless of its backoff.
+    /// Resumes scheduling once the object store is available. Every partition's uploader gets a step soon, even if it
+    /// is backing off.
     pub fn resume(&mut self, out: &mut QueuedSteps) {
         self.is_open = true;
         for (&key, entry) in &mut self.entries {
@@ -247,8 +248,8 @@ impl Schedule {
         entry.problem.as_ref().or(entry.damage.as_ref().map(|(_, error)| error))
     }
 
-    /// Records that an object is missing or damaged, or with `None` that it is intact. Returns whether this is the
-    /// partition's first damage.
+    /// Records the result of reading a remote object: `damage` is the error if it is missing or corrupt, and `None` if
+    /// it is intact. Returns true if this is damage and the partition had none on record.
     pub fn record_read(
         &mut self,
         key: TopicPartition,

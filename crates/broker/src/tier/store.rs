@@ -1,4 +1,4 @@
-//! Opens the broker's store, and checks from time to time that it works and belongs to this cluster.
+//! Opens the remote store for tiered storage, and periodically checks that it is usable and belongs to this cluster.
 
 use super::pool::Pool;
 use super::{Tier, backoff_ms};
@@ -25,7 +25,7 @@ pub(crate) struct Bucket {
 
 #[derive(Default)]
 struct Health {
-    /// Whether the store has passed `check_store`, with no error other than unavailability since then.
+    /// Whether the store has passed `check_store`. Any later error except unavailability resets this.
     is_checked: bool,
     problem: Option<Error>,
     failures: u32,

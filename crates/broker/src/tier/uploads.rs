@@ -65,8 +65,8 @@ impl Tier {
         self.schedule(|schedule, out| schedule.tick(self.now_ms(), out));
         if self.uploads.reports.is_idle() && !self.uploads.unreported.lock().is_empty() {
             self.run(&self.uploads.reports, 1, |tier| {
-                // Report these uploads to the controller. A failed command needs no retry here, because each
-                // partition's next step adds it to `unreported` again.
+                // Report these uploads to the controller. A failure needs no retry here, because each uploader's next
+                // step adds its partition to `unreported` again.
                 let all = Vec::from_iter(std::mem::take(&mut *tier.uploads.unreported.lock()));
                 for some in all.chunks(ITEMS_PER_COMMAND_MAX) {
                     tier.record(TierChange::Uploaded(some.to_vec()));
@@ -132,7 +132,7 @@ impl Tier {
         let uploader = running.uploader.get_or_insert_with(|| {
             Uploader::new(lead.location.clone(), self.cluster_id().to_owned(), lead.leader_epoch)
         });
-        // Abort the running step when its leader epoch ends, because the new epoch's first step must wait for it.
+        // Abort this step when its leader epoch ends, so that it does not delay the new epoch's first step.
         let check = || match self.uploads.schedule.lock().leads(key, lead) {
             true => Ok(()),
             false => Err(Error::new(ErrorKind::Fenced, "The leader epoch has ended.")),

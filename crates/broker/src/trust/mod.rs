@@ -134,8 +134,8 @@ fn with_login(
         .map_err(|error| format!("{error} (see {line_name}, or the JAAS file)"))
 }
 
-/// Returns a warning for each insecure controller listener. A loopback listener gets none if all the broker's listeners
-/// are PLAINTEXT, because it then exposes nothing more.
+/// Returns a warning for each insecure controller listener. A loopback controller listener is exempt if all broker
+/// listeners are PLAINTEXT anyway.
 fn insecure_listener_warnings(server: &ServerConfig) -> impl Iterator<Item = String> {
     let is_open =
         server.listeners.iter().all(|one| one.security_protocol == SecurityProtocol::Plaintext);

@@ -111,7 +111,7 @@ async fn wait_until<T: std::fmt::Debug>(
     }
 }
 
-/// Waits until a broker knows which brokers are active.
+/// Waits until DescribeCluster lists exactly the `expected` brokers.
 async fn wait_for_active(admin: &AdminClient, expected: &[i32]) {
     let active = async || {
         let cluster = admin.describe_cluster(DescribeCluster::default()).await.unwrap();
@@ -258,7 +258,8 @@ async fn a_broker_stops_if_no_controller_learns_of_its_failed_log_directory() {
     producer.send(record()).await.unwrap().await.unwrap();
     one.shutdown().await.unwrap();
 
-    // Broker 2 leads now. It writes only to that partition's log directory, so the other one stays online.
+    // Broker 2 is now the leader. The failing write hits only the log directory that holds the partition, so its other
+    // log directory stays online.
     two.set_disk(DiskState::Broken);
     let _refused = producer.send(record()).await.unwrap();
     let is_open = async || TcpStream::connect(two.bootstrap()).is_ok();
@@ -279,8 +280,8 @@ async fn nodes_that_bootstrapped_separate_clusters_are_not_ready_in_one_quorum()
     }
     let start =
         |node, dir: usize| Broker::start(ports.dynamic(node, "broker,controller", 2, &dirs[dir]));
-    // Node 1 is ready until node 2 starts, because so far it looks like a single node that is being expanded into a
-    // cluster.
+    // Each directory now has a different cluster id. Node 1 cannot see the conflict until node 2 starts, so it first
+    // reports ready.
     let one = start(1, 0).await.unwrap();
     wait_for_readyz(one.metrics_address(), "200 OK").await;
     let two = start(2, 1).await.unwrap();
@@ -446,7 +447,7 @@ fn a_killed_broker_only_node_is_fenced_long_before_its_session_expires() {
     let mut cluster = TestCluster::start_with(1, [("broker.session.timeout.ms", "86400000")]);
     let node = cluster.add_broker();
     cluster.broker(node).kill();
-    // This panics unless the broker is fenced.
+    // This wait is the assertion: it panics unless the killed broker gets fenced.
     cluster.wait_until_active();
 }
 

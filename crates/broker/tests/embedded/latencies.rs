@@ -50,8 +50,8 @@ async fn a_requests_total_time_includes_its_wait() {
     let partitions =
         vec![FetchPartition { partition_max_bytes: 1_000_000, ..FetchPartition::default() }];
     let fetch = FetchRequest {
-        // Use a generous wait, because it counts from the start of the handler, and a busy machine may spend part of it
-        // inside the handler.
+        // Wait much longer than the time asserted below, because a busy machine may spend part of `max_wait_ms` inside
+        // the handler, which does not count as remote time.
         max_wait_ms: 3_000,
         min_bytes: 1,
         max_bytes: 1_000_000,
@@ -59,7 +59,7 @@ async fn a_requests_total_time_includes_its_wait() {
         ..FetchRequest::default()
     };
     connection.call(&fetch, FETCHES_BY_NAME, PATIENCE).await.expect("nothing, after a while");
-    // Once this response arrives, the fetch has been counted.
+    // Make another round trip, so that the broker has recorded the fetch's metrics before they are checked.
     connection.call(&ApiVersionsRequest::default(), 0, PATIENCE).await.expect("versions");
 
     let name = "kafka_network_requestmetrics_totaltimems";

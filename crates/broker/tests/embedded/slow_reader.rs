@@ -16,7 +16,7 @@ use std::time::Duration;
 
 /// A timeout long enough for a loaded machine. Only a failing test reaches it.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// More than the kernel's socket buffers on either side hold.
+/// A response size too large for the kernel's socket buffers on either side.
 const ANSWER_BYTES_MIN: usize = 16 << 20;
 
 /// Starts a broker with long config values, which make a large DescribeConfigs response cheap to build. With only short
@@ -79,8 +79,8 @@ async fn others_are_served_while_a_client_does_not_read() {
         send(&slow, &huge_request(), 4);
         let length = read_length(&slow);
         assert!(length >= ANSWER_BYTES_MIN, "{length} bytes do not block a socket");
-        // While the response is blocked, the broker must not poll for reads, whether or not another request has
-        // arrived.
+        // Send another request while the response is blocked. The broker must not poll this socket for reads meanwhile,
+        // and must keep serving other clients.
         send(&slow, &ApiVersionsRequest::default(), 0);
         for _ in 0..3 {
             let other = connect(&bootstrap);

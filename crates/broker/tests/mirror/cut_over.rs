@@ -183,7 +183,7 @@ async fn a_local_record_is_never_mistaken_for_a_mirrored_producers_duplicate() {
         producer_ids(&pair.target, "local").await,
         producer_ids(&pair.source, "orders").await
     );
-    // This source producer gets the id that the target would have assigned next.
+    // Write with a new source producer, which gets the producer id that the target would have assigned next.
     pair.source.write("orders", 3..4).await;
     pair.stop().await;
 

@@ -202,7 +202,7 @@ impl Side {
         Ok(seen)
     }
 
-    /// Compares the offsets and values of a topic's records.
+    /// Checks that a topic's records have exactly the offsets and values in `wanted`.
     pub async fn has(
         &self,
         topic: &str,
@@ -305,7 +305,7 @@ impl Pair {
         .await;
     }
 
-    /// Waits until consumers at both isolation levels read the same on both sides.
+    /// Waits until the source and target clusters return the same records, at both isolation levels.
     pub async fn until_copied(&self, topic: &str) {
         self.until_ends_match(topic).await;
         for isolation in [UNCOMMITTED, COMMITTED] {

@@ -77,7 +77,7 @@ pub fn error_in<R: Request>(response: &R::Response, version: i16) -> ErrorCode {
     ErrorCode::from_code(code.unwrap_or(0)).unwrap()
 }
 
-/// The records of some batches, without markers.
+/// Decodes the records of all batches, skipping control batches.
 pub fn records_in(records: Records) -> Vec<Record> {
     let bytes: Bytes = records.into_memory().unwrap_or_default();
     let mut all = Vec::new();

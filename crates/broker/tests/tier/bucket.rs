@@ -31,7 +31,7 @@ pub enum State {
     Hanging,
     /// The next conditional write of a manifest waits for [`State::Up`].
     FreezingManifest,
-    /// The manifest write is blocked, and all other calls work.
+    /// A manifest write is blocked. All other calls run normally.
     Frozen,
     /// The blocked manifest write has resumed, with this result.
     Thawed(Result<(), ErrorKind>),

@@ -49,7 +49,7 @@ pub async fn until_positive(broker: &TestBroker, name: &str) {
 }
 
 impl Side {
-    /// Creates the topic with one partition. Without replicas the cluster chooses them.
+    /// Creates the tiered topic with one partition. If `replicas` is empty, the cluster assigns them.
     pub async fn create_tiered(&self, replicas: &[i32], more: Settings<'_>) {
         let configs = TIERED.iter().chain(more).map(|&(name, text)| (name.into(), text.into()));
         let mut topic = NewTopic { configs: configs.collect(), ..Default::default() };
@@ -88,8 +88,8 @@ impl Side {
         }
     }
 
-    /// Writes each number at the offset of the same value, and waits until at most the last thirty records are still
-    /// local.
+    /// Writes `numbers`, and asserts that each record's offset equals its value. Then waits until at most the last
+    /// thirty records are still local.
     pub async fn fill(&self, numbers: Range<i64>) {
         assert_eq!(self.write(TOPIC, numbers.clone()).await, Vec::from_iter(numbers.clone()));
         self.until_local_start(numbers.end - 30).await;

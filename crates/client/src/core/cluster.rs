@@ -63,7 +63,7 @@ pub struct LeaderHint {
     pub topic: String,
     /// The partition index.
     pub partition: i32,
-    /// Its new leader.
+    /// The partition's new leader.
     pub leader: BrokerId,
     /// The epoch of that leader.
     pub epoch: LeaderEpoch,
@@ -96,7 +96,7 @@ impl Cluster {
         self.controller
     }
 
-    /// Every broker, by id.
+    /// All brokers, sorted by id.
     pub fn brokers(&self) -> impl ExactSizeIterator<Item = &Arc<BrokerAddress>> {
         self.brokers.values()
     }
@@ -199,7 +199,7 @@ impl Cluster {
         next
     }
 
-    /// The metadata with only the `wanted` topics, or `None` if it has no others.
+    /// Returns a copy of the metadata with only the `wanted` topics, or `None` if there is no topic to remove.
     #[must_use]
     pub fn with_topics_only(&self, wanted: &[String]) -> Option<Cluster> {
         let wanted: BTreeSet<&str> = wanted.iter().map(String::as_str).collect();
@@ -238,7 +238,7 @@ impl Cluster {
         Some(next)
     }
 
-    /// The metadata after FindCoordinator responses.
+    /// Returns a copy of the metadata, updated with the results of FindCoordinator.
     #[must_use]
     pub fn after_coordinators(&self, found: Vec<FoundCoordinator>) -> Cluster {
         let mut next = self.clone();
@@ -271,7 +271,7 @@ impl Cluster {
         })
     }
 
-    /// The metadata without a controller, or `None` if `broker` is not the cached controller.
+    /// A copy of the metadata with the cached controller cleared. `None` if `broker` is not that controller.
     pub(crate) fn without_controller(&self, broker: BrokerId) -> Option<Cluster> {
         (self.controller == Some(broker)).then(|| Cluster { controller: None, ..self.clone() })
     }

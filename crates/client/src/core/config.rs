@@ -33,18 +33,18 @@ pub struct ClientConfig {
     pub request_timeout: Duration,
     /// How long a call may take with all its requests and retries.
     pub call_timeout: Duration,
-    /// The most attempts for each item of a call while its broker is unreachable or drops the connection. A retriable
-    /// error response is retried until the call timeout.
+    /// The maximum number of attempts for each item of a call while the item's broker is unreachable or drops the
+    /// connection. This limit does not apply to retriable error responses, which are retried until the call times out.
     pub attempts_max: u32,
-    /// The most attempts while no bootstrap address is reachable. With 1 the call fails at once.
+    /// The maximum number of attempts while no bootstrap address is reachable. With 1, the call fails without a retry.
     pub bootstrap_attempts_max: u32,
-    /// The most attempts for a topic that no broker knows.
+    /// The maximum number of attempts while a topic is reported as unknown.
     pub unknown_attempts_max: u32,
     /// The backoff between attempts.
     pub backoff: BackoffPolicy,
     /// The backoff between attempts to connect to a broker.
     pub reconnect_backoff: BackoffPolicy,
-    /// Seed of the jitter; `None` takes one from the system.
+    /// The seed for backoff jitter. With `None` a random seed is used.
     pub seed: Option<u64>,
 }
 

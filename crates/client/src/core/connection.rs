@@ -30,7 +30,7 @@ pub struct ConnectionConfig {
     ///
     /// A Headwater broker advertises its non-Kafka APIs only to clients whose software name begins with `headwater`.
     pub software_name: Str,
-    /// The version of the client software, with the same allowed characters.
+    /// The version of the client software. It may contain the same characters as `software_name`.
     pub software_version: Str,
     /// The maximum size of a response, in bytes.
     pub response_bytes_max: usize,
@@ -73,7 +73,7 @@ pub struct SendOptions {
 pub struct RawResponse {
     /// The API.
     pub api: ApiKey,
-    /// The version of the exchange.
+    /// The API version of the request and of this response.
     pub version: i16,
     /// The body, a slice of the frame it came in.
     pub body: Bytes,

@@ -115,7 +115,7 @@ pub enum ConnectionError {
     Tls {
         /// The cause.
         reason: String,
-        /// The settings to check.
+        /// A hint that tells the user which settings to check.
         remedy: &'static str,
     },
     /// The broker or the token server rejected the credentials, or only one side uses SASL.
@@ -124,13 +124,13 @@ pub enum ConnectionError {
     Login {
         /// The cause.
         reason: String,
-        /// The settings to check.
+        /// Advice on which settings the user should check.
         remedy: &'static str,
     },
 }
 
 impl ConnectionError {
-    /// Whether a new connection may work where this one failed.
+    /// Classifies the error by whether a retry on a new connection may succeed.
     pub fn disposition(&self) -> Disposition {
         match self {
             Self::TimedOut { .. } | Self::ClosedByPeer | Self::Io { .. } => Disposition::Retriable,
@@ -217,7 +217,7 @@ pub enum CallError {
     /// None of the bootstrap addresses can be reached.
     #[error("cannot connect to any bootstrap server: {reasons}")]
     NoBootstrap {
-        /// Each address with its reason.
+        /// Each bootstrap address with its connection error.
         reasons: String,
     },
     /// The connection broke before the response arrived. The broker may have acted on the request.

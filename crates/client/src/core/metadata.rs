@@ -17,7 +17,7 @@ pub enum MetadataRequestFor {
     TopicsToWrite(Vec<String>),
 }
 
-/// Builds the request.
+/// Builds a Metadata request for the `requested` topics.
 pub fn metadata_request(requested: &MetadataRequestFor, version: i16) -> MetadataRequest {
     let named = |names: &[String]| {
         names

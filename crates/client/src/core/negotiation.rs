@@ -39,7 +39,8 @@ impl Negotiation {
         self.version
     }
 
-    /// The request to send in [`Negotiation::version`].
+    /// Builds the ApiVersions request from the client software's `name` and `version`. Send it with the API version
+    /// from [`Negotiation::version`].
     pub(super) fn request(name: &Str, version: &Str) -> ApiVersionsRequest {
         ApiVersionsRequest {
             client_software_name: name.clone(),

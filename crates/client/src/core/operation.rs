@@ -43,12 +43,12 @@ pub trait Operation: Sized + Send + Sync + 'static {
         i16::MAX
     }
 
-    /// Keys that one request may carry, `>= 1`.
+    /// The maximum number of keys in one request, at least 1.
     fn keys_per_request_max(&self) -> usize {
         KEYS_PER_REQUEST_MAX
     }
 
-    /// Builds the request for some keys in a version.
+    /// Builds the request for `keys` in the given API version.
     ///
     /// # Errors
     /// This API version cannot express the request. The error names the missing feature.
@@ -140,11 +140,11 @@ pub struct RunPolicy {
     /// The most attempts for a key whose broker is unreachable or drops the connection. The last failure is then
     /// reported. A retriable error response is retried until the deadline.
     pub attempts_max: u32,
-    /// The most attempts while no bootstrap address is reachable. A user who mistyped one wants an immediate error, but
-    /// a service that starts before its broker should wait.
+    /// The maximum number of attempts while no bootstrap address is reachable. A low value reports a mistyped address
+    /// quickly; a high one lets a service start before its broker.
     pub bootstrap_attempts_max: u32,
-    /// The most attempts for a key with an unknown topic. A new topic takes a moment to reach every broker, but a
-    /// mistyped one never appears.
+    /// The maximum number of attempts for a key whose topic is unknown. Retries are needed because a new topic takes a
+    /// moment to reach every broker, and limited because a mistyped one never appears.
     pub unknown_attempts_max: u32,
     /// The backoff between attempts.
     pub backoff: BackoffPolicy,
@@ -417,8 +417,7 @@ impl<O: Operation> Run<O> {
         }
         let most = match &error {
             AdminError::Call(CallError::NoBootstrap { .. }) => self.policy.bootstrap_attempts_max,
-            // Allow two attempts despite the fatal error. It may be cached from before this call, so the coordinator is
-            // looked up once more.
+            // Retry once despite the fatal error, because it may be a cached result of an earlier coordinator lookup.
             AdminError::Call(CallError::Unroutable(Unroutable::NoCoordinator { .. }))
                 if error.disposition() == Disposition::Fatal =>
             {

@@ -334,8 +334,8 @@ fn controller_calls_retry_after_a_move_or_throttle_but_not_after_other_errors() 
 }
 
 proptest! {
-    /// For any responses and connection failures, every key gets exactly one result by the deadline, and nothing is
-    /// sent after it.
+    /// For any responses and connection failures, every key gets exactly one result by the deadline, and no request is
+    /// sent after the deadline.
     #[test]
     fn every_key_has_a_result_by_the_deadline(
         count in 1i32..20,

@@ -135,7 +135,8 @@ impl ClientConfig {
         if reconnects_evenly(&properties) {
             config.reconnect_backoff.max_ms = config.reconnect_backoff.initial_ms;
         }
-        // As in Java, a long request timeout raises the default call timeout.
+        // As in the Java client, raise the call timeout to `request.timeout.ms` if it is lower. If it was set
+        // explicitly, fail instead.
         if config.call_timeout < config.request_timeout {
             if properties.iter().any(|(name, _)| name.as_ref() == "default.api.timeout.ms") {
                 let what = "default.api.timeout.ms must not be less than request.timeout.ms";
@@ -173,7 +174,7 @@ impl ClientConfig {
     }
 }
 
-/// Reads the text of a `.properties` file, as [`ClientConfig::from_properties`].
+/// Parses the text of a `.properties` file, and passes its entries to [`ClientConfig::from_properties`].
 impl FromStr for ClientConfig {
     type Err = ConfigError;
 

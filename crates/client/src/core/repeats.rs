@@ -9,7 +9,7 @@
 use super::error::{AdminError, Broker, CallError, ConnectionError};
 use headwater_types::{BrokerId, ErrorCode};
 
-/// The number of consecutive responses without a change before the client asks another broker.
+/// The client switches to another broker for metadata only after at least this many consecutive unchanged responses.
 const REPEATS_MIN: u32 = 2;
 
 /// How long the metadata must stay unchanged before the client asks another broker for it, in ms. Switching must stay

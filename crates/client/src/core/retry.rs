@@ -13,12 +13,12 @@ pub struct BackoffPolicy {
 }
 
 impl BackoffPolicy {
-    /// Kafka's `reconnect.backoff.ms` and `reconnect.backoff.max.ms`.
+    /// The defaults of Kafka's `reconnect.backoff.ms` and `reconnect.backoff.max.ms`.
     pub const RECONNECT: Self = Self { initial_ms: 50, max_ms: 1_000 };
 }
 
 impl Default for BackoffPolicy {
-    /// Kafka's `retry.backoff.ms` and `retry.backoff.max.ms`.
+    /// The defaults of Kafka's `retry.backoff.ms` and `retry.backoff.max.ms`.
     fn default() -> Self {
         Self { initial_ms: 100, max_ms: 1_000 }
     }
@@ -80,7 +80,7 @@ pub fn advice_for(code: i16) -> Advice {
     match ErrorCode::from_code(code) {
         // The controller has moved, and only new metadata says where.
         Some(ErrorCode::NotController) => Advice::RefreshAndAgain,
-        // The group's coordinator has moved, and only FindCoordinator says where.
+        // The group's coordinator has moved, so look it up again with FindCoordinator.
         Some(ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable) => {
             Advice::RefreshAndAgain
         }

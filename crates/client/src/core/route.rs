@@ -43,7 +43,7 @@ impl fmt::Display for Destination {
 pub enum Route {
     /// A broker that is already connected, or else any known broker or bootstrap address.
     AnyBroker,
-    /// This broker.
+    /// The broker with the given id.
     Broker(BrokerId),
 }
 
@@ -59,7 +59,7 @@ pub enum Unroutable {
     /// The broker is not in the cluster.
     #[error("broker {broker} is not in the cluster")]
     UnknownBroker {
-        /// Its id.
+        /// The broker id.
         broker: BrokerId,
     },
     /// The cluster has no such topic.

@@ -6,7 +6,8 @@ use std::fmt;
 /// The length of a version 00 header value: `00-` trace id `-` parent id `-` flags.
 const TEXT_BYTES: usize = 55;
 
-/// A position in a trace. A producer writes it into a record's header, and a consumer continues the trace from it.
+/// A W3C trace context (`traceparent`) for distributed tracing. A producer writes it into a record header, and a
+/// consumer continues the trace from it.
 ///
 /// ```
 /// use headwater_client::core::TraceContext;
@@ -21,9 +22,9 @@ const TEXT_BYTES: usize = 55;
 pub struct TraceContext {
     /// The id of the trace. It must not be all zeros.
     pub trace_id: [u8; 16],
-    /// The span that caused the record; not all zeros.
+    /// The id of the span in which the record was produced. It must not be all zeros.
     pub parent_id: [u8; 8],
-    /// Flags, of which the lowest bit says that the trace is recorded.
+    /// The W3C trace flags. The lowest bit is the `sampled` flag.
     pub flags: u8,
 }
 

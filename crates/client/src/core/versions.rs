@@ -69,7 +69,7 @@ pub struct FinalizedFeature {
     pub name: String,
     /// The lowest level.
     pub min: i16,
-    /// The highest level: the one in force.
+    /// The maximum level, which is the level in effect.
     pub max: i16,
 }
 

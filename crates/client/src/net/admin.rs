@@ -67,7 +67,7 @@ impl AdminClient {
         Self { client: Client::new(config) }
     }
 
-    /// An admin client with TLS, a login or both.
+    /// Creates an admin client that uses TLS, SASL authentication or both.
     pub fn with_security(config: ClientConfig, security: Security) -> Self {
         Self::on(Client::with_security(config, security))
     }
@@ -161,7 +161,7 @@ impl AdminClient {
         self.client.run(call).await
     }
 
-    /// Changes some configs and leaves the others alone.
+    /// Changes only the given configs. All others keep their values.
     ///
     /// If the future is dropped, some or all of the changes may still take effect.
     pub async fn alter_configs(&self, call: AlterConfigs) -> Outcomes<ConfigResource, ()> {
@@ -452,7 +452,7 @@ impl AdminClient {
         self.client.run(call).await
     }
 
-    /// Sets offsets of a group without members.
+    /// Sets a group's committed offsets. The group must have no members.
     ///
     /// If the future is dropped, some or all of the offsets may still be set.
     pub async fn alter_group_offsets(&self, call: AlterGroupOffsets) -> Outcomes<PartitionKey, ()> {
@@ -469,7 +469,7 @@ impl AdminClient {
         self.client.run(call).await
     }
 
-    /// Deletes groups without members.
+    /// Deletes groups. A group can be deleted only if it has no members.
     ///
     /// If the future is dropped, some or all of the groups may still be deleted.
     pub async fn delete_groups(&self, call: DeleteGroups) -> Outcomes<String, ()> {

@@ -30,7 +30,7 @@ impl ExponentialBackoff {
         Duration::from_millis(self.backoff.failed().max(self.min_ms))
     }
 
-    /// Starts again with the first pause.
+    /// Resets the backoff to its initial pause.
     pub fn reset(&mut self) {
         self.backoff.succeeded();
     }

@@ -34,7 +34,7 @@ impl BlockingAdminClient {
         Self::with_security(config, Security::default())
     }
 
-    /// An admin client with TLS, a login or both.
+    /// Creates an admin client that uses TLS, SASL authentication or both.
     ///
     /// # Errors
     /// As [`BlockingAdminClient::new`].

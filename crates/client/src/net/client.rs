@@ -61,8 +61,8 @@ struct ReconnectBackoff {
 struct SlotState {
     /// The connection and its remote address.
     current: Option<(Address, Connection)>,
-    /// The number of failed connection attempts; `last_error` has the latest error. If the count grows while a caller
-    /// waits for another caller's attempt, it returns that error instead of trying again.
+    /// The number of failed connection attempts; `last_error` has the latest error. A caller that sees this count grow
+    /// while waiting for another caller's attempt returns that error instead of trying again.
     failures: u64,
     last_error: Option<CallError>,
 }
@@ -368,7 +368,7 @@ impl Slot {
         state.last_error = Some(error);
     }
 
-    /// The latest error, if the number of failed attempts has grown beyond `failures`.
+    /// The latest error, if another attempt has failed since the failure count was `failures`.
     fn failed_since(&self, failures: u64) -> Option<CallError> {
         let state = self.state.lock();
         if state.failures > failures { state.last_error.clone() } else { None }

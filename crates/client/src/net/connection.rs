@@ -36,7 +36,8 @@ use tokio::time::Instant;
 
 /// The maximum number of slices in one vectored write.
 const WRITE_SLICES_MAX: usize = 64;
-/// The most bytes that a caller writes itself. It leaves larger output to the connection's task.
+/// Up to this many bytes, the calling task writes to the socket directly. Larger output is written by the connection's
+/// background task.
 const INLINE_WRITE_BYTES_MAX: usize = 64 << 10;
 
 type Reply = oneshot::Sender<Result<RawResponse, ConnectionError>>;

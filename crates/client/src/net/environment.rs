@@ -13,12 +13,12 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// A simulator's replacement for the system. Its transport takes the place of TCP.
+/// A simulator's replacement for the network, the wall clock and randomness. Its transport takes the place of TCP.
 pub trait Environment: Transport {
     /// The time since 1970.
     fn wall_time(&self) -> Duration;
 
-    /// A new seed for each call.
+    /// Returns a new random seed on every call.
     fn seed(&self) -> u64;
 }
 

@@ -26,7 +26,7 @@ static NAMES: Mutex<BTreeMap<Address, watch::Sender<CacheEntry>>> = Mutex::new(B
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Fallback {
-    /// Use a recent result if the lookup is slow.
+    /// Use a recently cached address if the DNS lookup is slow.
     Recent,
     /// Use a cached address of any age if the lookup is slow or fails. The caller must verify the identity of the node
     /// that it reaches.
@@ -83,7 +83,8 @@ pub async fn look_up(
     wait(&name, fallback, timeout).await
 }
 
-/// Starts a lookup unless one is in flight. It gets its own thread, because a runtime would wait for it at shutdown.
+/// Starts a DNS lookup unless one is in flight. It runs on its own thread, because a blocking task would delay the
+/// tokio runtime's shutdown.
 fn start_lookup(
     name: &watch::Sender<CacheEntry>,
     resolve: impl FnOnce() -> io::Result<Vec<SocketAddr>> + Send + 'static,

@@ -5,13 +5,13 @@ use crate::core::ConfigError;
 use std::future::Future;
 use tokio::runtime::{Builder, EnterGuard, Handle, Runtime};
 
-/// A tokio runtime with one thread, for a client in a program without one.
+/// A single-threaded tokio runtime, for a client in a program that has no runtime of its own.
 ///
 /// It may be dropped anywhere, even in async code. The drop does not wait for its tasks, which end soon after.
 #[derive(Debug)]
 pub struct OwnRuntime {
     handle: Handle,
-    /// `None` only while it is being dropped.
+    /// `None` only during `drop`.
     runtime: Option<Runtime>,
 }
 

@@ -34,8 +34,8 @@ pub trait Transport: Send + Sync + 'static {
     /// Opens a connection. `timeout` applies to each address that the host name resolves to.
     fn connect<'a>(&'a self, address: &'a Address, timeout: Duration) -> ConnectFuture<'a>;
 
-    /// The settings with which a new connection logs in. A transport that wraps a [`Security`] must return it from this
-    /// method.
+    /// The settings with which a new connection authenticates. A transport that wraps a [`Security`] must override this
+    /// method to return that value.
     fn security_settings(&self) -> Option<&Security> {
         None
     }

@@ -28,7 +28,7 @@ pub use text::Text;
 
 use std::fmt;
 
-/// A value cannot be written, or bytes are not in the format that is expected.
+/// A value cannot be serialized, or bytes are not in the expected format.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct FormatError {
@@ -48,7 +48,8 @@ impl FormatError {
         Self { reason: reason.to_string(), is_unavailable: true }
     }
 
-    /// Whether a needed service was unavailable. The record may then be valid, so a reader must not skip it.
+    /// Whether a required service, such as a schema registry, was unavailable. The record itself may then be valid, so
+    /// a consumer must not skip it.
     pub fn is_unavailable(&self) -> bool {
         self.is_unavailable
     }

@@ -146,7 +146,7 @@ impl Transport for MemoryTransport {
     }
 }
 
-/// An ApiVersions answer that offers each API in every version this crate knows.
+/// An ApiVersions response that offers versions 0 to 20 of each API in `apis`, and of ApiVersions itself.
 pub fn api_versions(received: &ReceivedRequest, apis: &[ApiKey]) -> Reply {
     let api = |key: &ApiKey| ApiVersion {
         api_key: key.code(),

@@ -91,8 +91,8 @@ pub enum Next {
     /// The assignment is changing. The caller must confirm with
     /// [`Consumer::confirm_rebalance`](super::Consumer::confirm_rebalance).
     Rebalance(Rebalance),
-    /// Something went wrong; the next call may go on with other partitions.
+    /// An error for the application. The next call may still return records of other partitions.
     Error(ConsumerError),
-    /// Nothing yet.
+    /// No records, rebalance event or error is available yet.
     Nothing,
 }

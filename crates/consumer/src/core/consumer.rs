@@ -32,7 +32,7 @@ mod application;
 #[derive(Debug)]
 enum SubscriptionType {
     None,
-    /// The application assigns them manually.
+    /// The application assigns the partitions manually.
     Assigned,
     /// The group assigns the partitions. `member` is `None` after the consumer has left the group, until the
     /// application polls again.
@@ -54,7 +54,8 @@ enum Closing {
     Finished,
 }
 
-/// A member that leaves once its commits have completed. The coordinator would reject them after it has left.
+/// A member that leaves its group once its offset commits have completed. If it left earlier, the coordinator would
+/// reject them.
 #[derive(Debug)]
 struct LeavingMember {
     /// The member id and epoch for the remaining commits. `None` if the group does not know the member, which then

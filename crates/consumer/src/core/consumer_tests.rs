@@ -116,7 +116,8 @@ struct Harness {
     brokers: BTreeMap<BrokerId, Broker>,
     in_flight: Vec<Call>,
     committed: BTreeMap<i32, i64>,
-    /// The offset up to which the application has received each partition. `processed` is how far it has processed it.
+    /// By partition, the offset up to which the application has received records. `processed` is the same for processed
+    /// records.
     delivered: BTreeMap<i32, i64>,
     processed: BTreeMap<i32, i64>,
 }

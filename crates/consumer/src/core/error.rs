@@ -66,8 +66,8 @@ pub enum ConsumerError {
         /// The number of queued commits.
         waiting: usize,
     },
-    /// An acknowledgement was dropped unused, e.g. by a task that panicked or was aborted, so the record was not
-    /// processed. It is delivered again, with all records after it. To skip it, the application must mark it as done.
+    /// A record's `Ack` was dropped without being marked as done, e.g. because its task panicked or was aborted. The
+    /// record and all later ones are delivered again. To skip a record, the application must mark its `Ack` as done.
     #[error(
         "{partition}: the work on the record at offset {offset} was given up; it is read again"
     )]
@@ -89,8 +89,8 @@ pub enum ConsumerError {
         /// The partition.
         partition: TopicPartition,
     },
-    /// Offsets begin at 0. Other clients write the beginning and the end as -2 and -1: here they are
-    /// [`StartAt::Earliest`](super::StartAt::Earliest) and [`StartAt::Latest`](super::StartAt::Latest).
+    /// The offset is negative. Other clients use -2 and -1 for the earliest and latest offsets; use
+    /// [`StartAt::Earliest`](super::StartAt::Earliest) and [`StartAt::Latest`](super::StartAt::Latest) instead.
     #[error("{partition}: {offset} is no offset; they begin at 0")]
     NegativeOffset {
         /// The partition.

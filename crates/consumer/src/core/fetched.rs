@@ -16,7 +16,7 @@ use headwater_protocol::records::{
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// Records of one partition that wait to be read.
+/// One partition's fetched records that the application has not read yet.
 #[derive(Debug)]
 pub struct Fetched {
     source: TopicPartition,
@@ -178,7 +178,8 @@ impl Fetched {
         self.bytes
     }
 
-    /// Reads up to `count` records. Returns none if all remaining records are hidden from applications.
+    /// Reads up to `count` records. The result is empty if only records that applications do not see remain, such as
+    /// transaction markers.
     ///
     /// # Errors
     /// The record at [`Fetched::next_offset`] and all later ones cannot be read. Earlier calls have returned the
@@ -232,7 +233,7 @@ impl Fetched {
             match &mut reading.records {
                 Records::Current(cursor, origin) => {
                     taken.reserve(cursor.left().min(count - taken.len()));
-                    // Most of a busy consumer's time is spent here.
+                    // This is the hot loop of a busy consumer.
                     while taken.len() < count
                         && let Some(view) = cursor.next_view()
                     {
@@ -497,7 +498,7 @@ mod tests {
         assert_eq!(all(&mut fetched(5, &bytes, None)), expected(&[(5, "b")]));
     }
 
-    /// A CRC of 32 bits, bit by bit.
+    /// Computes a 32-bit CRC with the given polynomial, one bit at a time.
     fn crc(polynomial: u32, bytes: &[u8]) -> u32 {
         let step = |crc: u32, byte: &u8| {
             (0..8).fold(crc ^ u32::from(*byte), |crc, _| {

@@ -41,7 +41,7 @@ pub(super) struct MetadataChanges {
     pub outdated: BTreeSet<String>,
 }
 
-/// Fetches for all partitions.
+/// Fetches and buffers the records of all assigned partitions.
 #[derive(Debug)]
 pub(super) struct Fetcher {
     settings: Settings,
@@ -275,7 +275,7 @@ impl Fetcher {
         self.buffered.push_front((broker, fetched));
     }
 
-    /// Whether records, or an error, may wait for the application.
+    /// Whether any fetched data or errors are buffered for the application.
     pub(super) fn has_records_or_errors(&self) -> bool {
         !self.buffered.is_empty() || !self.errors.is_empty()
     }
@@ -291,8 +291,8 @@ impl Fetcher {
         source.is_none_or(|source| !source.in_flight && source.resume_ms <= now_ms)
     }
 
-    /// One broker's share of the prefetch limit, in bytes. The limit is divided up front, because any pending long poll
-    /// may be answered at any moment.
+    /// One broker's share of the prefetch limit, in bytes. The limit is split in advance, because the pending fetches
+    /// to all brokers could return records at the same time.
     fn prefetch_bytes_per_broker(&self, cluster: &Cluster) -> usize {
         let brokers = self.brokers.len().clamp(1, cluster.brokers().len().max(1));
         (self.settings.prefetch_bytes / brokers).max(FETCH_BYTES_MIN)
@@ -407,7 +407,8 @@ impl Fetcher {
             if error.disposition() == Disposition::Retriable
                 || code == Some(ErrorCode::FencedLeaderEpoch)
                 || code == Some(ErrorCode::UnknownLeaderEpoch)
-                // Java retries this too: only one request has failed, not the partition.
+                // Retry UNKNOWN_SERVER_ERROR too, as the Java consumer does, because it may affect only this one
+                // request.
                 || code == Some(ErrorCode::UnknownServerError)
             {
                 changes.outdated.insert(at.topic.to_string());

@@ -20,7 +20,7 @@ pub(super) struct MetadataRefresher {
     age_max_ms: u64,
 }
 
-/// Whether the group member waits for metadata. It is not polled until that arrives.
+/// Whether the group member is waiting for a metadata refresh. The member is not polled while it waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum MemberWait {
     No,
@@ -119,8 +119,8 @@ impl MetadataRefresher {
         Some(wanted)
     }
 
-    /// Handles the end of a metadata request. After a failure its topics are queued again, and the member keeps
-    /// waiting.
+    /// Handles the outcome of a metadata request. After a failure, its topics are requested again, and a group member
+    /// that needs the metadata keeps waiting.
     pub(super) fn handle_response(&mut self, now_ms: u64, succeeded: bool) {
         let asked = self.in_flight.take();
         if let Some(asked) = asked.filter(|_| !succeeded) {

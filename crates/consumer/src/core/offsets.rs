@@ -30,9 +30,9 @@ const FETCH_STABLE_FROM: i16 = 7;
 /// A committed offset.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CommittedOffset {
-    /// The next record to read.
+    /// The offset of the next record to read.
     pub offset: i64,
-    /// The leader epoch of the record before it; -1 where it is not known.
+    /// The leader epoch of the record before `offset`, or -1 if unknown.
     pub leader_epoch: i32,
     /// The application's metadata for this commit.
     pub metadata: String,

@@ -14,7 +14,7 @@ pub enum Rebalance {
     Assigned(Vec<TopicPartition>),
     /// These partitions are being revoked. Their offsets can still be committed now.
     Revoked(Vec<TopicPartition>),
-    /// These partitions were lost, perhaps some time ago. Other members already read them.
+    /// These partitions were lost, perhaps some time ago. Other members may already be consuming them.
     Lost(Vec<TopicPartition>),
 }
 
@@ -96,7 +96,8 @@ impl Ownership {
             .any(|event| matches!(event, Rebalance::Lost(_)))
     }
 
-    /// The next event for the application. It is returned again until [`Ownership::confirm_event`].
+    /// The next rebalance event for the application. Returns the same event until [`Ownership::confirm_event`] is
+    /// called.
     pub(super) fn next_event(&mut self) -> Option<Rebalance> {
         self.current_event = self.current_event.take().or_else(|| self.events.pop_front());
         self.current_event.clone()

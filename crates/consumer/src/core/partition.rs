@@ -4,7 +4,7 @@ use headwater_client::core::admin::PartitionKey;
 use std::fmt;
 use std::sync::Arc;
 
-/// A partition by the name of its topic. Clones share the name.
+/// A topic name and a partition index. Cloning does not copy the name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicPartition {
     /// The topic's name.

@@ -13,8 +13,9 @@ use headwater_client::core::{AdminError, Cluster, Refusal};
 use headwater_types::{BrokerId, LeaderEpoch, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How long the consumer delays an offset reset, in ms, if `OFFSET_OUT_OF_RANGE` comes from a leader with an older
-/// epoch than its position. It cannot wait forever for a newer leader, because a recreated topic restarts at epoch 0.
+/// How long the consumer delays an offset reset, in ms, if `OFFSET_OUT_OF_RANGE` comes from a leader whose epoch is
+/// older than that of the consumer's position. The wait for a newer leader is limited, because a recreated topic
+/// restarts at epoch 0.
 const NEWER_LEADER_WAIT_MS: u64 = 30_000;
 
 /// An offset, and the leader epoch of the preceding record (-1 if it is unknown).
@@ -22,7 +23,7 @@ const NEWER_LEADER_WAIT_MS: u64 = 30_000;
 pub struct Position {
     /// The offset of the next record.
     pub offset: i64,
-    /// The leader epoch of the record before it, or -1.
+    /// The leader epoch of the record before `offset`, or -1.
     pub epoch: i32,
 }
 
@@ -95,7 +96,7 @@ pub(super) struct PartitionState {
 pub struct Lookups {
     /// Matches the lookup to its outcome.
     pub ticket: u64,
-    /// Partitions whose committed offset is wanted.
+    /// Partitions that need a lookup of their committed offset.
     pub committed: Vec<PartitionKey>,
     /// Partitions that need a ListOffsets lookup.
     pub listed: BTreeMap<PartitionKey, OffsetSpec>,
@@ -400,8 +401,8 @@ impl PartitionState {
         self.processed = Some(position);
     }
 
-    /// Called when the leader with `leader_epoch` reports the position as out of range. Returns whether to wait for a
-    /// newer leader instead of resetting. Another member may have committed an offset from a later epoch, whose records
+    /// Whether to wait for a newer leader instead of resetting the offset, after the leader with `leader_epoch` has
+    /// returned OFFSET_OUT_OF_RANGE. The position may come from another member's commit in a later epoch, whose records
     /// a deposed leader lacks.
     pub(super) fn awaits_newer_leader(&mut self, leader_epoch: i32, now_ms: u64) -> bool {
         let FetchState::At(Position { epoch, .. }) = self.fetch_state else { return false };

@@ -1,7 +1,7 @@
 //! The records that the application gets. Each knows its partition and offset, and shares its batch's memory.
 //!
-//! All records of a batch share one [`BatchData`], so that a record costs one reference and a few
-//! numbers, however many parts it has.
+//! All records of a batch share one [`BatchData`]. So a record holds only one reference and a few integers, regardless
+//! of its key, value and headers.
 
 use super::limits::BATCH_BYTES_MAX;
 use super::partition::TopicPartition;
@@ -129,8 +129,8 @@ impl Record {
         self.offset
     }
 
-    /// Its time in milliseconds since 1970: the producer's or the broker's, as the topic's
-    /// `message.timestamp.type` says; -1 in the oldest format, which has none.
+    /// The record's timestamp, in ms since 1970. The topic's `message.timestamp.type` decides whether the producer or
+    /// the broker set it. It is -1 in message format v0, which has no timestamps.
     pub fn timestamp(&self) -> i64 {
         self.timestamp
     }

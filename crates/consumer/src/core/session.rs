@@ -11,7 +11,7 @@ use std::sync::Arc;
 /// The fetch parameters of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct FetchParams {
-    /// The topic's id; zero where the cluster has none.
+    /// The topic id, or zero if the cluster does not report topic ids.
     pub topic_id: TopicId,
     /// Offset of the first record wanted.
     pub offset: i64,
@@ -25,7 +25,7 @@ pub(super) struct FetchParams {
     /// The partition's generation, a number that changes with each seek, for detecting stale responses. It is not sent
     /// to the broker.
     pub generation: u64,
-    /// Whether the fetch goes to a follower as the preferred read replica. It is not sent to the broker.
+    /// Whether the fetch goes to a follower, as the preferred read replica. This flag is not part of the request.
     pub from_follower: bool,
 }
 
@@ -60,7 +60,8 @@ pub(super) struct Session {
 }
 
 impl Session {
-    /// Builds the next request, and assumes from now on that the broker has these fetch parameters.
+    /// Builds the next request, and remembers `partition_params` as the broker's session state without waiting for the
+    /// response.
     pub(super) fn request(
         &mut self,
         partition_params: BTreeMap<TopicPartition, FetchParams>,

@@ -63,11 +63,11 @@ pub enum Isolation {
 /// The protocol that assigns partitions to the members (`group.protocol`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum GroupProtocol {
-    /// The coordinator assigns them (KIP-848). Falls back to [`GroupProtocol::Classic`] if the broker does not support
-    /// that.
+    /// The group coordinator assigns the partitions (KIP-848). Falls back to [`GroupProtocol::Classic`] if the broker
+    /// does not support this protocol.
     #[default]
     Consumer,
-    /// The group's leader, one of its members, assigns them.
+    /// One member is the group leader, and assigns the partitions.
     Classic,
 }
 
@@ -83,7 +83,7 @@ pub struct GroupSettings {
     pub protocol: GroupProtocol,
     /// `group.remote.assignor`: the server-side assignor; `None` lets the coordinator choose.
     pub remote_assignor: Option<String>,
-    /// `partition.assignment.strategy`, the preferred one first: for the classic protocol.
+    /// `partition.assignment.strategy`, in order of preference. Only the classic protocol uses it.
     pub assignors: Vec<Assignor>,
     /// `session.timeout.ms`: a classic member is removed after this long without a heartbeat.
     pub session_timeout_ms: i32,
@@ -136,7 +136,7 @@ pub struct Settings {
     pub poll_interval_max_ms: u64,
     /// `metadata.max.age.ms`
     pub metadata_age_max_ms: u64,
-    /// Waits between attempts (`retry.backoff.ms`, `retry.backoff.max.ms`).
+    /// The backoff between retries (`retry.backoff.ms`, `retry.backoff.max.ms`).
     pub backoff: BackoffPolicy,
     /// `interceptor.classes`: interceptors that see records and commits, called in this order.
     pub interceptors: Vec<Arc<dyn ConsumerInterceptor>>,

@@ -10,7 +10,7 @@ use headwater_client::typed::{FormatError, Part};
 pub struct Unreadable {
     /// The record.
     pub record: Record,
-    /// Whether the key or the value failed.
+    /// The part that could not be deserialized: the key or the value.
     pub part: Part,
     /// The deserializer's error.
     pub cause: FormatError,

@@ -114,11 +114,11 @@ pub struct Checkpoint {
     fingerprint: Fingerprint,
 }
 
-/// The result of [`Checkpoint::verify`]. Its text is a reason for a log line or an error.
+/// The result of [`Checkpoint::verify`]. Its `Display` text gives the reason, for use in a log line or an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Verdict {
-    /// The log has the same record at that offset.
+    /// The log still has the checkpointed record at the same offset.
     Valid,
     /// The cluster and topic match, but retention or compaction has removed the record, so the position cannot be
     /// verified. A program that can rebuild its data should do so; a sink may continue.
@@ -127,7 +127,8 @@ pub enum Verdict {
     OtherCluster,
     /// The topic was deleted and created again.
     OtherTopic,
-    /// The log has another history, as after a restore from a backup or an unclean leader election.
+    /// The log has diverged from the one that the checkpoint was taken on, as after a restore from a backup or an
+    /// unclean leader election.
     Diverged,
 }
 
@@ -180,7 +181,8 @@ impl Checkpoint {
     ///
     /// A checkpoint is also valid in a cluster that has mirrored the topic from the checkpoint's cluster.
     ///
-    /// With [`Isolation::ReadCommitted`] the record must also be committed, because a restore can abort a transaction.
+    /// With [`Isolation::ReadCommitted`] the record's transaction must also be committed, because restoring the log
+    /// from a backup can leave that transaction aborted.
     ///
     /// # Errors
     /// The partition cannot be read, or a transaction before the record stays open for the client's call timeout.

@@ -77,9 +77,9 @@ impl ConsumerConfig {
         })
     }
 
-    /// Reads Java's names and values, as in a `consumer.properties`. JVM-only settings (deserializers, JMX) are
-    /// ignored. If `group.protocol` is not set, a classic-only setting such as `partition.assignment.strategy` selects
-    /// the classic protocol.
+    /// Builds a config from the Java client's property names and values, as in a `consumer.properties` file. JVM-only
+    /// settings (deserializers, JMX) are ignored. If `group.protocol` is not set, a classic-only setting such as
+    /// `partition.assignment.strategy` selects the classic protocol.
     ///
     /// # Errors
     /// The first property that is unknown or has an invalid value.
@@ -96,7 +96,8 @@ impl ConsumerConfig {
         self
     }
 
-    /// Makes the consumer a member of a group, or lets it keep its offsets there (`group.id`).
+    /// Sets `group.id`. A consumer that subscribes joins this group. One with manually assigned partitions uses it only
+    /// to store offsets.
     #[must_use]
     pub fn group(mut self, id: impl Into<String>) -> Self {
         let id = id.into();

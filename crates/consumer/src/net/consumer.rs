@@ -41,8 +41,8 @@ use tracing::Instrument;
 /// `auto.commit.interval.ms`, and their partitions may move to other members. Use an [`Ack`] for work that outlasts the
 /// next poll.
 ///
-/// The runtime's threads also send its heartbeats. Run work that computes or blocks for seconds in
-/// [`tokio::task::block_in_place`] or `spawn_blocking`, or the group may consider the member dead.
+/// The consumer sends its heartbeats on the same runtime's threads as your code. Run work that computes or blocks for
+/// seconds in [`tokio::task::block_in_place`] or `spawn_blocking`, or the group may consider the member dead.
 ///
 /// Dropping a consumer never blocks: it leaves its group in the background, as long as the runtime
 /// runs. [`Consumer::close`] waits for that, and for the last commit.
@@ -253,7 +253,7 @@ impl Consumer {
     }
 
     /// Seeks to the committed offsets after a transaction whose outcome is unknown. The coordinator returns them once
-    /// the transaction has ended. A partition without one falls back to the given offset, regardless of
+    /// the transaction has ended. A partition without a committed offset uses its entry in `offsets`, regardless of
     /// `auto.offset.reset`.
     pub fn seek_to_committed_or(&self, offsets: impl IntoIterator<Item = (TopicPartition, i64)>) {
         self.handle.change(|core| core.seek_to_committed_or(offsets));
@@ -317,8 +317,9 @@ impl Consumer {
         self.handle.ack_later(record)
     }
 
-    /// Commits all records that were read, up to the first with an outstanding [`Ack`] in each partition. Await the
-    /// result, or call [`Committing::in_background`]. Commits are applied in the order in which they were started.
+    /// Commits the offsets of all records that were read. In each partition, it stops before the first record with an
+    /// outstanding [`Ack`]. Await the result, or call [`Committing::in_background`]. Commits are applied in the order
+    /// in which they were started.
     pub fn commit(&mut self) -> Committing {
         self.handle.begin_commit(|core| {
             core.mark_processed();
@@ -358,7 +359,7 @@ impl Consumer {
         self.handle.resume(partition)
     }
 
-    /// The partitions, with the offset of the next record where it is known.
+    /// The assigned partitions, each with the offset of its next record if that is known.
     pub fn assignment(&self) -> BTreeMap<TopicPartition, Option<i64>> {
         self.handle.assignment()
     }
@@ -387,7 +388,7 @@ impl Consumer {
     /// Cancel-safe: it changes nothing.
     ///
     /// # Errors
-    /// The first partition that could not be looked up.
+    /// The error of the first partition that could not be looked up.
     pub async fn offsets_for_times(
         &self,
         times: impl IntoIterator<Item = (TopicPartition, i64)>,

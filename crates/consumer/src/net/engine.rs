@@ -31,8 +31,7 @@ const FEW_RECORDS_BYTES: usize = 4 << 10;
 pub(super) enum Callbacks {
     /// The callbacks belong to an async program, and must return quickly.
     NonBlocking,
-    /// The callbacks belong to a blocking program, which need not know about the runtime. The runtime is
-    /// multi-threaded.
+    /// The callbacks belong to a synchronous program, and may block. This requires a multi-threaded runtime.
     MayBlock,
 }
 
@@ -224,7 +223,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
             yield_to_application(false).await;
         }
         let outcome = tokio::select! {
-            // Polling the branches in order starves none of them, because the loop polls the core whichever one fires.
+            // `biased` cannot starve any work, because the loop polls the core after every branch.
             biased;
             outcome = poll_fn(|cx| in_flight.poll_next(cx)) => Some(outcome),
             () = shared.changed.notified() => None,
@@ -263,8 +262,8 @@ async fn yield_to_application(has_few_records: bool) {
         }
         return;
     }
-    // Reschedule this task by waking itself, so that another worker thread can steal it and heartbeats continue. Tokio
-    // runs the just-woken application next on this thread, possibly for a long time. With `yield_now`, this task would
+    // Tokio runs the just-woken application task next on this thread, possibly for a long time. So yield by waking this
+    // task, which lets another worker thread steal it and keep sending heartbeats. With `yield_now`, this task would
     // wait until the application yields.
     let mut has_waited = false;
     poll_fn(|cx| {

@@ -92,7 +92,7 @@ impl ConsumerHandle {
         Ack::new(&self.shared, record)
     }
 
-    /// The partitions, with the offset of the next record where it is known.
+    /// The assigned partitions, each with the offset of its next record, or `None` if that is not known yet.
     pub fn assignment(&self) -> BTreeMap<TopicPartition, Option<i64>> {
         self.shared.state.lock().core.assignment()
     }
@@ -111,7 +111,8 @@ impl ConsumerHandle {
         self.shared.state.lock().core.reading(partition)
     }
 
-    /// Whether an error has stopped a partition until [`ConsumerHandle::seek`]. A poll returns that error only once.
+    /// Whether a partition is stopped by an error, and needs a [`ConsumerHandle::seek`] to resume. A poll returns that
+    /// error only once.
     pub fn needs_seek(&self, partition: &TopicPartition) -> bool {
         self.shared.state.lock().core.needs_seek(partition)
     }
@@ -127,9 +128,9 @@ impl ConsumerHandle {
         self.shared.state.lock().core.refused_partitions()
     }
 
-    /// Why the coordinator is not serving the group, according to its last response; `None` if it is. The consumer
-    /// keeps retrying. This is brief while a broker starts, but lasts until a repair if the group's partition of
-    /// `__consumer_offsets` is damaged.
+    /// The error from the coordinator's last response if it cannot serve the group, or `None`. The consumer keeps
+    /// retrying. The error clears quickly after a broker restart, but persists until a repair if the group's
+    /// `__consumer_offsets` partition is damaged.
     pub fn unserved_group(&self) -> Option<ConsumerError> {
         self.shared.state.lock().core.unserved_group().cloned()
     }
@@ -144,7 +145,7 @@ impl ConsumerHandle {
     /// Cancel-safe: it changes nothing.
     ///
     /// # Errors
-    /// The first partition that could not be looked up.
+    /// Returns the error of the first partition whose lookup failed.
     pub async fn offsets_for_times(
         &self,
         times: impl IntoIterator<Item = (TopicPartition, i64)>,
@@ -167,7 +168,7 @@ impl ConsumerHandle {
     /// Cancel-safe: it changes nothing.
     ///
     /// # Errors
-    /// [`ConsumerError::NoGroup`], or the first partition that could not be looked up.
+    /// [`ConsumerError::NoGroup`], or the error of the first partition that could not be looked up.
     pub async fn committed(
         &self,
         partitions: impl IntoIterator<Item = TopicPartition>,

@@ -39,15 +39,15 @@ use parking_lot::Mutex;
 /// }
 /// ```
 ///
-/// The callbacks block the polling task, and with it the rest of the group, so they must return quickly. They never
-/// need to wait for a commit, which would require another thread.
+/// The callbacks block the polling task and delay the whole group's rebalance, so they must return quickly. They need
+/// not wait for a commit, and could do so only with another thread.
 pub trait RebalanceListener: Send + 'static {
     /// These partitions were assigned, and their records follow. Call [`ConsumerHandle::seek`] to choose where they
     /// start.
     fn assigned(&mut self, _consumer: &ConsumerHandle, _partitions: &[TopicPartition]) {}
 
-    /// These partitions are released after this returns. Without auto-commit, call `consumer.commit().in_background()`
-    /// here, because the next owner reads uncommitted records again.
+    /// Called before these partitions are released. Without auto-commit, call `consumer.commit().in_background()` here.
+    /// Otherwise the next owner reprocesses all records since the last offset commit.
     fn revoked(&mut self, _consumer: &ConsumerHandle, _partitions: &[TopicPartition]) {}
 
     /// These partitions were lost, perhaps some time ago: the member timed out, and others already read them. Commits

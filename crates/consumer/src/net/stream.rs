@@ -27,7 +27,7 @@ impl<'a> Records<'a> {
         Self { consumer, closed: false }
     }
 
-    /// Each record with an [`Ack`], for work in parallel: nothing is committed past a record whose ack is
+    /// Yields each record with an [`Ack`], for concurrent processing. No offset is committed past a record whose ack is
     /// not [done](Ack::done).
     ///
     /// ```no_run

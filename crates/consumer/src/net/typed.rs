@@ -118,7 +118,7 @@ impl<K, V> TypedConsumer<K, V> {
         &mut self.consumer
     }
 
-    /// The consumer without types, e.g. to close it.
+    /// Returns the underlying untyped consumer, e.g. to close it.
     pub fn into_inner(self) -> Consumer {
         self.consumer
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How often the positions are compared with the end offsets while no records arrive. A position can advance without
-/// records, because the last offsets of a log may belong to a transaction.
+/// delivering records, because a log may end with transaction markers or aborted records.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Reads records up to the end offsets at the time of the call to [`Consumer::until_end`].

@@ -57,7 +57,7 @@ pub async fn create(client: &Client, topic: &str, partitions: i32) {
     made.into_values().next().unwrap().unwrap();
 }
 
-/// Records need a current timestamp, or retention would delete them during a test.
+/// The current time, for record timestamps. With older timestamps, retention would delete the records during a test.
 fn now_ms() -> i64 {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
     i64::try_from(now.as_millis()).unwrap()

@@ -1,4 +1,5 @@
-//! The consumer against an embedded broker. Tests that install a `tracing` subscriber have their own programs.
+//! Tests the consumer against an embedded broker. Tests that install a `tracing` subscriber are in separate test
+//! binaries.
 
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
 

@@ -18,7 +18,7 @@ use raft::eraftpb::ConfChangeType;
 /// The number of ticks within which a running quorum member responds to a Raft heartbeat.
 const RESPONSE_TICKS: usize = 2 * HEARTBEAT_TICKS;
 
-/// Why the leader does not confirm a node as a member.
+/// The reason why the leader does not admit a node to the quorum.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The node should ask again.
@@ -27,15 +27,15 @@ pub enum Refusal {
     /// Another running process has the same node id. The node gives up if this persists.
     #[error("{0}")]
     InUse(String),
-    /// The node cannot be a member with its settings or its version.
+    /// The node's settings or version are incompatible with the quorum.
     #[error("{0}")]
     Unfit(String),
 }
 
 impl<T> Core<T> {
-    /// Handles a node's request to be a quorum member. Succeeds if the metadata already matches `requested`, and
-    /// otherwise proposes the next change towards it. `hears_leader` says whether this leader's messages reach the
-    /// requesting process.
+    /// Handles a node's request to join the quorum. Succeeds if the metadata already matches `requested`, and otherwise
+    /// proposes the next membership change needed. `hears_leader` is true if the requesting node receives this leader's
+    /// messages.
     pub(crate) fn admit(
         &mut self,
         requested: &MemberImage,
@@ -92,8 +92,8 @@ impl<T> Core<T> {
             )));
         }
         let known = self.committed.member(node).and_then(|known| known.endpoint.as_ref());
-        // Wait less for the old process if the new one has its address. Two processes cannot listen on one address, so
-        // the old one is probably gone.
+        // The old process with this node id must be silent for a while before it is replaced. Shorten that wait if the
+        // new process has the same address, because both cannot be listening on it.
         let has_its_port = known.is_some() && known == requested.endpoint.as_ref();
         let needed = match (holder == requested.raft_id, has_its_port) {
             (true, true) => 0,

@@ -6,7 +6,7 @@
 use super::DiskHealth;
 use std::collections::BTreeMap;
 
-/// The leader's contact times for one term, in ticks since the term began.
+/// Tracks when the leader last heard from each member during one term. Times are in ticks since the term began.
 #[derive(Debug, Default)]
 pub(super) struct Contacts {
     term: u64,
@@ -44,7 +44,7 @@ impl Contacts {
         self.members = members.map(|id| (id, known.remove(&id).unwrap_or_else(new))).collect();
     }
 
-    /// The tracked term.
+    /// The Raft term in which these contacts were recorded.
     pub(super) fn term(&self) -> u64 {
         self.term
     }

@@ -20,7 +20,8 @@ const _: () = assert!(
 /// hanging, because it may flush much more data.
 const SYNC_ALLOWANCE: u32 = 2;
 
-/// A disk counts as faster than another if it is this many times as fast. Disks that stalled together differ by less.
+/// A disk counts as faster than another only if it is at least this many times as fast. The margin excludes disks that
+/// merely stalled at the same time.
 const FASTER_FACTOR: u32 = 3;
 
 /// Monitors the disks of one node. The caller probes each directory with a small write and a sync, and calls
@@ -30,8 +31,8 @@ pub struct DiskWatch {
     limit_checks: u32,
     probe: Age,
     sync: Age,
-    /// For each recent check, how many checks the slowest operation had been in flight. The window spans the pause
-    /// between probes, so a persistently slow disk never seems fast.
+    /// The age of the slowest in-flight operation at each recent check, measured in checks. These samples span the
+    /// pause between probes, so a persistently slow disk never seems fast.
     waits: VecDeque<u32>,
 }
 
@@ -88,7 +89,7 @@ impl DiskWatch {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskHealth {
     phase: Phase,
-    /// The longest time that a recent disk operation was in flight, counted in checks.
+    /// The longest time that a recent disk operation was in flight, in units of `CHECK_EVERY`.
     worst_checks: u32,
 }
 
@@ -107,7 +108,7 @@ impl DiskHealth {
         self.phase == Phase::Hangs
     }
 
-    /// Whether no operation has been overdue for a while.
+    /// Whether the disk is healthy: no operation is overdue, and none was recently.
     pub fn works(self) -> bool {
         self.phase == Phase::Works
     }

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// The entries `first ..= last` without gaps, and the position just before them.
 #[derive(Debug)]
 pub(crate) struct Entries {
-    /// The index and term of the entry before the first one.
+    /// The index and term of the log entry that immediately precedes `entries`.
     base: (u64, u64),
     entries: VecDeque<Entry>,
     hard_state: HardState,

@@ -17,8 +17,8 @@ pub(crate) const MEMBERS_MAX: usize = 1_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum EntryKind {
-    /// A [`MetadataEntry`](headwater_metadata::record::MetadataEntry), or nothing: a new leader's
-    /// first entry.
+    /// Holds a [`MetadataEntry`](headwater_metadata::record::MetadataEntry). A new leader's first entry has this kind
+    /// too, but is empty.
     Metadata = 0,
     /// A change of the voters.
     Voters = 1,
@@ -92,7 +92,7 @@ impl LogEntry {
     }
 }
 
-/// The leader epoch for a Raft term. The terms of a real log fit, because larger ones are rejected when read.
+/// Converts a Raft term to a leader epoch. Every term fits into an `i32`, because larger ones are rejected when read.
 pub(crate) fn epoch(term: u64) -> LeaderEpoch {
     LeaderEpoch(i32::try_from(term).unwrap_or(i32::MAX))
 }
@@ -126,9 +126,9 @@ impl HardState {
 /// Identifies a snapshot: the last entry that it covers, and the voters at that point.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotMark {
-    /// The last index it covers; 0 for none.
+    /// The index of the last entry in the snapshot; 0 if there is no snapshot.
     pub index: u64,
-    /// That entry's term.
+    /// The term of the last entry that the snapshot covers.
     pub term: u64,
     /// The voters' Raft ids.
     pub voters: Vec<u64>,

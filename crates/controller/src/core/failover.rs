@@ -19,8 +19,8 @@ pub(super) struct EarlyElection {
 }
 
 impl<T> Core<T> {
-    /// If this node leads, transfers leadership to a voter with working disks and the longest log. Returns whether
-    /// there is a successor.
+    /// If this node is the leader, transfers leadership to another live voter, preferring working disks and then the
+    /// longest log. Returns whether it found a successor.
     #[doc(alias = "hand_over")]
     pub fn transfer_leadership(&mut self) -> bool {
         let raft = &self.node.raft;
@@ -80,8 +80,8 @@ impl<T> Core<T> {
         self.node.raft.promotable() && self.node.raft.prs().is_singleton()
     }
 
-    /// Elects a sole voter without a timeout. The crate `raft` ignores the campaign while a committed voter change is
-    /// not applied yet.
+    /// Starts an election at once if this node is the only voter. The `raft` crate refuses to start one until all
+    /// committed voter changes are applied.
     pub(super) fn elect_sole_voter(&mut self) -> raft::Result<()> {
         let raft = &self.node.raft;
         let is_replaying = self.has_peers() && raft.raft_log.applied < raft.raft_log.committed;
@@ -119,7 +119,7 @@ impl<T> Core<T> {
         }
     }
 
-    /// Stands for election if that is due because the leader is gone.
+    /// Counts down to the early election that follows a leader's death, and campaigns when it is due.
     fn tick_early_election(&mut self) {
         let Some(EarlyElection { ticks, attempts }) = self.early_election else { return };
         self.early_election = if self.node.raft.leader_id != raft::INVALID_ID || attempts == 0 {

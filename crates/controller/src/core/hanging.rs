@@ -1,7 +1,7 @@
 //! The leader's decisions about members whose disks hang.
 //!
-//! Each member reports its disk health in its Raft heartbeat responses, which do not wait for a write. A member loses
-//! its roles only to members with much faster disks, so leaders stay if all disks are slow.
+//! Each member reports its disk health in its Raft heartbeat responses, which do not wait for a write. A member's roles
+//! move only to members with much faster disks, so no leadership changes if all disks are slow.
 
 use super::{Core, DiskHealth};
 use headwater_types::BrokerId;
@@ -13,7 +13,7 @@ impl<T> Core<T> {
         self.disk = health;
     }
 
-    /// The disk health of a member, if it responds to this leader.
+    /// A quorum member's disk health, or `None` if the member is not responding to this leader.
     pub(super) fn disk_of(&self, member: u64) -> Option<DiskHealth> {
         match member == self.options.raft_id {
             true => Some(self.disk),

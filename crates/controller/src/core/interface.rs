@@ -17,7 +17,7 @@ pub const SNAPSHOT_BYTES: u64 = 20 * 1024 * 1024;
 /// The maximum size of one entry. The largest comes from a broker with a million partitions that joins or leaves.
 pub const ENTRY_BYTES_MAX: usize = 200 * 1024 * 1024;
 
-/// Bytes of entries that may be proposed and not yet committed. Beyond it, proposals are refused.
+/// The maximum total size of uncommitted entries, in bytes. Further proposals are rejected.
 pub const UNCOMMITTED_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
 /// Bytes of entries that may wait for a slow disk. Beyond it, a follower drops further entries and
@@ -30,7 +30,7 @@ pub const VERSION_FEATURE: &str = headwater_metadata::version::FEATURE;
 /// A node's own settings.
 #[derive(Clone)]
 pub struct CoreOptions {
-    /// Its Raft id. It is never 0, and no other metadata directory reuses it.
+    /// This node's Raft id. It is never 0, and is unique to this metadata directory.
     pub raft_id: u64,
     /// The voters of a new quorum. An existing quorum reads them from its snapshot and log.
     pub voters: Vec<u64>,
@@ -44,10 +44,10 @@ pub struct CoreOptions {
     pub snapshot_every: SnapshotEvery,
 }
 
-/// A snapshot is due when either limit is reached.
+/// The thresholds for taking a snapshot. One is due as soon as either is reached.
 #[derive(Clone, Copy, Debug)]
 pub struct SnapshotEvery {
-    /// The number of entries since the last snapshot.
+    /// The number of new log entries that triggers a snapshot.
     pub entries: u64,
     /// The bytes of entries since the last snapshot.
     pub bytes: u64,
@@ -64,9 +64,9 @@ impl Default for SnapshotEvery {
 pub struct Restored {
     /// Raft's own state.
     pub hard_state: HardState,
-    /// The newest snapshot that can be read, index 0 where there is none.
+    /// The newest readable snapshot. Its index is 0 if there is none.
     pub snapshot: SnapshotMark,
-    /// The image of that snapshot.
+    /// The metadata image loaded from `snapshot`.
     pub image: Image,
     /// The entries after the snapshot, without gaps.
     pub entries: Vec<LogEntry>,
@@ -89,7 +89,7 @@ pub struct Committed {
     pub delta: Arc<Delta>,
 }
 
-/// The data to make durable, completely and in field order.
+/// Raft state to persist. All fields must be made durable, in the order in which they are declared.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Write {
     /// A snapshot that came from a peer: it replaces the log.

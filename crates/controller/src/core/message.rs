@@ -22,16 +22,16 @@ pub(super) struct LocalState<'a> {
     pub(super) cluster_id: Option<&'a str>,
     /// Whether all members knew the cluster id before their first message.
     pub(super) is_cluster_agreed: bool,
-    /// Its term.
+    /// The receiving node's term.
     pub(super) term: u64,
-    /// The last index of its log.
+    /// The index of the last entry in this node's log.
     pub(super) last_index: u64,
-    /// The index up to which its log is committed.
+    /// This node's commit index.
     pub(super) committed: u64,
     /// Whether a peer can legitimately grant this node a vote now. False for a candidate whose log is not durable yet,
     /// because it has not sent its vote requests.
     pub(super) can_be_elected: bool,
-    /// The term of an entry of its log.
+    /// Returns the term of the entry at an index in this node's log.
     pub(super) term_of: &'a dyn Fn(u64) -> Option<u64>,
 }
 
@@ -41,31 +41,31 @@ pub enum MessageError {
     /// The message belongs to another cluster.
     #[error("a message of cluster {found:?}")]
     OtherCluster {
-        /// The cluster it names.
+        /// The cluster id in the message.
         found: String,
     },
     /// The message is addressed to another node.
     #[error("a message for Raft node {to}")]
     NotForUs {
-        /// The receiver it names.
+        /// The Raft id that the message is addressed to.
         to: u64,
     },
     /// The sender is not a member of the quorum.
     #[error("a message from Raft node {from}, which is no peer")]
     NoPeer {
-        /// The sender it names.
+        /// The sender's Raft id, as given in the message.
         from: u64,
     },
     /// The message type is unknown, or is never sent between nodes.
     #[error("a message of kind {kind}")]
     Kind {
-        /// The number of its kind.
+        /// The numeric message type.
         kind: u32,
     },
     /// Content that no honest peer sends.
     #[error("a {kind:?} message with an impossible {field}")]
     Impossible {
-        /// Its kind.
+        /// The Raft message type.
         kind: MessageType,
         /// The invalid field.
         field: &'static str,
@@ -233,8 +233,8 @@ fn check_entries(
     let impossible = |field| MessageError::Impossible { kind, field };
     let mut index = message.index;
     let mut term = message.log_term;
-    // Only index 0 has term 0. The library treats term 0 as a match for any index outside its log, and aborts the
-    // process when it commits there.
+    // Only index 0 may have term 0. The `raft` crate treats term 0 as a match for any index outside its log, and would
+    // abort the process when it commits such an index.
     if message.log_term > message.term || (message.index == 0) != (message.log_term == 0) {
         return Err(impossible("log term"));
     }
@@ -250,7 +250,7 @@ fn check_entries(
         // Compare with the committed entries only if the sender's term is not stale. A deposed leader may still send
         // entries that its successor has replaced, and the `raft` crate ignores those.
         if index <= local.committed && message.term >= local.term {
-            // The term is 0 where a snapshot has replaced the entry.
+            // `term_of` returns 0 if a snapshot has replaced the entry.
             let own = (local.term_of)(index);
             if own.is_some_and(|own| own != 0 && own != entry.term) {
                 return Err(impossible("entry, which contradicts a committed one"));

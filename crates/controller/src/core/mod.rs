@@ -68,7 +68,7 @@ use raft::{Config, ProgressState, RawNode, SnapshotStatus, StateRole};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Bytes of entries in one message to a peer.
+/// The maximum total size of the entries in one message to a peer.
 const MESSAGE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// The maximum number of messages in flight to one peer.
@@ -90,8 +90,8 @@ struct PendingResponse<T> {
 pub struct Core<T> {
     node: RawNode<Entries>,
     timeouts: Timeouts,
-    /// The pending campaign ahead of the election timeout, for example because the last leader's process is known to be
-    /// gone.
+    /// An election that this node plans to start before its election timeout, for example because the last leader's
+    /// process is known to be gone.
     early_election: Option<EarlyElection>,
     options: CoreOptions,
     committed: Arc<Image>,
@@ -244,7 +244,7 @@ impl<T> Core<T> {
         self.node.raft.prs().iter().any(|(&id, _)| id != own)
     }
 
-    /// A tick of the clock has passed.
+    /// Advances Raft and the controller's timers by one tick.
     pub fn handle_tick(&mut self) {
         if !self.may_campaign() {
             return;
@@ -325,8 +325,8 @@ impl<T> Core<T> {
         }
     }
 
-    /// Whether the log is being replaced by a snapshot. The crate `raft` aborts the process when such a
-    /// node stands for election, because it looks for entries that the snapshot has replaced.
+    /// Whether the log is being replaced by a snapshot. Meanwhile the node must not start an election: the `raft` crate
+    /// would look for entries that the snapshot has replaced, and abort the process.
     fn is_installing(&self) -> bool {
         let log = &self.node.raft.raft_log;
         log.applied.saturating_add(1) < log.first_index()
@@ -448,8 +448,8 @@ impl<T> Core<T> {
         {
             return;
         }
-        // The leader may have changed during the transfer. Acknowledge to the current one, regardless of which node
-        // made the offer.
+        // Present the snapshot to Raft as coming from the current leader, so that the acknowledgement goes there. The
+        // leader may have changed during the transfer.
         let message = snapshot_message(&mark, raft.leader_id, self.options.raft_id, raft.term);
         self.installing = Some((mark, image));
         let _ = self.node.step(message);
@@ -472,7 +472,7 @@ impl<T> Core<T> {
         self.timeouts.set(&mut self.node);
     }
 
-    /// Makes a snapshot due, if entries were applied since the last one.
+    /// Requests a snapshot. Has no effect if no entries were applied since the last one.
     pub(crate) fn request_snapshot(&mut self) {
         self.snapshots.is_requested = self.snapshots.entries_since > 0;
     }
@@ -494,7 +494,8 @@ impl<T> Core<T> {
         keep_from
     }
 
-    /// Reports that a snapshot could not be written. The log continues without it, and the next one is due as usual.
+    /// Reports that a snapshot could not be written. The controller carries on, and takes the next snapshot at the
+    /// usual interval.
     pub fn handle_snapshot_failed(&mut self) {
         self.snapshots.writing = false;
     }
@@ -530,8 +531,8 @@ impl<T> Core<T> {
         if self.node.raft.term != self.term_written.0 {
             self.term_written = (self.node.raft.term, ready.number());
         }
-        // Hold messages back until the term is durable, because a sole voter becomes leader before that. If it sent
-        // entries to observers and then crashed, it could write different entries in the same term.
+        // Hold messages back until the term is durable. A sole voter becomes leader before its term is on disk. If it
+        // sent entries to observers and then crashed, it could write different entries in the same term.
         let is_term_durable = self.writes.is_durable(self.term_written.1);
         let mut then = Vec::new();
         for message in ready.take_messages() {

@@ -15,7 +15,7 @@ const FULL_BYTES: usize = 8 * 1024 * 1024;
 /// The maximum size of one record. A full entry plus such a record still fits into a message to a peer.
 const RECORD_BYTES_MAX: usize = 40 * 1024 * 1024;
 
-/// The largest entry that is proposed.
+/// The maximum size of a proposed Raft entry.
 #[cfg(any(test, feature = "net"))]
 pub(crate) const PROPOSED_BYTES_MAX: usize = FULL_BYTES + RECORD_BYTES_MAX;
 
@@ -27,7 +27,7 @@ const FRAME_BYTES: usize = 8;
 struct Limits {
     /// An entry is full after this many bytes of records.
     full_bytes: usize,
-    /// Bytes of one record.
+    /// The maximum size of one record.
     record_bytes: usize,
     /// The maximum total size of one command's records.
     decision_bytes: usize,
@@ -89,7 +89,8 @@ impl PartialDecision {
         !self.records.is_empty()
     }
 
-    /// Adds the next committed entry. Returns the records that take effect with it.
+    /// Adds the next committed entry. Returns all of its command's records if this is the command's last entry, and
+    /// none otherwise.
     pub(super) fn push(&mut self, term: u64, entry: MetadataEntry) -> Vec<MetadataRecord> {
         if term != self.term {
             // Discard the buffered records. The leader has changed, so the remaining entries of their command will

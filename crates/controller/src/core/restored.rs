@@ -50,7 +50,7 @@ impl Restored {
         members
     }
 
-    /// The image with all entries, committed or not.
+    /// Builds the metadata image from the snapshot and all later log entries, including uncommitted ones.
     pub(crate) fn replay(&self) -> Result<Image, CoreError> {
         let (mut builder, mut partial_decision) =
             (ImageBuilder::new(&self.image), PartialDecision::default());
@@ -129,7 +129,7 @@ pub(super) fn check_restored(options: &CoreOptions, restored: &Restored) -> Resu
             restored.hard_state.term
         ));
     }
-    // Reject a log that ends before its commit index, because this node could then vote for a leader that lacks
+    // Reject a log that ends before its commit index. With such a log, this node could vote for a leader that lacks
     // committed entries.
     let committed = restored.hard_state.commit;
     if committed > expected && restored.members(&options.voters).len() > 1 {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 /// A snapshot offer counts as lost if the member requests no chunk for this many ticks.
 const SILENT_TICKS_MAX: usize = 30;
 
-/// Offers that members have not answered yet.
+/// The snapshots that the leader has offered to members, and for which it still awaits a response.
 #[derive(Debug, Default)]
 pub(super) struct SnapshotOffers {
     /// Ticks since each member last requested a snapshot chunk.

@@ -31,7 +31,7 @@ pub struct VoterStatus {
 }
 
 impl VoterStatus {
-    /// The node that it belongs to.
+    /// The voter's node id.
     pub fn node(&self) -> BrokerId {
         node_of(self.raft_id)
     }
@@ -53,15 +53,15 @@ impl QuorumStatus {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RaftMetrics {
-    /// Its role, by Kafka's name.
+    /// The node's Raft role, under the name that Kafka uses.
     pub state: &'static str,
-    /// The node that it has voted for in this term.
+    /// The candidate that this node voted for in the current term.
     pub vote: Option<BrokerId>,
-    /// The end of its log.
+    /// The end offset of this node's metadata log.
     pub log_end: EndOffset,
     /// The end of its committed entries.
     pub high_watermark: EndOffset,
-    /// The term of its last entry.
+    /// The term of the last entry in this node's log.
     pub log_end_epoch: LeaderEpoch,
     /// Whether this node is the leader and has an uncommitted membership change.
     pub is_changing_members: bool,

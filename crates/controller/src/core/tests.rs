@@ -589,7 +589,7 @@ fn no_message_of_a_peer_can_bring_a_node_down() {
         }
     }
     assert!(refused > 1000, "{refused}");
-    // The accepted messages must be processed without an abort.
+    // Processing the accepted messages must not crash a node.
     for node in quorum.nodes.values_mut() {
         let mut effects = Vec::new();
         let _ = node.core.poll(&mut effects);

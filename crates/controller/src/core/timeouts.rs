@@ -1,20 +1,19 @@
 //! Seeded election timeouts, so that a simulated quorum is deterministic.
 //!
-//! The crate `raft` picks its own timeout from the thread's random generator at each state change. This module
-//! overwrites it through the setter before it can take effect.
+//! At each state change, the `raft` crate picks an unseeded random timeout. This module replaces it with a seeded one
+//! before it can expire.
 
 use headwater_types::SplitMix64;
 use raft::{RawNode, StateRole, Storage};
 use std::time::Duration;
 
-/// The length of a tick. All timeouts are rounded up to it.
+/// The length of a tick. All timeouts are rounded up to whole ticks.
 pub const TICK: Duration = Duration::from_millis(100);
 
 /// The `controller.quorum.*` timeouts. The defaults are Kafka's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QuorumTimeouts {
-    /// `fetch.timeout.ms`: a voter that hears no leader starts an election after a time between half of this and all of
-    /// it.
+    /// `fetch.timeout.ms`: a voter that does not hear from a leader starts an election after 50 to 100 % of this time.
     pub fetch: Duration,
     /// `election.timeout.ms`: how long a candidate waits for votes.
     pub election: Duration,
@@ -103,7 +102,7 @@ impl Timeouts {
         self.follower.0
     }
 
-    /// Ticks of silence after which a member's process counts as gone.
+    /// After this many ticks without a message from a member, its process is presumed dead.
     pub(super) fn gone_ticks(&self) -> usize {
         GONE_LEASES * self.lease_ticks()
     }

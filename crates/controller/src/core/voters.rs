@@ -76,7 +76,8 @@ impl<T> Core<T> {
         self.set_member(ConfChangeType::AddNode, &MemberImage { vote: Vote::Wanted, ..member })
     }
 
-    /// Proposes to demote a voter to an observer. If it is this leader, it hands over once the change is committed.
+    /// Proposes to demote a voter to an observer. A leader that demotes itself transfers its leadership once the change
+    /// is committed.
     pub(super) fn remove_voter(&mut self, key: VoterKey) -> Result<(), CommandError> {
         let VoterKey { node, directory } = key;
         let member = self.committed.member(node).cloned();

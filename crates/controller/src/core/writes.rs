@@ -1,4 +1,5 @@
-//! Orders Raft's writes. One is in flight at a time, and all changes in the meantime form the next one.
+//! Orders Raft's disk writes. Only one write is in flight at a time, and changes made meanwhile are merged into the
+//! next.
 //!
 //! Raft requests writes in numbered steps. A node with peers keeps running during a sync, so that a slow disk does not
 //! stop its heartbeats. The entries and votes of all steps that arrive during the sync are merged into one write, and
@@ -7,7 +8,8 @@
 use super::Write;
 use crate::generated::controller as wire;
 
-/// The maximum number of messages queued behind a hanging write. Raft tolerates the loss of the older ones.
+/// The maximum number of Raft messages queued behind a stalled disk write. Older ones are dropped, which Raft
+/// tolerates.
 const MESSAGES_MAX: usize = 4_096;
 
 /// The in-flight write and the queued one.
@@ -18,7 +20,7 @@ pub(super) struct Writes {
     /// The number of the last `Step` whose data is durable.
     durable: u64,
     waiting: Option<Step>,
-    /// Bytes of the entries of `waiting`.
+    /// The total size of the log entries in `waiting`.
     waiting_bytes: u64,
 }
 
@@ -81,7 +83,7 @@ impl Writes {
         Some(step)
     }
 
-    /// Marks the in-flight write as durable. Returns the last step that it covers.
+    /// Marks the in-flight write as durable. Returns the sequence number of the last `Step` merged into that write.
     pub(super) fn complete(&mut self) -> Option<u64> {
         self.durable = self.in_flight.take()?;
         Some(self.durable)

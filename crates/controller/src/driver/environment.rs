@@ -41,7 +41,7 @@ pub trait DriverEnvironment {
     /// the result to [`Driver::snapshot_ended`](super::Driver::snapshot_ended).
     fn write_snapshot(&mut self, job: SnapshotJob);
 
-    /// Sends a message to the member whose Raft id is in `to`. It may be lost, come late or come twice.
+    /// Sends a message to the member with the Raft id `message.to`. The message may be lost, delayed or duplicated.
     fn send(&mut self, message: RaftMessage) {
         drop(message);
     }

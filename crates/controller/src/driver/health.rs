@@ -19,7 +19,8 @@ pub(super) struct Readiness {
 }
 
 impl Readiness {
-    /// Records that an active controller, at the applied index `applied`, has confirmed this node as a member.
+    /// Records that the active controller has confirmed this node as a member. `applied` is that controller's applied
+    /// index.
     pub(super) fn confirm(&mut self, applied: u64) {
         self.must_apply.get_or_insert(applied);
     }

@@ -20,7 +20,7 @@ pub(super) struct Introductions {
     /// The `Report` with which this node introduces itself, with `view` left unset. `None` for a sole voter without a
     /// listener.
     own: Option<Report>,
-    /// Why this node cannot go on.
+    /// The fatal error that stops this node, if any.
     pub(super) failure: Option<String>,
     pub(super) addresses: Addresses,
     pub(super) readiness: Readiness,
@@ -112,9 +112,8 @@ impl<T> Driver<T> {
             None => request.profile.cluster_id.as_ref().is_none_or(|id| *id == own.cluster_id),
         };
         let Some(raft_id) = request.raft_id().filter(|_| belongs) else {
-            // If the sender has not finished forming the initial quorum, the leader responds with `Wait`. The sender
-            // may be a voter by the time the response arrives, and would take a response without a rejection as
-            // confirmation of its membership.
+            // A leader responds with `Wait` if the sender is still forming the initial quorum. Otherwise the sender,
+            // which may be a voter by the time the response arrives, would take it as confirmation of its membership.
             let is_early = belongs && response.is_leader();
             response.refusal = is_early
                 .then(|| Refusal::Wait("the first start is not over on this node".to_owned()));
@@ -193,7 +192,8 @@ impl<T> Driver<T> {
         is_same
     }
 
-    /// Handles a response from another quorum's controller. This node stops if that quorum works and its own does not.
+    /// Handles a response from another quorum's controller. This node stops if it is isolated while the other quorum
+    /// has a leader.
     fn handle_foreign_quorum(&mut self, own: &VoterSet, theirs: &VoterSet, response: &Report) {
         if theirs.cluster_id == own.cluster_id && theirs.recovered_term != own.recovered_term {
             return;

@@ -1,4 +1,4 @@
-//! The disk jobs of a controller. If the quorum has other members, they may run on another thread.
+//! A controller's disk jobs. In a quorum with several members, the jobs may run on a separate thread.
 //!
 //! A job takes ownership of the storage, so the type system prevents other writes to the metadata directory meanwhile.
 

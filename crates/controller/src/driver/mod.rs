@@ -77,7 +77,7 @@ pub struct ControllerOptions {
     pub initialize: InitializeCluster,
     /// The policy that the controller applies when it validates commands.
     pub policy: Policy,
-    /// When a snapshot is due.
+    /// The thresholds that trigger a metadata snapshot.
     pub snapshot_every: SnapshotEvery,
 }
 
@@ -97,7 +97,8 @@ pub struct Membership {
     pub raft_id: u64,
     /// The Raft ids of the quorum's initial voters. Each snapshot stores the voters as of its own index.
     pub voters: Vec<u64>,
-    /// The description of itself that the node sends to other controllers. `None` for a sole voter without a listener.
+    /// The report with which this node introduces itself to other controllers. `None` for a sole voter without a
+    /// listener.
     pub report: Option<Report>,
     /// The timeouts of elections.
     pub timeouts: QuorumTimeouts,
@@ -138,8 +139,8 @@ pub struct Driver<T> {
     verifying_from: Option<u64>,
     /// The brokers' sessions. A single node keeps none, because its own broker is the only one.
     sessions: Option<Sessions>,
-    /// Deferred commands. A command that removes a broker from ISRs waits until a new active controller knows which
-    /// other brokers are alive. A voter change waits for the previous one.
+    /// Commands that cannot run yet. After a controller failover, one that removes a broker from ISRs waits until the
+    /// controller knows which other brokers are alive. A voter change waits until the previous voter change is done.
     deferred: Vec<(T, OpenCommand)>,
     introductions: Introductions,
     split_brain: SplitBrainGuard,
@@ -665,7 +666,7 @@ impl<T> Driver<T> {
     /// Retries the write that failed on a full disk.
     ///
     /// # Errors
-    /// The error is fatal for the controller.
+    /// Any error is fatal for the controller.
     pub fn retry(&mut self, env: &mut dyn DriverEnvironment<Ticket = T>) -> Result<(), DriveError> {
         self.disk_full = None;
         self.work(env)
@@ -696,7 +697,7 @@ impl<T> Driver<T> {
         self.core.quorum()
     }
 
-    /// The state of this node's own log.
+    /// This node's Raft metrics.
     pub fn metrics(&self) -> RaftMetrics {
         self.core.metrics()
     }

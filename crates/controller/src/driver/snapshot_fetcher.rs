@@ -6,7 +6,7 @@ use crate::core::SnapshotMark;
 use crate::generated::controller::{self as wire, SnapshotChunk, SnapshotRequest};
 use crate::storage::{Chunk, ChunkError, IncomingSnapshot, SnapshotSource};
 
-/// Ticks without a chunk after which it is requested again.
+/// A snapshot chunk is requested again if it has not arrived after this many ticks.
 const CHUNK_TICKS_MAX: usize = 5;
 
 /// The snapshot transfer is abandoned after this many requests for the same chunk. The leader then offers the snapshot
@@ -31,7 +31,7 @@ impl<T> Driver<T> {
     /// Handles a snapshot chunk that this node requested from a member.
     ///
     /// # Errors
-    /// The error is fatal for the controller.
+    /// Any error is fatal for the controller.
     #[doc(alias = "take_piece")]
     pub fn handle_snapshot_chunk(
         &mut self,
@@ -82,7 +82,8 @@ impl SnapshotFetcher {
         copy.request_chunk(identity, env);
     }
 
-    /// Accepts a chunk, and returns it with the snapshot to write it to. Call [`SnapshotFetcher::handle_chunk_written`] after the write.
+    /// Accepts a received chunk. Returns the partial snapshot and the chunk to write to it. Call
+    /// [`SnapshotFetcher::handle_chunk_written`] after the write.
     pub(super) fn accept_chunk(
         &mut self,
         from: u64,

@@ -1,16 +1,16 @@
-//! Writes this node's snapshots, and prunes the log behind them.
+//! Writes this node's snapshots, and prunes the part of the log that they cover.
 
 use super::jobs::{Job, JobResult};
 use super::{Driver, DriverEnvironment, SNAPSHOT_INLINE_PARTITIONS};
 use crate::storage::{SnapshotJob, StorageError, WrittenSnapshot};
 
 impl<T> Driver<T> {
-    /// Has [`Driver::work`] write a snapshot, if the metadata has changed since the last one.
+    /// Makes [`Driver::work`] write a snapshot, if the metadata has changed since the last one.
     pub fn request_snapshot(&mut self) {
         self.core.request_snapshot();
     }
 
-    /// Writes a snapshot. A sole voter writes a small snapshot inline. In all other cases the environment writes it.
+    /// Writes a snapshot. A sole voter writes a small one on the calling thread. Otherwise the job is handed to `env`.
     pub(super) fn write_snapshot(
         &mut self,
         prepared: Result<SnapshotJob, StorageError>,

@@ -9,7 +9,8 @@ use crate::core::SnapshotMark;
 use crate::first_start::{Report, View, VoterSet};
 use crate::recovery::EPOCH_JUMP;
 
-/// Ticks without a leader after which a node stops if it learns that a recovery has replaced its quorum: ten seconds.
+/// A node that learns that a recovery has replaced its quorum stops once it has had no leader for this many ticks (ten
+/// seconds).
 const LEADERLESS_TICKS_MAX: usize = 100;
 
 const JUMP: u64 = EPOCH_JUMP.unsigned_abs() as u64;
@@ -34,10 +35,11 @@ pub(super) enum ReportKind {
 /// A member's state for resolving a conflict between a recovered quorum and the former one.
 #[derive(Debug, Default)]
 pub(super) struct SplitBrainGuard {
-    /// The end of this node's log before it was recovered. It is known if the node started from the recovery's snapshot.
+    /// The end of this node's log before the quorum recovery. `None` unless the node started from the snapshot that the
+    /// recovery wrote.
     pub(super) recovered_from: Option<LogEnd>,
-    /// The first term of the newest quorum that has replaced this node's quorum through a recovery. The driver saves it
-    /// before the node stops, so that a later recovery jumps past it.
+    /// The first term of the newest recovered quorum that has replaced this node's quorum. The driver saves this term
+    /// before the node stops, so that a later recovery chooses a higher one.
     pub(super) rival_term: Option<u64>,
     has_had_leader: bool,
     leaderless_ticks: usize,
@@ -82,8 +84,9 @@ impl SplitBrainGuard {
     ) -> Option<String> {
         if let Some(reason) = refusal_of_survivor(own, other) {
             if own.view.members.len() <= 1 {
-                // Stop only if `other` is a response, because responses come from the controllers in this node's own
-                // settings. A node without peers keeps polling those, so it can ignore requests.
+                // Stop only if `other` arrived in a response, because only responses are sure to come from the
+                // controllers in this node's settings. A node without peers keeps polling those controllers, so it can
+                // ignore reports in requests.
                 return (kind == ReportKind::Response).then_some(reason);
             }
         } else {
@@ -147,8 +150,8 @@ fn advice_to_former(
          node that has joined it, and start all nodes; if no majority of the former voters is left, recover this \
          node before that start"
     );
-    // Compare the log ends only if exactly one recovery separates the quorums. After two, the positions belong to
-    // different logs.
+    // Compare the log ends only if exactly one recovery separates the quorums. After more recoveries, the end offsets
+    // refer to different logs.
     let is_comparable = reported.term.saturating_add(JUMP) == recovered.recovered_term
         && (former.recovered_term..former.recovered_term.saturating_add(JUMP))
             .contains(&reported.term);

@@ -25,10 +25,10 @@ pub enum MetadataDirError {
     /// The directory's `voter-set` file is damaged, or cannot be read or written.
     #[error(transparent)]
     Record(#[from] RecordError),
-    /// Its Raft state file cannot be used.
+    /// The directory's Raft state file cannot be used.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// It has a Raft state, but no record of its voter set.
+    /// The metadata directory has a Raft state, but no record of its voter set.
     #[error(
         "the metadata directory {} has lost its file voter-set, or belongs to another node.id: move it away, and this \
          node copies the metadata from the others",
@@ -180,7 +180,7 @@ mod tests {
         let dir = Path::new("/data/__cluster_metadata-0");
         disk.create_folder(Path::new("/data")).unwrap();
         disk.create_folder(dir).unwrap();
-        // A single node opened its metadata directory, and power failed before it wrote anything.
+        // Simulate a power failure on a single node, after it created its Raft state file but before it wrote to it.
         disk.open(&dir.join("raft-state"), OpenMode::Create).unwrap();
         assert_eq!(open(&disk, 1).unwrap().1.stage, Stage::Empty);
         create_hard_state(&disk, dir).unwrap();

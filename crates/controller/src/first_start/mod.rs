@@ -44,9 +44,9 @@ pub use self::MetadataDirRecord as FolderRecord;
 pub enum FirstVoters {
     /// These nodes and this node itself: `controller.quorum.voters`.
     Nodes(BTreeSet<BrokerId>),
-    /// The nodes at these addresses, if this node is one of them: `controller.quorum.bootstrap.servers`.
+    /// The nodes at the addresses in `controller.quorum.bootstrap.servers`. Applies only if this node is among them.
     At(BTreeSet<String>),
-    /// The node only joins a cluster that exists.
+    /// None: the node can only join an existing cluster.
     None,
 }
 
@@ -64,19 +64,19 @@ pub enum Next {
 /// Why a node waits for a listed voter.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
-    /// It has not answered.
+    /// The voter has not responded.
     #[error("it does not answer")]
     Silent,
-    /// Its configuration lists other voters.
+    /// That voter's `controller.quorum.voters` differs from this node's.
     #[error("its controller.quorum.voters lists {}", list(.0))]
     OtherList(BTreeSet<BrokerId>),
-    /// It already belongs to a cluster, and this node's empty directory is not a voter there.
+    /// The other voter already belongs to a cluster, in which this node's empty metadata directory is not a voter.
     #[error("it belongs to cluster {0:?} already, whose active controller has to add this node")]
     HasCluster(String),
-    /// It has not stored the voter set yet.
+    /// The voter has not stored the voter set yet.
     #[error("it is not ready yet")]
     NotReady,
-    /// Its metadata directory was replaced during the first start.
+    /// The voter's metadata directory was replaced during the first start.
     #[error("its metadata directory was replaced during the first start; {ADVICE}")]
     Replaced,
     /// The voter has stored a different set of metadata directories as the initial voters.
@@ -103,7 +103,7 @@ pub struct FirstStart {
     /// The initial voters of a new cluster. Empty if this node only joins an existing cluster, or does not know the
     /// voters yet.
     listed: BTreeSet<BrokerId>,
-    /// The addresses of the first voters, and the node that has answered at each.
+    /// The addresses of the initial voters, each with the id of the node that has responded there, if any.
     addresses: BTreeMap<String, Option<BrokerId>>,
     /// The addresses at which another node with this node's id has responded.
     duplicate_id_addresses: BTreeSet<String>,
@@ -113,7 +113,7 @@ pub struct FirstStart {
     /// The leader's last rejection, and the number of consecutive times it was received.
     refusal: Option<(Refusal, usize)>,
     record: MetadataDirRecord,
-    /// The newest report of each other voter.
+    /// The latest report from each of the other voters.
     reports: BTreeMap<BrokerId, Report>,
 }
 
@@ -165,7 +165,7 @@ impl FirstStart {
         Report { listed, ..Report::new(self.node, self.record.clone(), self.profile.clone()) }
     }
 
-    /// This node's membership in the quorum of [`Next::Vote`].
+    /// This node's membership in `set`, the voter set from [`Next::Vote`].
     pub fn membership(&self, set: &VoterSet) -> Membership {
         Membership { report: Some(self.report()), ..set.membership(self.node, self.record.folder) }
     }
@@ -252,7 +252,7 @@ impl FirstStart {
         self.describe_with(obstacles, &BTreeMap::new())
     }
 
-    /// Like `describe`, with the reason for each address that this node has not reached.
+    /// Like `describe`, but also says why each address in `unreached` could not be reached.
     pub(crate) fn describe_with(
         &self,
         obstacles: &BTreeMap<BrokerId, Obstacle>,

@@ -20,12 +20,12 @@ const CLUSTER_ID_BYTES_MAX: usize = 1_000;
 /// The maximum file size: two cluster ids, and every voter's node id and directory id.
 const FILE_BYTES_MAX: u64 = 4_096 + (MEMBERS_MAX as u64) * 20;
 
-/// A metadata directory that may vote, and the node that it belongs to.
+/// A quorum voter, identified by its node id and the id of its metadata directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Voter {
     /// The node.
     pub node: BrokerId,
-    /// The id of its metadata directory.
+    /// The id of the node's metadata directory.
     pub folder: Uuid,
 }
 
@@ -41,7 +41,8 @@ pub struct VoterSet {
 }
 
 impl VoterSet {
-    /// A node's membership in the quorum that began with this set. Its metadata directory may have replaced a lost one.
+    /// A node's membership in the quorum that began with this voter set. `dir` is the id of the node's metadata
+    /// directory, which differs from the id in the set if the directory was replaced.
     pub fn membership(&self, node: BrokerId, dir: Uuid) -> Membership {
         let voters = self.voters.iter().map(|voter| raft_id_of(voter.node)).collect();
         let stage = Stage::Committed(self.clone());
@@ -61,8 +62,8 @@ impl VoterSet {
         }
     }
 
-    /// The name of the quorum in messages. The cluster's id is not enough, because a recovered quorum keeps it, and an
-    /// operator may give it to a new cluster.
+    /// The name that identifies this quorum in messages. The cluster id alone is ambiguous, because a recovered quorum
+    /// keeps it, and an operator may reuse it for a new cluster.
     pub(crate) fn name(&self) -> String {
         let mut hasher = crc32fast::Hasher::new();
         self.voters.iter().for_each(|voter| hasher.update(&voter.folder.0));
@@ -73,17 +74,17 @@ impl VoterSet {
 /// A metadata directory's progress in forming or joining a quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stage {
-    /// It belongs to no cluster.
+    /// The directory belongs to no cluster yet.
     Empty,
     /// The directory has stored this set of initial voters, and waits for the other voters to do so. It will never
     /// accept another set.
     Prepared(VoterSet),
-    /// It belongs to the quorum that began with this set.
+    /// The directory belongs to the quorum that was formed with these initial voters.
     Committed(VoterSet),
 }
 
 impl Stage {
-    /// Whether one stage may follow another.
+    /// Whether the transition from this stage to `next` is allowed.
     pub(super) fn may_become(&self, next: &Self) -> bool {
         match (self, next) {
             // An empty directory becomes `Prepared` when it helps to form a new quorum, or directly `Committed` when an
@@ -101,19 +102,19 @@ impl Stage {
 pub struct MetadataDirRecord {
     /// A random id, generated when the directory was first used.
     pub folder: Uuid,
-    /// The id that its node proposes for a new cluster.
+    /// The cluster id that this node proposes if it forms a new cluster.
     pub cluster_id: String,
     /// The directory's progress in forming or joining a quorum.
     pub stage: Stage,
 }
 
-/// A metadata directory's record cannot be used.
+/// The file that records a metadata directory's quorum membership is inaccessible or invalid.
 #[derive(Debug, thiserror::Error)]
 pub enum RecordError {
-    /// It cannot be read or written.
+    /// The record's file cannot be read or written.
     #[error(transparent)]
     Disk(#[from] DiskError),
-    /// Its content is corrupt.
+    /// The file is corrupt.
     #[error(
         "{} is damaged: this node cannot know whether it may vote; remove its metadata directory and let it \
          join as a new voter", path.display()
@@ -128,7 +129,7 @@ impl MetadataDirRecord {
     /// Reads a metadata directory's record; `None` if there is none.
     ///
     /// # Errors
-    /// It is damaged or cannot be read.
+    /// The file is damaged or cannot be read.
     pub fn load(disk: &dyn Disk, dir: &Path) -> Result<Option<Self>, RecordError> {
         let path = dir.join(FILE);
         let Some(content) = read_whole(disk, &path, FILE_BYTES_MAX)? else { return Ok(None) };
@@ -211,7 +212,7 @@ fn get_id(from: &mut Bytes) -> Option<Uuid> {
     Some(Uuid(id))
 }
 
-/// Reads a set whose voters are in order, each node once.
+/// Decodes a voter set. Returns `None` if it is malformed, or its node ids are not strictly ascending.
 fn get_set(from: &mut Bytes) -> Option<VoterSet> {
     let cluster_id = get_text(from)?;
     let count = from.try_get_u32().ok()? as usize;

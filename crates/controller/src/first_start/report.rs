@@ -26,7 +26,7 @@ pub struct Report {
     pub listed: BTreeSet<BrokerId>,
     /// The record of its metadata directory.
     pub record: MetadataDirRecord,
-    /// Its settings.
+    /// The node's settings.
     pub profile: Profile,
     /// The node's view of its quorum. Empty until the node has formed or joined one.
     pub view: View,
@@ -39,15 +39,16 @@ pub struct Report {
 pub struct Profile {
     /// The `directory.id` of `metadata.log.dir`. If it is zero, the metadata directory's own id is used.
     pub directory: DirectoryId,
-    /// Where others reach its controller.
+    /// The endpoint at which other nodes reach this node's controller.
     pub endpoint: Option<Endpoint>,
     /// Whether it is a broker.
     pub is_broker: bool,
-    /// Whether it wants to vote.
+    /// Whether the node wants to be a voter.
     pub vote: Vote,
     /// The highest level of `headwater.version` that it supports.
     pub version_max: i16,
-    /// The cluster id in its log directories, or else its `cluster.id`. The node joins no other cluster.
+    /// The cluster id stored in the node's log directories, or else its `cluster.id` setting. The node joins no other
+    /// cluster.
     pub cluster_id: Option<String>,
 }
 
@@ -72,7 +73,7 @@ pub struct View {
     pub term: u64,
     /// The Raft id of the current leader, if the node knows one.
     pub leader: Option<u64>,
-    /// The last entry that it has applied.
+    /// The index of the last Raft entry that the node has applied.
     pub applied: u64,
     /// The Raft ids of the members.
     pub members: BTreeSet<u64>,
@@ -108,8 +109,8 @@ impl Report {
         )
     }
 
-    /// The Raft id that the metadata directory has, or will have, in an existing quorum. `None` if it is about to form
-    /// a new one.
+    /// The Raft id that this node has, or would get by joining an existing quorum. `None` while it is preparing to form
+    /// a new quorum.
     pub fn raft_id(&self) -> Option<u64> {
         match &self.record.stage {
             Stage::Empty => Some(raft_id_of_directory(self.node, self.record.folder)),
@@ -118,7 +119,7 @@ impl Report {
         }
     }
 
-    /// The first voters of the node's quorum, if it has one.
+    /// The initial voter set of the node's quorum. `None` if the node has no quorum yet.
     pub(crate) fn quorum(&self) -> Option<&VoterSet> {
         match &self.record.stage {
             Stage::Committed(set) => Some(set),

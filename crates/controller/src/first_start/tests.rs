@@ -18,7 +18,8 @@ struct Nodes {
     /// Responses in flight: the recipient, its incarnation, the request number and the report.
     responses: Vec<(usize, u64, u64, Report)>,
     incarnations: Vec<u64>,
-    /// The number of requests sent. `answered` holds the number of the last answered request for each pair of nodes.
+    /// Counts the requests sent, which gives each a sequence number. `answered` holds the highest answered sequence
+    /// number for each pair of nodes.
     request_count: u64,
     answered: BTreeMap<(usize, BrokerId), u64>,
     /// Every voter set in which a node has ever started to vote.
@@ -86,7 +87,7 @@ impl Nodes {
         self.check();
     }
 
-    /// Asserts that all voting nodes belong to one cluster, and to a set that lists their directory.
+    /// Asserts that all voting nodes agree on one voter set, and that it lists each node's directory id.
     fn check(&mut self) {
         let voting = self.nodes.iter().filter_map(|node| match node.next() {
             Next::Vote(set) => Some((node.node, node.record.folder, set)),
@@ -287,8 +288,8 @@ fn a_new_metadata_directory_waits_until_the_quorum_admits_it() {
     assert_eq!(node.next(), Next::Vote(set));
 }
 
-/// Lets nodes with bootstrap servers exchange reports. `at` maps a calling node and an address to the node that it
-/// reaches.
+/// Lets nodes exchange reports, and returns the size of each node's resulting voter set. `lists` has each node's
+/// bootstrap servers, one character per address. `at` maps a calling node and an address to the node that it reaches.
 fn first_voters(lists: &[&str], at: impl Fn(usize, char) -> usize) -> Vec<Option<usize>> {
     let mut random = SplitMix64::new(1);
     let node = |(node, list): (i32, &&str)| {

@@ -1,7 +1,7 @@
 //! Performs the TLS handshake and SASL login when a node connects to a controller listener.
 //!
-//! While a quorum moves to another listener, its members advertise different ones. So the address decides which
-//! listener's settings a connection gets.
+//! While a quorum migrates to another listener, its members advertise different listeners. A connection's security
+//! settings therefore depend on its target address.
 
 use super::dial::DialError;
 use super::listener::{Metadata, plain};
@@ -19,7 +19,7 @@ pub(crate) struct Credentials {
     /// The security settings of each listener, in the order of `controller.listener.names`. If empty, connections use
     /// plaintext.
     pub listeners: Vec<(String, Security)>,
-    /// The addresses in `controller.quorum.*`. They belong to the first listener.
+    /// The addresses in `controller.quorum.*`. Connections to them use the first listener's security settings.
     pub configured: BTreeSet<String>,
     pub metadata: Option<Metadata>,
 }

@@ -93,7 +93,7 @@ impl Peer {
         (sender, stream)
     }
 
-    /// Asks for the Raft messages that the peer has for this node.
+    /// Opens a stream on which the peer sends its Raft messages to this node.
     ///
     /// # Errors
     ///

@@ -49,7 +49,7 @@ impl AsyncRead for Connection {
         let outcome = ready!(Pin::new(&mut self.streams.reader).poll_read(context, buffer));
         self.refusal.get_or_init(|| match &outcome {
             Ok(()) => refusal_in(buffer.filled()),
-            // In TLS 1.3 a client learns only here that its certificate was refused.
+            // In TLS 1.3, a client learns that its certificate was rejected only on its first read after the handshake.
             Err(error) => (error.kind() == ErrorKind::InvalidData).then(|| error.to_string()),
         });
         Poll::Ready(outcome)

@@ -49,7 +49,7 @@ pub(crate) struct Target {
     /// The name of this node's quorum; empty before it has one.
     pub quorum_name: String,
     pub purpose: Purpose,
-    /// The timeout for the name lookup, and for each address.
+    /// The timeout for the DNS lookup, and for connecting to each resolved address.
     pub connect_timeout: Duration,
     pub credentials: Arc<Credentials>,
 }
@@ -59,8 +59,8 @@ pub(crate) struct Target {
 pub(crate) enum Purpose {
     /// Calls between members of one quorum.
     Members,
-    /// `Introduce` calls, in which two nodes exchange their `Report`s. They may reach another quorum's controller,
-    /// because each side checks the other's quorum identity.
+    /// `Introduce` calls, in which two nodes exchange their `Report`s. It is safe to send them to another quorum's
+    /// controller, because each side checks the other's quorum identity.
     Introductions,
 }
 
@@ -155,7 +155,7 @@ impl LazyConnection {
         }
         let lasts = outcome.as_ref().ok().and_then(|open| match self.target.purpose {
             Purpose::Introductions => Some(INTRODUCTION_CONNECTION_TTL),
-            // Move to a new connection early, so that the session's expiry does not interrupt a command.
+            // Reconnect after 80% of the SASL session lifetime, so that its expiry does not interrupt a command.
             Purpose::Members => open.session.map(|session| session / 5 * 4),
         });
         let attempts = self.state.borrow().attempts + 1;
@@ -186,8 +186,8 @@ impl Target {
         Ok(self.dial_any(found.map_err(|error| DialError::Lookup(error.to_string()))?).await?.0)
     }
 
-    /// Connects to all addresses at once. If none belongs to this node's quorum, a connection for introductions picks
-    /// the node with the largest quorum. Otherwise a new node could keep connecting to itself through a host name that
+    /// Dials all addresses at once, and keeps the first node that `is_best` accepts. If there is none, keeps the node
+    /// with the largest quorum. This stops a new node from always connecting to itself through a host name that
     /// resolves to all controllers.
     async fn dial_any(
         &self,
@@ -317,7 +317,7 @@ pub(crate) async fn connect(at: SocketAddr, limit: Duration) -> Result<TcpStream
 #[error("the connection has ended")]
 struct Ended;
 
-/// Whether a call has certainly not left this node.
+/// Whether `status` proves that the failed call was never sent.
 pub(crate) fn is_unsent(status: &tonic::Status) -> bool {
     std::iter::successors(std::error::Error::source(status), |error| error.source())
         .any(|error| error.is::<Ended>())

@@ -24,7 +24,7 @@ const UNAUTHENTICATED_MAX: usize = 256;
 /// How long the handshake and the login may take.
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The pause after a failed accept, for example without file handles.
+/// The pause after `accept` fails, for example because the process is out of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// A callback that returns the newest committed metadata.
@@ -95,7 +95,7 @@ impl<F: Fn(&'static str, &str) + Send + Sync + 'static> Acceptor<F> {
                 (Arc::clone(&self).admit(stream, peer.ip().to_canonical()), admitted.clone());
             unauthenticated
                 .push_back(tokio::spawn(async move { admitted.send(Ok(admission.await?)).ok() }));
-            // Let the new task run. It may finish at once, and must not count as a pending handshake then.
+            // Yield, so that a task that can finish at once does so before it is counted against `UNAUTHENTICATED_MAX`.
             tokio::task::yield_now().await;
         }
     }
@@ -142,7 +142,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tonic::codegen::tokio_stream::StreamExt;
 
-    /// Admits a caller that sends one byte, until the permission is revoked.
+    /// A test guard that admits any caller after reading one byte. Setting the flag revokes the caller's permission.
     #[derive(Debug, Default)]
     struct OneByte(Arc<AtomicBool>);
 

@@ -1,8 +1,9 @@
 //! The SASL login on a controller listener. It comes after TLS and before HTTP/2.
 //!
-//! A frame is one byte for its kind, four bytes for its length, and its content. The caller names its mechanism, and gets
-//! an empty message. Then both sides exchange the mechanism's messages, and the controller ends with [`Frame::Accepted`].
-//! Any listener may send [`Frame::Refused`] in place of a frame or of HTTP/2. A later version needs a new kind of first frame.
+//! A frame has a one-byte kind, a four-byte length, and the content. The connecting node names its SASL mechanism, and
+//! gets an empty message back. Then both sides exchange the mechanism's messages, and the controller ends with
+//! [`Frame::Accepted`]. Any listener may send [`Frame::Refused`] instead of the next frame, or instead of starting
+//! HTTP/2. A future version of this protocol must begin with a new frame kind.
 
 use headwater_client::Streams;
 use headwater_security::Secret;
@@ -19,14 +20,14 @@ const REASON_CHARS_MAX: usize = 300;
 /// How long to wait for a rejected caller to disconnect.
 const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The kinds of frames. Their bytes differ from the first byte of TLS, HTTP/2 and a Kafka request.
+/// The frame types. Their codes cannot be confused with the first byte of TLS, HTTP/2 or a Kafka request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 #[repr(u8)]
 pub enum Frame {
     /// The name of the mechanism.
     Mechanism = b'1',
-    /// A message of the mechanism.
+    /// A message of the SASL exchange.
     Message = b'M',
     /// The login succeeded. The content is the session's lifetime in ms (eight bytes), or empty if there is no limit.
     Accepted = b'A',

@@ -35,7 +35,7 @@ pub use {
 use crate::core::PROPOSED_BYTES_MAX;
 use crate::storage::CHUNK_BYTES;
 
-/// The maximum message size in either direction: an append of Raft's largest batch, or one large entry.
+/// The maximum gRPC message size in either direction. It must fit Raft's largest batch of entries, or one large entry.
 pub const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 // Leave room for the framing around the entry.

@@ -47,10 +47,10 @@ pub trait Service: Send + Sync + 'static {
         drop((request, out));
     }
 
-    /// A stream of Raft messages has ended with a message that is too large or cannot be decoded.
+    /// Called when a stream of Raft messages ends because a message is too large or cannot be decoded.
     fn malformed(&self, _status: &Status) {}
 
-    /// A broker registers.
+    /// Handles a broker's registration.
     fn register(&self, request: CommandRequest, reply: Reply<CommandResponse>);
 
     /// A broker sends a heartbeat.
@@ -59,7 +59,8 @@ pub trait Service: Send + Sync + 'static {
     /// A broker forwards a command.
     fn submit(&self, request: CommandRequest, reply: Reply<CommandResponse>);
 
-    /// A broker follows the metadata; entries go into `out` for as long as it listens.
+    /// Handles a broker's subscription to the metadata log. Entries are streamed to `out` until the broker stops
+    /// listening.
     fn metadata(&self, request: MetadataRequest, out: mpsc::Sender<Result<MetadataChunk, Status>>);
 }
 
@@ -121,7 +122,8 @@ impl<S: Service> Quorum for Shared<S> {
         request: Request<Streaming<RaftMessage>>,
     ) -> Result<Response<RaftAck>, Status> {
         let mut messages = request.into_inner();
-        // Only errors without a source count as malformed input, because the error of a broken connection has one.
+        // Report an error as malformed input only if its `source()` is `None`. An error with an underlying cause comes
+        // from a broken connection.
         let note = |status: &Status| {
             if std::error::Error::source(status).is_none() {
                 self.0.malformed(status);

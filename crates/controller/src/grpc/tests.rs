@@ -152,7 +152,7 @@ async fn a_malformed_and_an_oversized_message_are_refused_and_the_listener_goes_
         let answer = client.unary(tonic::Request::new(cluster_id), path, codec).await;
         answer.map(drop).map_err(|status| status.code())
     };
-    // Tag and length of the field take five bytes.
+    // Subtract five bytes for the protobuf field's tag and length prefix.
     let oversized = bytes::Bytes::from(vec![b'c'; MESSAGE_BYTES_MAX - 5 + 1]);
     assert_eq!(prost::Message::encoded_len(&oversized), MESSAGE_BYTES_MAX + 1);
     for path in ["/headwater.controller.Quorum/Messages", "/headwater.controller.Cluster/Register"]

@@ -30,7 +30,7 @@ pub type OnCommitted = Box<dyn FnMut(&Committed) + Send>;
 /// The maximum number of commands queued for the controller's thread.
 pub(super) const QUEUE_MAX: usize = 10_000;
 
-/// How long a command waits for an active controller that takes it.
+/// How long a command waits for an active controller to accept it.
 const LEADER_WAIT: Duration = Duration::from_secs(10);
 
 /// A request to the controller's thread.
@@ -61,16 +61,16 @@ pub(super) struct PendingCommand {
 /// The node that may carry a command out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Target {
-    /// This node alone.
+    /// Only this node. The command is not forwarded.
     Here,
-    /// The active controller, on any node. The command waits for one until this deadline.
+    /// Whichever node is the active controller. If there is none, the command waits until this deadline.
     Leader(Instant),
 }
 
 /// The caller of a command. It gets a response even if the command is dropped unprocessed.
 pub(super) struct Caller {
     callback: Option<CommandCallback>,
-    /// The error to respond with if this is dropped.
+    /// Builds the error that the callback gets if this `Caller` is dropped without a response.
     drop_error: fn() -> CommandError,
 }
 
@@ -201,8 +201,8 @@ impl ControllerHandle {
     /// Sends a broker's heartbeat to the active controller, which may be another node. The first heartbeats after a
     /// registration unfence the broker.
     pub fn heartbeat(&self, heartbeat: Heartbeat, answer: SessionAnswer) {
-        // While the disk is full, this node's broker gets no metadata updates. Fail its heartbeats, so that its session
-        // expires and other brokers take over if that lasts.
+        // While the disk is full, this node's broker gets no metadata updates. Fail its heartbeats, so that if the disk
+        // stays full, its session expires and other brokers take over.
         if let Some(reason) = self.stalled() {
             return answer(Err(CommandError::new(ErrorCode::KafkaStorageError, reason)));
         }

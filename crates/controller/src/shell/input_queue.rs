@@ -31,7 +31,7 @@ const REQUEST_BYTES_MAX: usize = 32 * 1024;
 /// The maximum logged length of a rejection's detail. It is limited because it may quote a peer.
 const DETAIL_CHARS_MAX: usize = 300;
 
-/// How often input of peers was refused, by reason.
+/// Counts the rejected inputs from peers, by reason.
 #[derive(Debug, Default)]
 pub(super) struct RefusalCounts(Mutex<BTreeMap<&'static str, u64>>);
 
@@ -61,7 +61,7 @@ impl RefusalCounts {
 pub(super) enum Input {
     /// A Raft message.
     Message(RaftMessage, OwnedSemaphorePermit),
-    /// An observer without a listener wants its Raft messages.
+    /// An observer that has no controller listener opens a stream to receive its Raft messages.
     Follow(FollowRequest, mpsc::Sender<Result<RaftMessage, Status>>),
     /// A peer requests a snapshot chunk.
     ChunkRequest(SnapshotRequest, mpsc::Sender<Result<SnapshotChunk, Status>>),
@@ -79,7 +79,7 @@ pub(super) enum Input {
     ConnectionRefused(String),
     /// The client port of the broker with this Raft id has refused a connection.
     BrokerGone(u64),
-    /// A controller's response to this node's introduction, with its address.
+    /// Another controller's address, and its response to this node's introduction.
     Report(String, Box<Report>),
     /// Disk work has ended.
     JobEnded(EndedJob),

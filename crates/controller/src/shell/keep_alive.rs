@@ -76,7 +76,8 @@ impl KeepAlive {
         *lock(&self.state) = None;
     }
 
-    /// The active controller, if it is another node and this node is not stuck.
+    /// The Raft id of the active controller, if that is another node. `None` if this node's state has not been
+    /// refreshed within `BUSY_MAX`.
     pub(super) fn other_leader(&self) -> Option<u64> {
         let state = lock(&self.state);
         let state = state.as_ref().filter(|state| state.at.elapsed() < BUSY_MAX)?;

@@ -28,7 +28,7 @@ use tonic::Status;
 const BACKOFF_MIN: Duration = Duration::from_millis(10);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 
-/// A stream that has lasted this long reconnects without a backoff.
+/// If a stream breaks after lasting this long, it reconnects at once and its backoff is reset.
 const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(2);
 
 /// How often a node sends its `Report` to the controllers until the leader confirms that it is a member.
@@ -37,7 +37,7 @@ pub(super) const INTRODUCE_EVERY: Duration = TICK.saturating_mul(2);
 /// The maximum number of forwarded commands that wait for the leader's response.
 const FORWARDS_MAX: usize = 1_000;
 
-/// The maximum number of this broker's heartbeats in flight. The broker sends them one at a time.
+/// A safety limit on this broker's heartbeats in flight. Normally there is at most one.
 const HEARTBEATS_MAX: usize = 16;
 
 /// How long a forwarded command may take.
@@ -65,7 +65,7 @@ pub(super) struct Links {
     config: LinkConfig,
     timeouts: QuorumTimeouts,
     links: BTreeMap<BrokerId, Link>,
-    /// The bootstrap servers by address. Any node may respond at each.
+    /// The connections to the bootstrap servers. They are keyed by address, because any node may be behind an address.
     bootstrap: BTreeMap<String, Introducer>,
     probes: Probes,
     /// The streams that observers without a listener have opened, by Raft id.
@@ -76,7 +76,7 @@ pub(super) struct Links {
     /// `Follow` calls to the controllers.
     follows_as: Option<u64>,
     input_queue: InputQueue,
-    /// A permit for each forwarded command.
+    /// Limits the number of forwarded commands in flight.
     forwards: Arc<Semaphore>,
     /// Heartbeats have their own permits, so that commands cannot delay them.
     heartbeats: Arc<Semaphore>,
@@ -86,8 +86,8 @@ pub(super) struct Links {
 struct Link {
     address: String,
     connection: LazyConnection,
-    /// A separate connection for commands, because a connection carries a limited number of concurrent calls, and
-    /// commands may wait for long.
+    /// A separate connection for commands. Each connection allows only so many concurrent calls, and slow commands must
+    /// not block the other calls.
     commands: LazyConnection,
     introducer: Introducer,
     queue: mpsc::Sender<RaftMessage>,
@@ -97,12 +97,13 @@ struct Link {
 /// A connection over which this node exchanges `Report`s with the controller at one address.
 struct Introducer {
     connection: LazyConnection,
-    /// Allows one introduction in flight at a time, so that responses arrive in order.
+    /// Allows only one report exchange in flight, so that responses arrive in order.
     in_flight: Arc<Semaphore>,
 }
 
 impl Links {
-    /// Connects to a controller as soon as there is something to send. Must be called within a runtime.
+    /// Creates the links to the controllers. Each connects only when it has something to send. Must be called within a
+    /// tokio runtime.
     pub(super) fn open(
         config: LinkConfig,
         mut timeouts: QuorumTimeouts,
@@ -143,7 +144,7 @@ impl Links {
         self.route(known.map(|(node, link)| (node, link.address)).collect());
     }
 
-    /// Keeps links to exactly these controllers and the configured ones.
+    /// Updates the links to match `controllers` plus the configured voters, and drops all other links.
     pub(super) fn route(&mut self, mut controllers: BTreeMap<BrokerId, String>) {
         controllers.extend(self.config.voters.clone());
         self.links.retain(|node, link| controllers.get(node) == Some(&link.address));
@@ -208,7 +209,7 @@ impl Links {
         others.map(|link| (&link.address, &link.introducer)).chain(&self.bootstrap)
     }
 
-    /// The error for each address that the last introduction did not reach.
+    /// The last connection error for each address to which this node could not send its `Report`.
     pub(super) fn dial_errors(&self) -> BTreeMap<String, String> {
         self.introducers()
             .filter_map(|(address, introducer)| {
@@ -230,8 +231,8 @@ impl Links {
         self.observers.get(&raft_id).filter(|stream| !stream.is_closed())
     }
 
-    /// Sends an observer's messages to `stream` from now on. An open stream is not replaced, because the second caller
-    /// may run on a copy of the metadata directory.
+    /// Registers `stream` for the Raft messages to an observer. An existing open stream is kept, because a second node
+    /// with the same Raft id may be running on a copied metadata directory.
     pub(super) fn add_observer(
         &mut self,
         raft_id: u64,
@@ -282,9 +283,9 @@ impl Links {
         });
     }
 
-    /// Forwards a command to the leader. The command is sent once, and comes back as [`Input::NotAccepted`] if that voter
-    /// certainly did not accept it. It is rejected if too many others wait for the leader. `applied` is the end offset
-    /// of the metadata that this node has applied.
+    /// Forwards a command to the leader, without retrying. The command comes back as [`Input::NotAccepted`] if the
+    /// receiver certainly did not accept it, and is rejected if too many forwarded commands are pending. `applied` is
+    /// the end offset of the metadata that this node has applied.
     pub(super) fn forward(
         &self,
         leader: u64,
@@ -352,7 +353,7 @@ impl Links {
         &self.input_queue.inputs
     }
 
-    /// Introduces this node to every controller that has no introduction in flight.
+    /// Sends this node's report to every controller, except those to which an earlier report is still in flight.
     pub(super) fn introduce_to_all(&self, report: &Report) {
         let (report, timeout) = (report.to_wire(), self.timeouts.request);
         for (address, introducer) in self.introducers() {
@@ -468,7 +469,7 @@ async fn send_messages(
                     }
                 }
             }
-            // If the queue is full, the next attempt reports the refused connection.
+            // Ignore a full input queue, because the next connection attempt reports the refusal again.
             Err(DialError::Refused) => {
                 drop(inputs.try_send(Input::ConnectionRefused(address.clone())))
             }

@@ -45,7 +45,7 @@ pub struct QuorumOptions {
     pub timeouts: QuorumTimeouts,
 }
 
-/// Further settings of a member's connections.
+/// Additional network settings of a quorum member.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct QuorumNetwork {
@@ -55,7 +55,8 @@ pub struct QuorumNetwork {
     pub connect_timeout: Option<Duration>,
     /// The name of the listener that brokers use between themselves.
     pub broker_listener: String,
-    /// How this node connects to each of `controller.listener.names`, in their order. Without any it uses plain TCP.
+    /// The TLS and SASL settings for connecting to each listener in `controller.listener.names`, in that order. If
+    /// empty, this node uses plain TCP.
     #[doc(hidden)]
     pub credentials: Vec<(String, Security)>,
     /// Each listener's authentication and authorization: first for [`QuorumOptions::listener`], then for
@@ -272,8 +273,8 @@ impl Member {
     }
 }
 
-/// Whether `host:port` resolves only to this machine's own interfaces. The test binds a socket, which works only for a
-/// local address.
+/// Whether `host:port` resolves only to this machine's own interfaces. This is checked by binding a socket, which
+/// succeeds only for a local address.
 fn is_local(address: &str) -> bool {
     address.to_socket_addrs().is_ok_and(|mut all| {
         all.all(|one| one.ip().is_loopback() || UdpSocket::bind((one.ip(), 0)).is_ok())

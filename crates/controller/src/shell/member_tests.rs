@@ -23,8 +23,8 @@ const WAIT_MAX: Duration = Duration::from_secs(120);
 /// The errors from a node that is not, or is no longer, the leader.
 const RETRIED: [ErrorCode; 2] = [ErrorCode::NotController, ErrorCode::RequestTimedOut];
 
-/// The only broker. It is not a voter, because stopping that node would fence the broker, and no topic could be
-/// created.
+/// The only broker. Its id differs from the voters' ids, so that stopping a voter does not fence it, which would
+/// prevent topic creation.
 const BROKER: BrokerId = BrokerId(9);
 
 struct Node {

@@ -63,8 +63,8 @@ impl OtherControllers {
         Self { credentials: Arc::new(Credentials { listeners, ..Credentials::default() }), ..self }
     }
 
-    /// The controllers that run with metadata of this cluster, and their addresses. A controller that rejects the
-    /// caller counts too, and so does any open port of a listener with TLS or SASL.
+    /// The running controllers of this cluster, with their addresses. A controller also counts as running if it rejects
+    /// the caller, or if its listener uses TLS or SASL and its port is open.
     ///
     /// # Errors
     /// The OS cannot provide a thread or a file handle.
@@ -140,9 +140,9 @@ impl OtherControllers {
     }
 }
 
-/// Returns the reason, if any, why a recovered node must not start, such as a former quorum that still works. The check
-/// runs before the node becomes leader, because clients would cache its new epochs, and members on release 0.1.0 would
-/// stop on seeing its voter set.
+/// Returns the reason, if any, why a node must not start after a quorum recovery, for example that the old quorum is
+/// still running. Call this before the node becomes leader. Once it leads, clients cache its new epochs, and members on
+/// release 0.1.0 stop when they see its voter set.
 pub(super) async fn check_survivor(
     own: &Report,
     credentials: &Arc<Credentials>,
@@ -222,7 +222,8 @@ async fn submit_at(address: &str, peer: &Peer, request: CommandRequest) -> OpenO
     })
 }
 
-/// Runs calls on a thread of their own, because the caller's thread may belong to a runtime.
+/// Runs `calls` to completion on a new thread, because the caller may already be inside a tokio runtime, and runtimes
+/// cannot nest.
 fn block_on<T: Send>(calls: impl Future<Output = T> + Send) -> io::Result<T> {
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().spawn_scoped(scope, || {

@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 /// How long a lookup or a connection may take.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How often a controller tries the addresses of a live broker until one accepts.
+/// The pause between attempts to find an address at which a live broker accepts connections.
 const SEARCH_EVERY: Duration = Duration::from_secs(10);
 
 /// The probes of all brokers, by Raft id and broker epoch.
@@ -80,7 +80,8 @@ impl Probe {
     }
 }
 
-/// The first address that accepts a connection while the broker is alive.
+/// Returns the first of the broker's addresses that accepts a connection. Tries only while `has_stream` shows that the
+/// broker is alive.
 async fn search(
     addresses: &[String],
     has_stream: &mut watch::Receiver<bool>,

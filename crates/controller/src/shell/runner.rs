@@ -167,8 +167,8 @@ impl DriverEnvironment for ThreadEnvironment {
     fn committed(&mut self, committed: &Committed) {
         *lock(&self.shared.image) = Arc::clone(&committed.image);
         if let Some(peers) = &self.peers {
-            // Update the probes now, because a broker that has just registered may become active and die before the
-            // next tick.
+            // Start probing new brokers now, because a broker that has just registered may become active and die before
+            // the next tick.
             peers.keep_alive.links().probe_brokers(&committed.image);
         }
         (self.on_committed)(committed);
@@ -237,7 +237,7 @@ impl DriverEnvironment for ThreadEnvironment {
 }
 
 impl Runner {
-    /// Opens the metadata directory and replays the log. The only voter also elects itself.
+    /// Opens the metadata directory and replays the log. If this node is the only voter, it also elects itself.
     pub(super) fn open(
         options: ControllerOptions,
         on_committed: OnCommitted,
@@ -249,7 +249,7 @@ impl Runner {
         Ok(Self::new(driver, env))
     }
 
-    /// Opens the metadata directory of a member of a larger quorum. Must be called within a runtime.
+    /// Opens the metadata directory of a node in a multi-node quorum. Must be called within a tokio runtime.
     pub(super) fn open_member(
         options: ControllerOptions,
         membership: Membership,
@@ -409,7 +409,7 @@ impl Runner {
             self.driver.snapshot_ended(written, now_ms());
             self.work()?;
         }
-        // A disk job on another thread may still own the metadata directory.
+        // Wait for running disk jobs, because one may still be using the metadata directory on another thread.
         while self.driver.is_storage_busy() && self.env.peers.is_some() {
             if let input @ Input::JobEnded(_) = next_input(&mut self.env.peers).await {
                 self.handle(input)?;

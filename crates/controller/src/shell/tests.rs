@@ -172,7 +172,7 @@ fn the_log_stays_short_with_ten_thousand_topics() {
     assert_eq!(snapshots, 2);
     let log: u64 =
         files.iter().filter(|(name, _)| name.ends_with(".log")).map(|(_, length)| length).sum();
-    // 300 entries of about 200 bytes at most.
+    // At most 300 entries of about 200 bytes each should remain in the log.
     assert!(log < 200_000, "{files:?}");
 
     let running = start(small);

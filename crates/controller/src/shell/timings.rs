@@ -5,7 +5,7 @@ use headwater_types::EndOffset;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// The metrics cover the current and the previous window, as with Kafka's defaults.
+/// The length of a sample window. As with Kafka's defaults, the metrics cover the current window and the previous one.
 const WINDOW: Duration = Duration::from_secs(30);
 
 /// The maximum number of appends that are timed at once. Further ones are only counted.
@@ -21,9 +21,9 @@ pub struct RaftTimings {
     pub commit_max_ms: f64,
     /// The mean time from this node's candidacy until it knew a leader.
     pub election_mean_ms: f64,
-    /// The maximum time from this node's candidacy until it knew a leader.
+    /// The longest election: from when this node became a candidate until it knew the leader.
     pub election_max_ms: f64,
-    /// Entries that this node has appended as the leader. Each is one record of the metadata log.
+    /// The rate at which this node appends entries as the leader. Each entry is one record of the metadata log.
     pub appends_per_second: f64,
 }
 
@@ -100,7 +100,7 @@ impl Stopwatch {
         }
     }
 
-    /// Ends the windows that are over, and returns the age of the present one.
+    /// Rotates out expired time windows, and returns the age of the current one.
     fn advance(&mut self, now: Instant) -> Duration {
         let since = self.since.get_or_insert(now);
         while now - *since >= WINDOW {

@@ -17,7 +17,7 @@ pub enum BatchError {
     /// The batch is malformed, or its checksum is wrong.
     #[error(transparent)]
     Codec(#[from] CodecError),
-    /// It was not written by us.
+    /// The batch is well-formed, but Headwater did not write it.
     #[error("a batch that is no Raft entry: {0}")]
     Foreign(&'static str),
 }

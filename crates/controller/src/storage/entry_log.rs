@@ -14,11 +14,11 @@ use std::sync::Arc;
 /// The topic that the metadata directory is named after, as in Kafka.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// Kafka's fixed id of that topic.
+/// Kafka's fixed topic id for `__cluster_metadata`.
 pub const METADATA_TOPIC_ID: Uuid = Uuid([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1]);
 
-/// The segment size limit. Segments stay small, because every snapshot rolls a new one, but the largest single append
-/// must fit.
+/// The segment size limit. It is this high only so that the largest single append fits. In practice segments stay
+/// small, because every snapshot rolls a new one.
 const SEGMENT_BYTES: u32 = 1 << 30;
 
 /// The batch size limit: the largest entry plus framing.
@@ -133,8 +133,8 @@ impl EntryLog {
     /// Rolls a new segment, so that the earlier segments can be deleted whole.
     pub(super) fn roll(&mut self, now_ms: i64) -> Result<(), StorageError> {
         self.log.roll(now_ms)?;
-        // Sync now to make the new segment's directory entry durable. The snapshot thread syncs the same directory
-        // next, and a failure there could drop unsynced entries.
+        // Fsync now to make the new segment's directory entry durable. The snapshot thread fsyncs the same directory
+        // next, and a failure there could drop unsynced directory entries.
         self.sync()
     }
 

@@ -53,8 +53,8 @@ pub fn find_lost_entries(
     if !is_damaged && !has_gap {
         return Ok(None);
     }
-    // A snapshot covers the damage only if it reaches the log end, because opening the log also truncates all entries
-    // after the damage. This node may have acknowledged them, and a leader may rely on that.
+    // A snapshot makes up for the damage only if it reaches the log end. Opening the log truncates every entry after
+    // the damage, and a leader may rely on this node's acknowledgement of those entries.
     let last = committed.max(report.end.0.unsigned_abs());
     let mut covering = snapshots.into_iter().filter(|file| file.index >= last);
     let is_covered = covering.any(|file| snapshot::read(disk, &file).is_ok());
@@ -76,7 +76,7 @@ pub fn salvage(disk: &dyn Disk, log_dir: &Path) -> Result<Option<LostEntries>, S
     let mut names: Vec<String> = disk.list(&lost.folder)?.into_iter().map(|one| one.name).collect();
     names.retain(|name| base_of(name).is_some_and(|base| base <= newest.index));
     names.sort();
-    // Keep the last segment, because it holds the first entry after the snapshot.
+    // Keep the last of these segments, because the first entry after the snapshot belongs in it.
     names.pop();
     // Sync the directory before deleting segments. If the last process was killed, the snapshot's directory entry may
     // not be durable yet.

@@ -64,12 +64,12 @@ pub enum StorageError {
     /// The log appended an entry at a different index than Raft expected.
     #[error("entry {expected} was written as entry {found}")]
     Misplaced {
-        /// Raft's index.
+        /// The index that Raft expected.
         expected: u64,
         /// The index that the log assigned.
         found: u64,
     },
-    /// Neither slot of Raft's state can be read.
+    /// Neither of the two stored copies of Raft's hard state can be read.
     #[error(
         "{} is damaged: this node cannot know what it has voted for; remove its metadata directory \
          and let it join as a new voter", path.display()
@@ -84,7 +84,7 @@ pub enum StorageError {
          for; remove its metadata directory and let it join as a new voter", path.display()
     )]
     HardStateMissing {
-        /// The file.
+        /// The path of the missing file.
         path: PathBuf,
     },
     /// A snapshot cannot be read.
@@ -115,9 +115,9 @@ pub enum StorageError {
         damaged_list(damaged)
     )]
     Gap {
-        /// The log's first entry.
+        /// The index of the log's first entry.
         log_start: u64,
-        /// The snapshot's last entry; 0 where there is none.
+        /// The index of the snapshot's last entry, or 0 if there is no snapshot.
         snapshot: u64,
         /// The reasons why newer snapshots cannot be read.
         damaged: Vec<String>,
@@ -219,8 +219,8 @@ pub(crate) fn ends_with_snapshot(
     Ok(newest.is_some_and(|file| file.term == term && file.index >= committed))
 }
 
-/// Rejects a directory of Kafka's controller, which is recognized by its vote file. If the metadata directory is new,
-/// this creates the log directory, which may be missing too.
+/// Rejects a metadata directory written by Apache Kafka's controller, recognized by its `quorum-state` file. If `dir`
+/// does not exist yet, ensures that its parent `log_dir` does.
 fn prepare(disk: &dyn Disk, log_dir: &Path, dir: &Path) -> Result<(), StorageError> {
     match disk.list(dir) {
         Ok(entries) if entries.iter().any(|entry| entry.name == KAFKA_QUORUM_STATE) => {
@@ -241,7 +241,8 @@ impl Storage {
     pub fn open(disk: Arc<dyn Disk>, log_dir: &Path, now_ms: i64) -> Result<Opened, StorageError> {
         let dir = log_dir.join(format!("{METADATA_TOPIC}-0"));
         prepare(&*disk, log_dir, &dir)?;
-        // Open the log before creating the directory, so that a new log does no work until its first write.
+        // Open the log before creating its directory. A new log then has nothing to recover, and touches no files until
+        // its first write.
         let mut log = EntryLog::open(Arc::clone(&disk), &dir, now_ms)?;
         create_dir_durably(&*disk, &dir)?;
         let snapshots = snapshot::list(&*disk, &dir)?;
@@ -282,7 +283,8 @@ impl Storage {
             if last.term == mark.term {
                 entries.remove(0);
             } else {
-                // Power failed before a peer's snapshot had replaced this log.
+                // The log conflicts with the snapshot: a crash interrupted the installation of a peer's snapshot.
+                // Finish it by discarding the log.
                 log.restart_after(mark.index, now_ms)?;
                 entries.clear();
             }
@@ -306,7 +308,7 @@ impl Storage {
         Ok(Opened { storage, restored, damaged_snapshots: damaged })
     }
 
-    /// Makes a write of the core durable.
+    /// Durably stores a write that the Raft core has requested.
     ///
     /// # Errors
     ///
@@ -362,7 +364,7 @@ impl Storage {
         self.snapshots.sort();
     }
 
-    /// Deletes the log up to an entry, and snapshots beyond the two newest.
+    /// Deletes the log up to entry `index`, and all snapshots except the two newest.
     ///
     /// # Errors
     ///

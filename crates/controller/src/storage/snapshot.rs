@@ -33,7 +33,7 @@ const END: u8 = 3;
 pub(super) struct SnapshotFile {
     /// The last index it covers.
     pub(super) index: u64,
-    /// That entry's term.
+    /// The term of the entry at `index`.
     pub(super) term: u64,
     pub(super) path: PathBuf,
 }

@@ -167,7 +167,7 @@ fn replaced_entries_never_count_as_committed_after_a_power_cut() {
         storage.persist(&write(1, 5, 1..=12), 0).unwrap();
         (disk, storage)
     };
-    // Another leader replaces entries 6 to 12, and has committed its own.
+    // A new leader overwrites entries 6 to 12, and has committed up to entry 20.
     let replacing = write(2, 20, 6..=20);
     let (disk, mut storage) = begin();
     let before = disk.operations();

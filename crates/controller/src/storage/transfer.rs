@@ -29,7 +29,8 @@ type OpenSnapshot = (SnapshotMark, Arc<dyn DiskFile>);
 pub(crate) struct SnapshotSource {
     disk: Arc<dyn Disk>,
     metadata_dir: PathBuf,
-    /// The snapshot read last. Its handle outlives the file's removal, so a slow member can finish.
+    /// The most recently read snapshot. The open handle stays readable after the file is deleted, so a slow member can
+    /// finish its download.
     open: Arc<Mutex<Option<OpenSnapshot>>>,
 }
 
@@ -110,7 +111,7 @@ pub(crate) struct IncomingSnapshot {
 /// Why a chunk was rejected.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ChunkError {
-    /// The chunk does not continue the previous ones.
+    /// The chunk does not start where the previous one ended, or does not match the snapshot's size.
     #[error("a piece at byte {position} of {total_bytes} does not continue the snapshot")]
     Mismatch {
         /// The chunk's byte position.

@@ -15,8 +15,8 @@ use headwater_types::{ErrorCode, Ticket, Uuid};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// How long a new member's JoinGroup may wait. It cannot send heartbeats before the response, so only this timeout
-/// detects that it has died.
+/// How long a new member's JoinGroup may wait. The member cannot send heartbeats until it gets the response, so only
+/// this timeout can detect a new member that has died.
 const NEW_MEMBER_JOIN_TIMEOUT_MS: i64 = 5 * 60 * 1_000;
 
 /// The maximum number of pending member ids per group: ids that were issued but not yet used to join.
@@ -25,8 +25,8 @@ const PENDING_MAX: usize = 10_000;
 /// How many protocols a member may name. Kafka's own clients name one or two.
 const PROTOCOLS_MAX: usize = 1_000;
 
-/// The size limit of a member's metadata over all its protocols. The whole group must fit into one record, which Kafka
-/// limits to 1 MiB by default.
+/// The size limit of a member's metadata, summed over its protocols. It is generous: Kafka stores the whole group in
+/// one record, of at most 1 MiB by default.
 const METADATA_BYTES_MAX: usize = 8 << 20;
 
 /// The first version in which a new member must rejoin with its assigned member id (KIP-394).
@@ -307,15 +307,17 @@ impl ClassicGroup {
 
         match self.phase {
             Phase::Stable { .. } if self.select_protocol() == self.protocol => {
-                // No rebalance is needed. The new id must be in the log before the member receives it.
+                // No rebalance is needed, but the static member's new member id must be persisted before the response
+                // is sent.
                 step.write = true;
                 let skips = caller.api_version >= SKIP_ASSIGNMENT_FROM;
                 let mut response = self.join_response(&member_id);
                 if skips {
                     response.skip_assignment = self.is_leader(&member_id);
                 } else {
-                    // This version has no `skip_assignment`, so report the leader's old id. If the member saw itself as
-                    // leader, it would compute an assignment that no member fetches.
+                    // This JoinGroup version has no `skip_assignment`, so report the leader's member id from before
+                    // this rejoin. If the member saw itself as leader, it would compute an assignment that no member
+                    // fetches.
                     response.leader = leader_before.unwrap_or_default();
                     response.members.clear();
                 }

@@ -49,8 +49,9 @@ impl ClassicMember {
             })
     }
 
-    /// Whether the member is exempt from heartbeats, because it waits for a JoinGroup or SyncGroup response. That
-    /// response must restart its session. Otherwise a static member that died meanwhile would never expire.
+    /// Whether the member is exempt from heartbeats because it waits for a JoinGroup or SyncGroup response. The code
+    /// that sends that response must restart the member's session timer, or a static member that died meanwhile would
+    /// never expire.
     pub fn is_exempt_from_heartbeats(&self) -> bool {
         !self.is_new && (self.awaiting_join.is_some() || self.awaiting_sync.is_some())
     }

@@ -32,7 +32,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The protocol type of Kafka's own consumers.
 pub(crate) const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 
-/// A group of the classic protocol. The default is one that never had members.
+/// A group that uses the classic protocol. The `Default` value is a group that has never had members.
 #[derive(Debug, Default)]
 pub(crate) struct ClassicGroup {
     /// The group's latest record in the log, if there is one.
@@ -52,8 +52,8 @@ pub(crate) struct ClassicGroup {
     members: BTreeMap<Str, ClassicMember>,
     /// Member ids by `group.instance.id`.
     static_members: BTreeMap<Str, Str>,
-    /// By instance id, the member id that a static member was given before a failed write rolled it back. The client
-    /// may still use that id.
+    /// The member ids of static members that a failed write rolled back, by instance id. A client may still use such an
+    /// id.
     rolled_back_ids: BTreeMap<Str, Str>,
     /// Member ids that were issued but not yet used to join, each with its expiry time.
     pending_members: BTreeMap<Str, u64>,
@@ -173,7 +173,7 @@ impl GroupCoordinator {
         self.classic_step(turn, group_id, ClassicGroup::handle_join_timer);
     }
 
-    /// Handles a classic group's sync timer.
+    /// Handles a classic group's SyncGroup timeout.
     pub(crate) fn handle_classic_sync_timer(&mut self, turn: &mut Turn<'_>, group_id: &str) {
         self.classic_step(turn, group_id, ClassicGroup::handle_sync_timer);
     }
@@ -237,7 +237,7 @@ impl ClassicGroup {
         self.members.keys().chain(self.pending_members.keys())
     }
 
-    /// The number of this generation.
+    /// The current generation id.
     pub fn generation(&self) -> i32 {
         self.generation
     }

@@ -110,7 +110,7 @@ impl ClassicGroup {
     }
 }
 
-/// The topics in a consumer's subscription. All versions of it, including future ones, begin like version 0.
+/// The topics in a consumer's subscription. Decodes it as version 0, because later versions only append fields.
 fn subscribed_topics(metadata: Bytes) -> Result<Vec<Str>, DecodeError> {
     let mut metadata = Reader::new(metadata);
     metadata.i16()?;

@@ -52,8 +52,8 @@ impl ClassicGroup {
         self.maybe_complete_join(step);
     }
 
-    /// Starts a rebalance of a loaded group if it exceeds the size limit, or if no leader has assigned yet. Returns the
-    /// join deadline.
+    /// Starts a rebalance of a loaded group if it exceeds the size limit, or if its stored record has members but no
+    /// leader. Returns the join deadline.
     pub fn rebalance_after_load(&mut self, members_max: usize, now: Now) -> Option<u64> {
         // A group that was just downgraded from the consumer protocol has no leader in its record. It must rebalance,
         // because the partitions of the members that left have no owner.

@@ -71,7 +71,7 @@ pub enum Api {
     StreamsGroupDescribe(StreamsGroupDescribeRequest),
 }
 
-/// The response to an [`Api`] of the same name.
+/// The response to an [`Api`] request. Each variant answers the request variant of the same name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each variant answers that of the same name")]
 pub enum Response {

@@ -22,7 +22,7 @@ use headwater_protocol::messages::streams_group_records::{
 use headwater_protocol::wire::{DecodeError, EncodeError};
 use std::ops::RangeInclusive;
 
-/// The record types of share groups. They are not decoded, so a damaged one is no error.
+/// The record types of share groups. This module skips them without decoding, so a corrupt one causes no error.
 const SHARE_GROUP_TYPES: RangeInclusive<i16> = 9..=15;
 
 /// Declares the enum, and the conversions between variants of the same name.
@@ -61,7 +61,7 @@ records! {
     GroupMetadata(GroupMetadataKey, GroupMetadataValue),
     /// The epoch of a consumer group.
     ConsumerGroupMetadata(ConsumerGroupKey, ConsumerGroupMetadataValue),
-    /// The topics of a consumer group. Kafka before 4.1 wrote it; now it is only removed.
+    /// The topic metadata of a consumer group, written by Kafka before 4.1. Headwater writes only tombstones for it.
     ConsumerGroupPartitionMetadata(ConsumerGroupKey, ConsumerGroupPartitionMetadataValue),
     /// A consumer group member's identity and subscription.
     ConsumerGroupMemberMetadata(ConsumerGroupMemberKey, ConsumerGroupMemberMetadataValue),
@@ -109,11 +109,12 @@ records! {
 }
 
 impl Record {
-    /// Reads a record of the log; `None` for one of another kind of group.
+    /// Decodes a `__consumer_offsets` record. Returns `None` for record types that this enum lacks, such as those of
+    /// share groups.
     ///
     /// # Errors
     ///
-    /// The record has no format that Apache Kafka 4.3.1 or earlier writes.
+    /// The record's format is not one that Apache Kafka 4.3.1 or earlier writes.
     pub fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<Self>, DecodeError> {
         let record_type = key.first_chunk().copied().map(i16::from_be_bytes);
         if record_type.is_some_and(|it| SHARE_GROUP_TYPES.contains(&it)) {

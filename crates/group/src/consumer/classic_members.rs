@@ -34,7 +34,7 @@ use std::collections::BTreeSet;
 const MEMBER_ID_REQUIRED_FROM: i16 = 4;
 
 impl GroupCoordinator {
-    /// JoinGroup by a classic member of a consumer group that has members.
+    /// Handles JoinGroup from a classic-protocol member for a non-empty consumer group (KIP-848).
     pub(crate) fn join_consumer_group(
         &mut self,
         turn: &mut Turn<'_>,
@@ -270,7 +270,8 @@ impl GroupCoordinator {
         });
     }
 
-    /// LeaveGroup for members of a consumer group, of either protocol: administrators use it, too.
+    /// Handles LeaveGroup for a consumer group. It can remove members of either protocol, because admin clients also
+    /// send it.
     pub(crate) fn leave_consumer_group(
         &mut self,
         turn: &mut Turn<'_>,

@@ -26,8 +26,8 @@ impl GroupCoordinator {
         self.update_target_assignment(turn, group_id);
     }
 
-    /// Takes members out of a group. If only members of the classic protocol are left, it becomes a
-    /// classic one.
+    /// Removes members from a consumer group. If only classic protocol members are left, the group is downgraded to a
+    /// classic group.
     fn remove_members_or_downgrade(
         &mut self,
         turn: &mut Turn<'_>,

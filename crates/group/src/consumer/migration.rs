@@ -39,7 +39,7 @@ impl GroupCoordinator {
         }
         if !group.is_empty() {
             records.extend(upgrade_records(group, group_id, turn)?);
-            // Members that wait in JoinGroup or SyncGroup must rejoin, and then find the consumer group.
+            // Make the members that wait in JoinGroup or SyncGroup rejoin. They then join the upgraded consumer group.
             for (ticket, response) in group.fail_waiting(ErrorCode::RebalanceInProgress) {
                 turn.reply(ticket, response);
             }
@@ -139,7 +139,7 @@ fn upgrade_records(
         let told = member_metadata(member, group.protocol()).map_err(refuse)?;
         members.push((id, has, told));
     }
-    // The leader may have assigned a partition to two members. Only the first keeps it until they rejoin.
+    // The group leader may have assigned a partition to two members. Until they rejoin, only the first member owns it.
     let mut taken = BTreeSet::new();
     for (_, has, _) in &mut members {
         has.retain(|partition| taken.insert(*partition));
@@ -255,7 +255,7 @@ fn downgrade_value(
         let (metadata, classic) = (member.metadata()?, member.classic()?);
         let spoken = classic.supported_protocols.iter().find(|it| it.name == protocol)?;
         let version = Reader::new(spoken.metadata.clone()).i16().unwrap_or(0);
-        // Encoding cannot fail, because the name of an existing topic is never too long.
+        // `write_assignment` below cannot fail, because the name of an existing topic is never too long to encode.
         let current = member.current();
         let has: BTreeSet<&TopicPartition> =
             current.assigned.keys().chain(current.revoking.keys()).collect();

@@ -93,9 +93,9 @@ impl GroupCoordinator {
         }
     }
 
-    /// Applies `change` to a consumer group. The group is created by its first record, and removed with its last. A
-    /// tombstone never replaces a classic group of the same id. A record with a value does, and the classic group's own
-    /// record is already deleted by then.
+    /// Applies `change` to a consumer group. The group is created by its first record, and removed when its last record
+    /// is deleted. If a classic group has the same id, a tombstone has no effect on it, but any other record replaces
+    /// it. The classic group's own record is already deleted by then.
     fn update_consumer_group<T>(
         &mut self,
         group_id: &Str,

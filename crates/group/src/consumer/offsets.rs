@@ -21,7 +21,8 @@ impl ConsumerGroup {
         api_version: i16,
     ) -> Result<(), ErrorCode> {
         let named = request.generation_id_or_member_epoch;
-        // Allow admin clients, and consumers with manual assignment.
+        // An empty group accepts commits without a member epoch. They come from admin clients and from consumers with
+        // manual assignment.
         if named < 0 && self.is_empty() {
             return Ok(());
         }

@@ -17,7 +17,7 @@ pub(crate) enum MemberState {
     UnrevokedPartitions,
     /// The member waits for other members to revoke partitions.
     UnreleasedPartitions,
-    /// A state written by a later version. The member must start again without partitions.
+    /// An unrecognised state, written by a newer release. The member must rejoin without its partitions.
     Unknown,
 }
 
@@ -64,11 +64,11 @@ pub(crate) struct CurrentAssignment {
 
 /// The target and other inputs of a member's reconciliation.
 pub(crate) struct Target<'a> {
-    /// The epoch of the target.
+    /// The target assignment epoch.
     pub(crate) epoch: i32,
     /// The member's target assignment.
     pub(crate) partitions: &'a BTreeSet<TopicPartition>,
-    /// The topics that it subscribes to now. The target may be older than that.
+    /// The topics that the member subscribes to now. The target assignment may predate this subscription.
     pub(crate) subscribed: &'a BTreeSet<TopicId>,
     /// Whether the subscription changed with this heartbeat.
     pub(crate) subscription_changed: bool,
@@ -77,7 +77,7 @@ pub(crate) struct Target<'a> {
 }
 
 impl CurrentAssignment {
-    /// The assignment of a member that has no record of one.
+    /// The default for a member that has no current assignment record.
     pub(crate) const EMPTY: Self = Self {
         epoch: 0,
         previous_epoch: 0,

@@ -22,7 +22,7 @@ use std::mem;
 /// The maximum number of pending member ids per group. A member whose id was evicted requests a new one.
 const PENDING_IDS_MAX: usize = 1_000;
 
-/// One group of KIP-848, with members of both protocols.
+/// A consumer group (KIP-848). Its members may use the consumer protocol or the classic protocol.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ConsumerGroup {
     /// The group epoch, and the hash of the subscribed topics' metadata.
@@ -71,7 +71,7 @@ impl Default for TransientState {
 }
 
 impl TransientState {
-    /// Remembers a member id that the group has given out.
+    /// Remembers a member id returned with MEMBER_ID_REQUIRED, so that the client can rejoin with it.
     pub(crate) fn add_pending(&mut self, member_id: Str) {
         self.pending_ids.push_front(member_id);
         self.pending_ids.truncate(PENDING_IDS_MAX);
@@ -245,7 +245,7 @@ impl ConsumerGroup {
         self.members.iter().filter_map(|(id, member)| Some((id, member, member.metadata.as_ref()?)))
     }
 
-    /// All member ids that have any record.
+    /// The ids of all members that have a record of any type, including those without a member metadata record.
     pub(crate) fn member_ids(&self) -> impl Iterator<Item = &Str> {
         self.members.keys()
     }
@@ -258,7 +258,7 @@ impl ConsumerGroup {
         self.members.get(id).filter(|member| member.metadata.is_some())
     }
 
-    /// A member with its id.
+    /// Looks up a member, and also returns the stored copy of its id.
     pub(crate) fn member_entry(&self, id: &str) -> Option<(&Str, &Member)> {
         self.members.get_key_value(id).filter(|(_, member)| member.metadata.is_some())
     }
@@ -294,14 +294,14 @@ impl ConsumerGroup {
         self.resolved_expressions().filter(move |expression| !used.contains(expression))
     }
 
-    /// The expressions that members subscribe by.
+    /// The regular expressions in the members' subscriptions.
     pub(crate) fn expressions(&self) -> BTreeSet<&Str> {
         let expressions =
             self.members().filter_map(|(_, _, it)| it.subscribed_topic_regex.as_ref());
         expressions.filter(|expression| !expression.is_empty()).collect()
     }
 
-    /// The names of the topics that a member subscribes to, by name and by expression.
+    /// The names of the topics that a member subscribes to, either directly or through its regex.
     pub(crate) fn topics_of<'a>(
         &'a self,
         member: &'a ConsumerGroupMemberMetadataValue,
@@ -320,12 +320,12 @@ impl ConsumerGroup {
         self.members().next().is_none()
     }
 
-    /// Whether any member subscribes to a topic. Then its offsets do not expire.
+    /// Whether any member subscribes to `topic`. Committed offsets of a subscribed topic do not expire.
     pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
         self.members().any(|(_, _, it)| self.topics_of(it).any(|name| name == topic))
     }
 
-    /// Kafka's name of its state, as ListGroups spells it.
+    /// The group's state name, as ListGroups reports it.
     pub(crate) fn state(&self) -> &'static str {
         let is_settled = |member: &Member| {
             let current = member.current();

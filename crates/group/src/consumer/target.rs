@@ -18,8 +18,8 @@ use headwater_protocol::wire::Str;
 use headwater_types::{Now, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The minimum interval for matching expressions against all topics again, because topics may be created by the
-/// thousand.
+/// The minimum time between two matches of the subscribed regular expressions against all topics. It limits the work
+/// when thousands of topics are created.
 const RESOLVE_INTERVAL_MS: u64 = 10_000;
 
 impl GroupCoordinator {

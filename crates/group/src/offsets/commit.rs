@@ -13,7 +13,7 @@ use headwater_protocol::messages::offset_commit::{
 };
 use headwater_types::{ErrorCode, Ticket};
 
-/// The first version that supports consumer groups, and gets `GROUP_ID_NOT_FOUND` for a missing group.
+/// The first OffsetCommit version that supports KIP-848 groups and returns `GROUP_ID_NOT_FOUND` for a missing group.
 const GROUP_ID_NOT_FOUND_FROM: i16 = 9;
 
 impl GroupCoordinator {

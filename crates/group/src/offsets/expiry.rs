@@ -83,8 +83,8 @@ impl GroupCoordinator {
                 gone.map(move |(partition, _)| Self::offset_tombstone(group_id, topic, *partition))
             })
         });
-        // Also delete the offsets in open transactions. Otherwise their commit would give an offset to a new topic of
-        // the same name.
+        // Also delete the pending offsets in open transactions. Once committed, they would apply to a recreated topic
+        // of the same name.
         let pending = turn.pending().filter_map(|record| match record {
             Record::OffsetCommit(key, Some(value)) if is_gone(&key.topic, value.topic_id) => {
                 Some(Self::offset_tombstone(&key.group, &key.topic, key.partition))

@@ -81,7 +81,7 @@ impl Offsets {
         }
     }
 
-    /// All offsets, except those of an earlier topic with the same name.
+    /// All committed offsets, except those committed before their topic was deleted and recreated.
     fn fetch_all(&self, cluster: &dyn ClusterView) -> Vec<OffsetFetchResponseTopics> {
         let topics = self.topics.iter().map(|(name, partitions)| {
             let topic_id = cluster.topic(name).map_or(Uuid::ZERO, |topic| topic.id);

@@ -28,7 +28,7 @@ pub(crate) struct Offsets {
 pub(crate) struct CommittedOffset {
     /// The next record to read.
     pub offset: i64,
-    /// Epoch of the leader from which the last record was read; -1 where it is not known.
+    /// The leader epoch of the last consumed record, or -1 if unknown.
     pub leader_epoch: i32,
     /// The client's metadata string, or `None` if it is empty.
     pub metadata: Option<Box<str>>,
@@ -46,7 +46,7 @@ impl Offsets {
         self.topics.is_empty()
     }
 
-    /// The offset of a partition.
+    /// The committed offset of a partition.
     pub fn get(&self, topic: &str, partition: i32) -> Option<&CommittedOffset> {
         self.topics.get(topic)?.get(&partition)
     }

@@ -28,7 +28,7 @@ impl<'a> PendingOffsets<'a> {
         self.0.get(group).is_some_and(|partitions| partitions.contains(&(topic, partition)))
     }
 
-    /// The topics and partitions of one group.
+    /// The partitions for which an open transaction has a pending offset of this group.
     pub fn partitions(&self, group: &str) -> impl Iterator<Item = (&'a Str, i32)> {
         self.0.get(group).into_iter().flatten().copied()
     }

@@ -276,8 +276,8 @@ fn check_idle(group: &ShareGroup) -> Result<(), Refusal> {
     }
 }
 
-/// The valid start offsets of a reset, and the response to send on success. If a partition repeats, its last offset
-/// wins.
+/// Validates an offset reset. Returns the valid start offsets, and the response to send if the reset succeeds. If a
+/// partition is listed twice, its last offset wins.
 fn check_start_offsets(
     cluster: &dyn ClusterView,
     request: &AlterShareGroupOffsetsRequest,

@@ -1,8 +1,8 @@
 //! The `simple` assignor, which distributes partitions among the members of a share group.
 //!
 //! Topics with the same subscribers form a pool. Each partition of a pool gets `ceil(members / partitions)` members.
-//! The members' shares of a pool differ by at most one partition, and none is empty. Within these rules, members keep
-//! their partitions.
+//! Each member gets at least one partition of the pool, and their partition counts differ by at most one. Within these
+//! rules, members keep their partitions.
 
 use super::state::Partitions;
 use headwater_types::{PartitionIndex, TopicId, TopicPartition};

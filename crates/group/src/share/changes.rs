@@ -32,8 +32,8 @@ const VERIFY_INTERVAL_MS: u64 = 300_000;
 /// A share coordinator operation on the state of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// InitializeShareGroupState for a partition that is new to the group. It replaces any state left by an offset
-    /// reset that arrived late.
+    /// InitializeShareGroupState for a partition that is new to the group. It replaces any stale state that a delayed
+    /// offset reset has left.
     Create {
         /// The group's epoch.
         state_epoch: i32,
@@ -57,7 +57,7 @@ pub(super) type Steps = BTreeMap<TopicPartition, Step>;
 pub struct StateChange {
     /// Identifies the change in the notification of its completion.
     pub number: u64,
-    /// By group and partition. There is at least one step.
+    /// The steps to run, by group id and partition. There is at least one.
     pub steps: BTreeMap<Str, BTreeMap<TopicPartition, Step>>,
 }
 
@@ -73,7 +73,8 @@ pub(super) struct Change {
 }
 
 impl GroupCoordinator {
-    /// Begins to initialise the subscribed partitions that need it.
+    /// Starts initialising the share state of subscribed partitions that have none yet. Periodically, it also verifies
+    /// those already initialised.
     pub(super) fn initialize_share_partitions(&mut self, turn: &mut Turn<'_>, group_id: &Str) {
         let Some(group) = self.shares.groups.get_mut(group_id) else { return };
         let (now_ms, cluster) = (turn.now.monotonic_ms, turn.world);
@@ -87,7 +88,8 @@ impl GroupCoordinator {
         let (state_partitions, mut steps) = (group.state_partitions(), Steps::new());
         let step_for = |partition: &TopicPartition| {
             if state_partitions.deleting.contains(&partition.topic) {
-                // Finish the topic's pending deletion first. The next heartbeat then initialises it.
+                // Finish the pending deletion of the topic's share state first. The next heartbeat then initialises the
+                // partition.
                 Step::Delete
             } else if state_partitions.resetting.contains(partition) {
                 initialize

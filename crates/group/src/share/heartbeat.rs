@@ -275,7 +275,8 @@ impl GroupCoordinator {
         has_changed
     }
 
-    /// Removes the members whose sessions have ended. If they do not fit one batch, the timer is due again at once.
+    /// Removes the members whose sessions have expired. If their tombstones do not fit into one batch, the timer fires
+    /// again at once for the rest.
     pub(super) fn expire_share_sessions(&mut self, turn: &mut Turn<'_>, group_id: &Str) {
         let Some(group) = self.shares.groups.get(group_id) else { return };
         let now_ms = turn.now.monotonic_ms;

@@ -25,7 +25,7 @@ use headwater_types::{Now, TopicId};
 use refusal::Refusal;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The share groups of one partition.
+/// The share groups of one `__consumer_offsets` partition.
 #[derive(Debug, Default)]
 pub(crate) struct ShareGroups {
     groups: BTreeMap<Str, ShareGroup>,
@@ -42,7 +42,7 @@ pub(crate) struct ShareGroups {
 enum Timer {
     /// The session of a member of this group may have ended.
     Sessions(Str),
-    /// This group's record names a deleted topic.
+    /// This group still lists share state for a deleted topic, which must be cleaned up.
     DeletedTopics(Str),
     /// The share coordinator has not completed the `StateChange` with this number in time.
     Change(u64),
@@ -69,8 +69,8 @@ impl ShareGroups {
         ids.iter().for_each(|group_id| self.begin_sessions(now, cluster, group_id));
     }
 
-    /// Remembers the next change number before an input is handled, so that a rollback can cancel the changes that the
-    /// input begins.
+    /// Call this before handling each input. It saves the next change number, so that a rollback can cancel the state
+    /// changes that the input starts.
     pub fn begin_turn(&mut self) {
         self.first_change_of_turn = self.next_change;
     }
@@ -114,7 +114,8 @@ impl ShareGroups {
         self.cancel_changes_of_turn(now)
     }
 
-    /// Gives a session to each member that has none, and sets the group's timer.
+    /// Starts the session timeout of each member that has no deadline yet, and sets the group's timer to the earliest
+    /// deadline.
     fn begin_sessions(&mut self, now: Now, cluster: &dyn ClusterView, group_id: &str) {
         let Some(group) = self.groups.get_mut(group_id) else { return };
         let end_ms = now.deadline_after(cluster.share_settings(group_id).session_timeout_ms.into());

@@ -32,7 +32,7 @@ pub(crate) struct ShareGroup {
     pub has_checked_topics: bool,
     /// Whether all subscribed partitions are known to be initialised.
     pub is_initialized: bool,
-    /// The number of this group's `StateChange` that is in flight at the share coordinator, if any.
+    /// Identifies this group's in-flight `StateChange` at the share coordinator, if any.
     pub change: Option<u64>,
     /// After a failed share coordinator request, heartbeats do not retry before this time.
     pub retry_ms: u64,
@@ -53,10 +53,11 @@ pub(crate) struct Member {
 pub(crate) struct StatePartitions {
     pub initializing: Partitions,
     pub initialized: Partitions,
-    /// The partitions of `initializing` whose offset reset may have taken effect. The record lists them as initialised
-    /// too.
+    /// The partitions of `initializing` whose offset reset may have taken effect. The stored record marks them by
+    /// listing them as both initializing and initialized.
     pub resetting: Partitions,
-    /// Any partition of these topics may still have a state that must be deleted.
+    /// Topics whose share state is being deleted. Any of their partitions may still have state at the share
+    /// coordinator.
     pub deleting: BTreeSet<TopicId>,
 }
 
@@ -90,7 +91,8 @@ impl ShareGroup {
         record
     }
 
-    /// Changes a member, which exists while it has at least one record.
+    /// Applies `change` to a member, creating the member if needed. Removes the member if it has no metadata or
+    /// assignment record left.
     fn change_member<T>(&mut self, member_id: &str, change: impl FnOnce(&mut Member) -> T) -> T {
         let member = self.members.entry(copy_str(member_id)).or_default();
         let before = change(member);
@@ -100,7 +102,7 @@ impl ShareGroup {
         before
     }
 
-    /// Whether the group has no records left.
+    /// Whether all of the group's coordinator records have been tombstoned.
     pub fn has_no_records(&self) -> bool {
         self.metadata.is_none()
             && self.target.is_none()
@@ -121,7 +123,7 @@ impl ShareGroup {
         if self.members.is_empty() { "Empty" } else { "Stable" }
     }
 
-    /// The names that any member subscribes to.
+    /// The names of all topics that at least one member subscribes to.
     pub fn topics(&self) -> BTreeSet<&Str> {
         self.members.values().flat_map(Member::topics).collect()
     }

@@ -1,4 +1,5 @@
-//! The `sticky` assignor: all members get equally many active tasks, and a task stays where its state is.
+//! The `sticky` assignor: it spreads active tasks evenly over the members, and prefers to keep a task on the member
+//! that has its state.
 
 use super::tasks::{Role, Task, Tasks};
 use headwater_protocol::wire::Str;
@@ -16,7 +17,7 @@ pub(super) struct MemberSpec<'a> {
 pub(super) struct TaskCount {
     pub subtopology: Str,
     pub count: i32,
-    /// Only tasks with state get standbys.
+    /// Whether the subtopology is stateful. Only stateful tasks get standby replicas.
     pub has_state: bool,
 }
 

@@ -1,6 +1,6 @@
 //! StreamsGroupHeartbeat: a member joins, reports the tasks that it owns, and receives its assignment.
 //!
-//! The whole request is validated before the first record, so a rejected request has no effect.
+//! The whole request is validated before any coordinator record is written, so a rejected request has no effect.
 
 use super::reconcile::CurrentAssignment;
 use super::refusal::{JOIN_EPOCH, LEAVE_EPOCH, Refusal, check};
@@ -29,7 +29,7 @@ use std::sync::Arc;
 pub struct StreamsHeartbeatAnswer {
     /// The response for the member. Its last status names the missing topics, if there are any.
     pub response: StreamsGroupHeartbeatResponse,
-    /// Repartition and changelog topics. A replication factor of 0 means the default.
+    /// The repartition and changelog topics that the broker must create. A replication factor of 0 means the default.
     pub missing_topics: Vec<TopicInfo>,
 }
 
@@ -41,7 +41,7 @@ impl From<StreamsGroupHeartbeatResponse> for StreamsHeartbeatAnswer {
 
 /// A heartbeat that has passed all checks.
 struct ValidHeartbeat {
-    /// The member's topology, if the group has none yet.
+    /// The topology that the member sent. Set only if the group has none yet.
     new_topology: Option<StreamsGroupTopologyValue>,
     configured: Arc<ConfiguredTopology>,
     /// The member's tasks, if the request lists them.
@@ -77,7 +77,8 @@ impl GroupCoordinator {
         turn.reply(ticket, Response::StreamsGroupHeartbeat(Box::new(answer)));
     }
 
-    /// The streams group with this id, or `None` if a joining member may create it.
+    /// Finds the streams group with this id. Returns `None` if a member is joining and the id is unused or belongs to
+    /// an empty classic group.
     pub(super) fn find_streams_group(
         &self,
         group_id: &str,
@@ -205,8 +206,8 @@ impl GroupCoordinator {
                 status::ASSIGNMENT_DELAYED,
                 "The assignment waits for more members, or for its interval.",
             ));
-            // Shorten the heartbeat interval to the remaining delay, but only if the topology is ready. A client gives
-            // up on missing source topics after just a few intervals.
+            // Shorten the heartbeat interval to the remaining assignment delay, but only if the topology is ready.
+            // Otherwise the client, which waits only a few intervals for missing source topics, would give up too soon.
             if configured.problem.is_none() {
                 response.heartbeat_interval_ms =
                     i32::try_from(delay_ms).unwrap_or(i32::MAX).min(settings.heartbeat_interval_ms);
@@ -253,8 +254,8 @@ impl StreamsGroup {
     ) -> Option<StreamsGroupHeartbeatResponse> {
         let (member, metadata) = self.member(&request.member_id)?;
         let current = member.current();
-        // Resend the assignment if the member's epoch or tasks differ from it, because the member may have missed the
-        // last response.
+        // Resend the assignment if the member reports a different epoch or different tasks, because it may have missed
+        // the last response.
         let is_behind = request.member_epoch != current.epoch
             || owned.is_some_and(|owned| !owned.iter().eq(current.assigned.keys()));
         let tasks = |role: Option<Role>| {

@@ -1,4 +1,5 @@
-//! Reconciliation: a member revokes first, and gets a task only when no other member blocks it.
+//! Reconciliation of task assignments: a member first revokes the tasks that it loses. It gets a new task only when no
+//! other member has a conflicting claim on that task.
 
 use super::state::StreamsGroup;
 use super::tasks::{Role, Task, TaskEpochs, Tasks, active_to_record, from_record, to_record};
@@ -21,7 +22,7 @@ pub(super) struct CurrentAssignment {
 }
 
 impl CurrentAssignment {
-    /// A member that has just joined.
+    /// The assignment of a member that has just joined.
     pub const EMPTY: Self = Self {
         epoch: 0,
         previous_epoch: -1,
@@ -119,8 +120,8 @@ impl StreamsGroup {
         .filter(|next| next != current)
     }
 
-    /// Whether another member blocks this member from getting a task. A task has only one active owner, and the threads
-    /// of a process share the task's state directory.
+    /// Whether this member must wait for another member to release the task. A task has only one active owner. Within
+    /// one process, only one member may hold it in any role, because they share its state directory.
     fn is_unreleased(&self, member_id: &str, process_id: &str, task: &Task) -> bool {
         let (active, standby) = (task.as_role(Role::Active), task.as_role(Role::Standby));
         self.members().filter(|(id, ..)| *id != member_id).any(|(_, other, metadata)| {

@@ -1,4 +1,5 @@
-//! A streams group's state, built from its records. They may come in any order, because compaction leaves gaps.
+//! A streams group's state, rebuilt from its records. The records must be accepted in any order, because compaction may
+//! have removed earlier ones.
 
 use super::reconcile::CurrentAssignment;
 use super::tasks::{Role, Tasks, from_record, to_record};
@@ -17,10 +18,10 @@ use std::collections::BTreeMap;
 use std::mem;
 use std::sync::Arc;
 
-/// The epoch of a group without records. It is not 0, because member epoch 0 means joining.
+/// The epoch of a group that has no metadata record yet. It is not 0, because member epoch 0 means joining.
 const FIRST_EPOCH: i32 = 1;
 
-/// One group of KIP-1071.
+/// The state of one streams group (KIP-1071).
 #[derive(Debug, Default)]
 pub(crate) struct StreamsGroup {
     pub(super) metadata: Option<StreamsGroupMetadataValue>,
@@ -142,7 +143,8 @@ impl StreamsGroup {
         self.members().next().is_none()
     }
 
-    /// Whether members read a topic. Then its offsets do not expire.
+    /// Whether the group has members and its topology reads `topic`. The committed offsets of such a topic do not
+    /// expire.
     pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
         !self.is_empty() && self.subtopologies_reading(topic).next().is_some()
     }
@@ -156,7 +158,7 @@ impl StreamsGroup {
             .map(|one| &one.subtopology_id)
     }
 
-    /// Kafka's name of its state.
+    /// The group's state, under the name that Kafka uses.
     pub(crate) fn state(&self) -> &'static str {
         let validated = self.metadata.as_ref().map(|metadata| metadata.validated_topology_epoch);
         if self.is_empty() {

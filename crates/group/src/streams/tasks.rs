@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A member's role for a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Role {
-    /// It processes the task's records.
+    /// The member processes the task's records.
     Active,
-    /// It keeps a copy of the task's state.
+    /// The member keeps a copy of the task's state.
     Standby,
 }
 
@@ -83,7 +83,7 @@ pub(super) fn to_record<'a>(role: Role, tasks: impl IntoIterator<Item = &'a Task
 /// Converts the active tasks to the record format, with their epochs.
 pub(super) fn active_to_record(held: &TaskEpochs) -> Vec<TaskIds> {
     let mut all = to_record(Role::Active, held.keys());
-    // Active tasks sort first in `held`, so its first epochs are theirs.
+    // Active tasks sort first in `held`, so the leading epochs belong to them.
     let mut epochs = held.values().copied();
     for ids in &mut all {
         ids.assignment_epochs = Some(epochs.by_ref().take(ids.partitions.len()).collect());

@@ -12,8 +12,8 @@ use headwater_protocol::messages::streams_group_records::{
 use headwater_protocol::wire::Str;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The maximum number of subtopologies per group. Computing their partition counts blocks the other groups of the same
-/// `__consumer_offsets` partition.
+/// The maximum number of subtopologies per group. It is limited because computing their partition counts blocks the
+/// other groups of the same `__consumer_offsets` partition.
 const SUBTOPOLOGIES_MAX: usize = 1_000;
 
 /// The maximum number of topic references in a topology, including repeats and those in copartition groups.
@@ -22,8 +22,8 @@ const TOPIC_REFERENCES_MAX: usize = 10_000;
 /// The maximum number of tasks per group.
 pub(super) const TASKS_MAX: usize = 50_000;
 
-/// The maximum length of a subtopology id, because every task comparison reads it. Kafka Streams uses small numbers as
-/// ids.
+/// The maximum length of a subtopology id. It is limited because every comparison of two tasks compares their
+/// subtopology ids. Kafka Streams uses small numbers as ids.
 pub(super) const ID_BYTES_MAX: usize = 255;
 
 /// The maximum number of topics that a status message lists.
@@ -201,7 +201,7 @@ pub(super) fn configure(
     }
 }
 
-/// The numbers of partitions of a topology's topics.
+/// The partition count of each topic in a topology.
 struct PartitionCounts<'a> {
     subtopologies: &'a [Subtopology],
     cluster: &'a dyn ClusterView,
@@ -309,8 +309,8 @@ impl<'a> PartitionCounts<'a> {
         }
     }
 
-    /// Copartitioned topics need equal partition counts. Repartition topics without a fixed count take that of the
-    /// others.
+    /// Checks that copartitioned topics have the same partition count, and assigns that count to the repartition topics
+    /// that have no fixed one.
     fn copartition(
         &mut self,
         one: &'a Subtopology,

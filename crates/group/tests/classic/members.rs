@@ -364,7 +364,8 @@ fn a_failed_write_does_not_fence_a_static_member_that_has_restarted() {
     };
     let first = join(&mut coordinator, "");
     coordinator.sync(&first, &[]);
-    // The member restarts during a rebalance, so its new id is not written until the assignment is.
+    // The member restarts during a rebalance, so its new member id is only written to the log together with the next
+    // assignment.
     join(&mut coordinator, &first.member_id);
     let second = join(&mut coordinator, "");
     coordinator.append_error = Some(ErrorCode::NotEnoughReplicas);

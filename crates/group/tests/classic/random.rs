@@ -18,8 +18,8 @@ const CLIENTS: usize = 5;
 
 const STEPS: usize = 600;
 
-/// How long a group may take to settle after the faults stop: a dead member's session, a rebalance, and some time for
-/// lost responses.
+/// How long a group may take to settle after the faults stop. It covers a dead member's session timeout, one rebalance,
+/// and a margin for lost responses.
 const SETTLES_IN_S: u64 = 150;
 
 /// A consumer's state, with the request that it waits for.
@@ -51,8 +51,8 @@ struct History {
     owners: BTreeMap<(i32, u8), usize>,
     /// The newest generation in which a client received an assignment.
     newest: i32,
-    /// The commits in flight. `confirmed` is the highest acknowledged offset. Each commit has a higher offset than the
-    /// one before.
+    /// The offset commits in flight: the ticket, the offset, and the newer generation if the sender's was stale,
+    /// else 0. Offsets increase with each commit, and `confirmed` is the highest acknowledged one.
     commits: Vec<(Ticket, i64, i32)>,
     offset: i64,
     confirmed: i64,
@@ -206,7 +206,8 @@ impl History {
         self.commits.push((ticket, self.offset, if generation < newest { newest } else { 0 }));
     }
 
-    /// Invariant: no commit is accepted once a later generation has its assignment.
+    /// Checks that an offset commit from an old generation is rejected once a later generation has received its
+    /// assignment.
     fn check_commits(&mut self) {
         let coordinator = &mut self.coordinator;
         let confirmed = &mut self.confirmed;

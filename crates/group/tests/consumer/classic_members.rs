@@ -183,7 +183,7 @@ fn a_classic_member_that_does_not_sync_or_rejoin_in_time_is_removed() {
     coordinator.advance_time(6_000);
     assert_eq!(coordinator.classic_heartbeat("old", 2), ErrorCode::UnknownMemberId);
 
-    // The member should rejoin, but only sends heartbeats.
+    // The member is told to rejoin but only sends heartbeats, so it is removed after the rebalance timeout.
     let generation = coordinator.join(quick).generation_id;
     coordinator.sync(sync("old", generation)).unwrap();
     coordinator.beat(joining("newer", &["a"]));
@@ -215,7 +215,7 @@ fn a_removed_member_learns_that_it_has_lost_its_partitions() {
     let mut coordinator = mixed();
     let has = coordinator.sync(sync("old", 2)).unwrap();
     let mut id = "old".to_owned();
-    // Run twice. The second round shows that a newly issued member id may join with owned partitions only once.
+    // The second round checks that the member id issued in the first round is also rejected after its removal.
     for _ in 0..2 {
         let members = vec![MemberIdentity { member_id: id.as_str().into(), ..Default::default() }];
         let removal = LeaveGroupRequest { group_id: "group".into(), members, ..Default::default() };

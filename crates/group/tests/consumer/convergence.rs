@@ -46,7 +46,7 @@ impl Random {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Next {
     Join,
-    /// Only in the classic protocol.
+    /// SyncGroup, which only the classic protocol has.
     Sync,
     Heartbeat,
 }
@@ -67,7 +67,7 @@ struct Member {
     unsure: bool,
     /// The owned partitions that it last reported.
     told: Option<OwnedPartitions>,
-    /// When it sent the last request that got a response. Its session counts from then.
+    /// When the member sent its last request that got a response. Its session timeout runs from then.
     heard_ms: u64,
     /// The assignments that it computed as the leader of a classic group.
     assignments: Vec<SyncGroupRequestAssignment>,

@@ -30,7 +30,7 @@ pub struct Cluster {
     pub share: ShareSettings,
     pub group_settings: BTreeMap<String, GroupSettings>,
     topics: BTreeMap<Str, Topic>,
-    /// How many topics there ever were: ids are never used again.
+    /// The number of topics ever created, so that topic ids are never reused.
     topics_created: u128,
 }
 
@@ -306,8 +306,8 @@ impl Coordinator {
         self.now_ms = until_ms;
     }
 
-    /// Fails over to a new coordinator, which loads the committed batches and `survive` more. Waiting requests get
-    /// `NOT_COORDINATOR`.
+    /// Fails over to a new coordinator, which loads the committed batches and the first `survive` uncommitted ones.
+    /// Waiting requests get `NOT_COORDINATOR`.
     pub fn fail_over(&mut self, survive: usize) {
         let kept = self.committed.saturating_add(survive).min(self.log.len());
         self.log.truncate(kept);

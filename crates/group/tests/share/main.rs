@@ -126,7 +126,7 @@ impl Coordinator {
         answer
     }
 
-    /// The member joins, and all partitions are initialised. Returns its epoch.
+    /// Joins the group as `member`, and completes the initialisation of all partitions. Returns the member epoch.
     fn join(&mut self, member: &str, topics: &[&str]) -> i32 {
         let first = self.beat(joining(member, topics));
         assert_eq!(first.error_code, 0);

@@ -1,4 +1,4 @@
-//! Joining, assignments, sessions and failures.
+//! Tests of share group membership: joins, assignments, sessions and failures.
 
 use super::{Beat, Coordinator, alive, assigned, code, create, initialize, joining};
 use headwater_group::internal::{Failures, Notification};

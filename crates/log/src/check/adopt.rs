@@ -22,7 +22,7 @@ pub struct SourcePartition {
     pub partition: PartitionIndex,
     /// The topic id, if the directory records one.
     pub topic_id: Option<TopicId>,
-    /// Its entries in the checkpoints of the log directory.
+    /// The partition's entries in the log directory's checkpoint files.
     pub around: CheckpointedState,
 }
 
@@ -62,8 +62,8 @@ pub fn find_sources(disk: &dyn Disk, path: &Path) -> Result<Source, DiskError> {
     }
     let dir = check_log_dir(disk, path)?;
     for entry in entries.into_iter().filter(|entry| entry.is_folder) {
-        // Skip directories that were moved aside, such as `-stray` ones. Several may belong to the same partition, so
-        // the caller must pass such a directory's own path.
+        // Skip directories that were moved aside, such as `-stray` ones, because several may belong to the same
+        // partition. To adopt one, the caller must pass its path directly.
         let Some((topic, partition)) = parse_dir_name(&entry.name) else { continue };
         if topic == METADATA_TOPIC {
             continue;

@@ -40,14 +40,14 @@ pub(super) struct ChosenBatches {
 }
 
 impl ChosenBatches {
-    /// Chooses from batches that are sorted by position. They may overlap, because a copy may end inside the next batch
-    /// without changing any of its bytes.
+    /// Chooses the batches that belong to the log. `all` is sorted by position. Byte ranges may overlap, because a
+    /// misplaced copy may end inside the next batch without changing any of that batch's bytes.
     pub fn of(all: Vec<BatchLocation>) -> Self {
         if all.is_sorted_by(|a, b| a.last < b.base && a.end <= b.position) {
             return Self { locations: all };
         }
-        // Find the best ascending subsequence. A batch can only follow a batch that ends before it starts, so each
-        // candidate sequence waits in a heap until the scan has passed its last byte.
+        // Find the best subsequence of batches with ascending offsets. Batches must not overlap in the file, so each
+        // candidate subsequence waits in a heap until the scan has passed its last byte.
         let mut lasts: Vec<i64> = all.iter().map(|location| location.last).collect();
         lasts.sort_unstable();
         let rank = |offset: i64| lasts.partition_point(|last| *last < offset);
@@ -119,7 +119,7 @@ impl Run {
     }
 }
 
-/// A Fenwick tree of the best sequences, indexed by the rank of their last offset.
+/// A Fenwick tree of the best runs of batches, indexed by the rank of their last offset.
 struct BestRuns(Vec<Option<Run>>);
 
 impl BestRuns {
@@ -143,8 +143,9 @@ impl BestRuns {
     }
 }
 
-/// Whether a batch's epoch is wrong, judging by the epochs of the following batches. Epochs never decrease, so it is
-/// wrong if dropping it leaves more epochs in order than keeping it. On a tie, it is wrong unless it appears again.
+/// Whether a batch's epoch is an outlier, given the epochs of the following batches in `behind`. Epochs never decrease,
+/// so it is one if the longest non-decreasing subsequence is longer without it. On a tie, it is an outlier unless a
+/// following batch has the same epoch.
 pub(super) fn is_out_of_order(epoch: i32, behind: &[i32]) -> bool {
     let with = longest_ascending_len(behind.iter().copied().filter(|next| *next >= epoch)) + 1;
     let without = longest_ascending_len(behind.iter().copied());
@@ -193,7 +194,7 @@ mod tests {
     #[test]
     fn of_two_runs_the_one_with_more_offsets_is_chosen() {
         let three = BatchLocation { last: 20, ..location_at(100, 18) };
-        // The first batch claims offset 20, but its real offset is 16.
+        // The first batch has a corrupt base offset of 20, so it overlaps the second batch (offsets 18 to 20).
         let chosen = ChosenBatches::of(vec![location_at(0, 20), three, location_at(200, 21)]);
         assert_eq!(chosen.locations, [three, location_at(200, 21)]);
     }

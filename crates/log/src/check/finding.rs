@@ -24,11 +24,11 @@ pub enum Meaning {
     Stray,
     /// A file left over from an earlier deletion or rewrite.
     Leftover,
-    /// The end of a write that was never finished.
+    /// An incomplete write at the end of the log.
     TornTail,
     /// A file that can be rebuilt from the log.
     Rebuildable,
-    /// The part of a batch's header that its checksum does not cover is wrong; its records are not.
+    /// A batch's records are intact, but a header field that its checksum does not cover is wrong.
     WrongHeader,
     /// The checksum is valid but the records are malformed, so they were appended that way.
     Unreadable,

@@ -112,8 +112,8 @@ impl IndexChecks {
             disk,
             log.with_extension("index"),
             OffsetEntry::parse,
-            // An all-zero entry is unused: the first batch has no entry, because entries are added only after some
-            // kilobytes.
+            // An all-zero entry is an unused slot. It cannot be the first batch's entry, because indexing starts only
+            // after some kilobytes.
             |entry| *entry != OffsetEntry::default(),
             |a: &OffsetEntry, b| a.relative < b.relative && a.position < b.position,
         )?;

@@ -44,7 +44,8 @@ pub fn find_damaged_files(disk: &dyn Disk, log_dir: &Path) -> Result<Vec<Finding
 }
 
 impl JournalReport {
-    /// Whether it holds records of a partition. After a power cut the segments may lack them until the journal is replayed.
+    /// Whether the journal holds records of this partition. After a power cut, the segments may lack them until the
+    /// journal is replayed.
     pub fn has_records(&self, topic: TopicId, partition: PartitionIndex) -> bool {
         self.logs.get(&(topic, partition)).is_some_and(|(_, has_records)| *has_records)
     }
@@ -61,7 +62,8 @@ impl JournalReport {
             return checkpointed_state;
         };
         let end = if *has_records { known.recovery_point } else { known.end };
-        // Ignore the checkpointed recovery point if the journal shows a truncation, because it may then be too high.
+        // Ignore the checkpointed recovery point if the journal shows a truncation, because the checkpoint may predate
+        // the truncation and be too high.
         let checkpointed = checkpointed_state.recovery_point.filter(|_| !known.truncated);
         CheckpointedState { recovery_point: checkpointed.max(Some(end)), ..checkpointed_state }
     }

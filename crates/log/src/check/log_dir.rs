@@ -32,7 +32,7 @@ pub struct CheckpointedState {
     pub clean_stop: bool,
     /// All records before this offset were on stable storage. `None` if the checkpoint has no entry.
     pub recovery_point: Option<EndOffset>,
-    /// Records before it were deleted.
+    /// The log start offset. Earlier records were deleted.
     pub log_start: Offset,
     /// The checkpointed high watermark, if any.
     pub high_watermark: Option<EndOffset>,
@@ -44,7 +44,7 @@ pub struct CheckpointedState {
 pub struct LogDirIdentity {
     /// The node.
     pub node: BrokerId,
-    /// The cluster.
+    /// The id of the cluster that the log directory belongs to.
     pub cluster_id: Option<String>,
     /// The directory id.
     pub directory_id: Option<DirectoryId>,

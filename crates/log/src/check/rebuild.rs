@@ -15,9 +15,9 @@ const INDEX_INTERVAL_BYTES: u32 = 4096;
 /// The files to rebuild.
 #[derive(Debug, Default)]
 pub(super) struct FilesToRebuild {
-    /// Indexes of segments.
+    /// The index files to rebuild, by segment base offset and file kind.
     pub indexes: BTreeSet<(i64, FileKind)>,
-    /// Offsets of snapshots.
+    /// The offsets of the producer snapshots to rebuild.
     pub snapshots: BTreeSet<i64>,
     pub epochs: bool,
 }
@@ -28,8 +28,8 @@ impl FilesToRebuild {
     }
 }
 
-/// Rebuilds the `wanted` files. The producer state from before the first segment comes from one of the valid snapshots
-/// in `right`.
+/// Rebuilds the `wanted` files. `right` has the offsets of the valid producer snapshots, one of which supplies the
+/// producer state from before the first segment.
 pub(super) fn rebuild(
     disk: &dyn Disk,
     dir: &Path,

@@ -45,7 +45,7 @@ pub enum RepairStep {
         file: PathBuf,
         /// Where the batch begins.
         position: u64,
-        /// Its offsets afterwards.
+        /// The batch's offsets after the correction.
         offsets: Option<OffsetRange>,
         /// A description of the problem.
         problem: String,
@@ -160,7 +160,7 @@ impl RepairPlan {
         &self.steps
     }
 
-    /// Where the log continues, if its tail is lost.
+    /// The log's new end, if its tail is lost.
     pub fn new_end(&self) -> Option<NewEnd> {
         self.new_end
     }
@@ -196,7 +196,8 @@ impl RepairPlan {
     fn new_end_after(&self, finding: &Finding) -> Option<NewEnd> {
         let lost = finding.offsets.filter(|_| finding.meaning == Meaning::Missing)?;
         let is_replacement = self.outcome.segments.is_empty();
-        // If all segments are lost, skip their offsets, so that offsets which consumers have committed are not reused.
+        // If all segments are lost, restart the log after the lost range, so that offsets that consumers have committed
+        // are not reused.
         let at = if is_replacement { lost.end? } else { self.outcome.report.end };
         Some(NewEnd { at, lost, begins_anew: is_replacement })
     }
@@ -275,8 +276,8 @@ impl RepairPlan {
         });
     }
 
-    /// A snapshot is rebuilt only at a segment's base offset or at the log end. Beyond the end, it would describe lost
-    /// batches.
+    /// Whether a producer snapshot may be rebuilt at `at`, which must be a segment's base offset or the log end. A
+    /// snapshot beyond the log end would describe lost batches.
     fn may_have_snapshot(&self, at: i64) -> bool {
         let end = self.outcome.report.end.0;
         at == end || at < end && self.outcome.segments.contains_key(&at)
@@ -377,8 +378,8 @@ impl RepairPlan {
         accept_gaps(disk, after, self.checkpointed_state.log_start)
     }
 
-    /// Rewrites the segments that extend past the recovery point. A failed sync in the broker may have left their
-    /// records only in the page cache, where a later sync would skip them.
+    /// Rewrites the segments that extend past the recovery point. After a failed fsync in the broker, their records may
+    /// exist only in cached pages that the kernel has marked clean, which a later fsync would skip.
     fn rewrite_unsynced(&self, disk: &dyn Disk) -> Result<(), DiskError> {
         let point = self.checkpointed_state.recovery_point.unwrap_or(EndOffset(0));
         let mut end = self.outcome.report.end.0;
@@ -464,7 +465,7 @@ fn rewrite(
     disk.run(&DiskTask::SyncFolder(dir.to_owned()))
 }
 
-/// Saves the bytes that an edit removes in a side file.
+/// Backs up the bytes that an edit will remove, by copying them to a separate file.
 fn save_removed_bytes(
     disk: &dyn Disk,
     file: &dyn DiskFile,
@@ -472,7 +473,7 @@ fn save_removed_bytes(
     edit: &Edit,
 ) -> Result<(), DiskError> {
     let end = match edit.head {
-        // Only the header changes.
+        // Save only the batch header, because this edit changes nothing else.
         Some(_) => edit.end.min(edit.position + header_bytes_max()),
         None => edit.end,
     };

@@ -16,13 +16,14 @@ use headwater_types::Offset;
 /// The information about a segment that is known before the scan.
 #[derive(Clone, Debug)]
 pub(super) struct Bounds {
-    /// The offset in its name.
+    /// The base offset from the segment's file name.
     pub base: i64,
-    /// Where the next segment begins.
+    /// The base offset of the next segment, if there is one.
     pub next_base: Option<i64>,
     /// The log end offset, if it is known.
     pub known_end: Option<i64>,
-    /// The leader epoch that follows the segment, if it is known.
+    /// The leader epoch of the next segment's first batch, if known. For the last segment after a clean shutdown, it is
+    /// the latest checkpointed epoch.
     pub next_epoch: Option<i32>,
     /// The leader epoch checkpoint, if there is one.
     pub epochs: Option<EpochCache>,
@@ -46,7 +47,7 @@ pub(super) struct CorruptRange {
     pub end: u64,
     /// The first offset that is missing.
     pub first: i64,
-    /// The offset at which the log continues, if it is known.
+    /// The first offset after the corrupt range, if it is known.
     pub until: Option<i64>,
     pub problem: String,
     /// Whether an intact batch follows in the same segment.
@@ -151,7 +152,8 @@ impl<'a> Walker<'a> {
         let belongs = self.chosen(found.position)?.contains(&found);
         let until = self.resume_offset(found.end())?;
         if belongs && head.base >= self.expected && self.fits(&head, until) {
-            // A gap: offsets that compaction, a repair or an ended transaction left out.
+            // Accept the batch despite the offset gap before it. Compaction, a repair or an ended transaction can leave
+            // such gaps.
             return Ok(ScanItem::Intact(found));
         }
         let chosen = self.chosen(found.position)?;
@@ -168,8 +170,8 @@ impl<'a> Walker<'a> {
         }))
     }
 
-    /// Whether the same batch also appears elsewhere in the segment. A misdirected copy must not get the offsets of the
-    /// batch that it overwrote.
+    /// Whether the same batch also appears elsewhere in the segment. If so, this may be a copy left by a misdirected
+    /// disk write, and a repair must not give it the offsets of the batch that it overwrote.
     fn appears_elsewhere(&self, found: &ScannedBatch) -> Result<bool, DiskError> {
         for from in [0, found.end()] {
             let mut scanner = Scanner::new(self.file, from, self.length, WINDOW_WHOLE);
@@ -293,8 +295,8 @@ impl<'a> Walker<'a> {
         })
     }
 
-    /// Checks a batch whose leader epoch is higher than all earlier ones, and returns the correct epoch if it is wrong.
-    /// Trusting a wrong epoch would make the epochs of all following batches look wrong.
+    /// Checks a batch that raises the leader epoch. If its epoch is corrupt, returns the one to use instead. Trusting a
+    /// corrupt epoch would make the epochs of all following batches look wrong.
     fn corrected_epoch(&mut self, found: &ScannedBatch) -> Result<Option<i32>, DiskError> {
         let (before, epoch) = (self.epoch, found.head.epoch);
         let epochs = self.bounds.epochs.as_ref();
@@ -320,7 +322,8 @@ impl<'a> Walker<'a> {
         Ok(Some(known.unwrap_or(if before < 0 { first } else { before })))
     }
 
-    /// The offset at which the log continues after the position `end`.
+    /// The offset at which the log continues after the file position `end`. `follower` is the base offset of the next
+    /// batch in this segment, if known.
     fn offset_after(&self, end: u64, follower: Option<i64>) -> Option<i64> {
         let at_end = end >= self.length;
         let behind = self.bounds.next_base.or(self.bounds.known_end.filter(|_| at_end));
@@ -328,8 +331,8 @@ impl<'a> Walker<'a> {
     }
 
     fn fits(&self, head: &ParsedHeader, until: Option<i64>) -> bool {
-        // A closed segment may exceed the range of relative offsets, because compaction in Kafka before 2.0 merged
-        // small segments that way.
+        // A closed segment may hold offsets too far from its base for a relative offset. Compaction in Kafka before 2.0
+        // created such segments when it merged small ones.
         (relative(self.bounds.base, head.last).is_some() || self.bounds.next_base.is_some())
             && head.base >= self.bounds.base
             && self.bounds.next_base.is_none_or(|next| head.last < next)
@@ -371,7 +374,8 @@ impl<'a> Walker<'a> {
         })
     }
 
-    /// The batches that belong to the log, from the position `from` on.
+    /// Searches the segment for intact batches from position `from` on, and chooses those that belong to the log. Later
+    /// calls return the first call's result.
     fn chosen(&mut self, from: u64) -> Result<&ChosenBatches, DiskError> {
         if self.chosen.is_none() {
             let mut found = Vec::new();
@@ -388,7 +392,8 @@ impl<'a> Walker<'a> {
                     }
                     Step::Batch(next) => next.position,
                 };
-                // Search from inside the last intact batch, because a misdirected batch may overlap the next one.
+                // Search from just after the start of the last intact batch. A misdirected disk write may have put that
+                // batch in the wrong place, overlapping the next one.
                 let within = newest.as_ref().map_or(broken_at, |newest| newest.position);
                 let Some(next) = self.search(within.saturating_add(1), broken_at)? else { break };
                 found.extend(self.candidate_location(&next));

@@ -3,7 +3,7 @@
 use super::DiskError;
 use super::bulk::{BLOCK_BYTES, PIECE_BYTES};
 
-/// Holds at most [`PIECE_BYTES`]. It has no memory until the first [`reset`](Self::reset).
+/// A block-aligned buffer of at most [`PIECE_BYTES`]. It allocates nothing until the first [`reset`](Self::reset).
 #[derive(Debug, Default)]
 pub(super) struct AlignedBuffer {
     /// The content begins at index `start`, which is block-aligned. The vector never reallocates, so that address stays

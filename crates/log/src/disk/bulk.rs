@@ -106,7 +106,8 @@ impl BulkReader {
         let blocks = more.next_multiple_of(BLOCK_BYTES);
         let needed = BLOCK_BYTES + front + blocks;
         if self.memory.0.len() < needed || Arc::get_mut(&mut self.memory.0).is_none() {
-            // Leave room for the next read's unconsumed bytes.
+            // Allocate an extra `piece_bytes`, so that the next read can reuse this buffer even if some bytes are still
+            // unconsumed.
             let mut memory = vec![0; needed + self.piece_bytes];
             let held = self.memory.0.get(self.buffered.clone()).unwrap_or_default();
             if let Some(room) = memory.get_mut(..held.len()) {

@@ -103,7 +103,7 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// Free and total bytes of the file system that holds a path.
     ///
     /// # Errors
-    /// When the file system cannot tell.
+    /// The file system cannot report its space.
     fn space(&self, path: &Path) -> Result<Space, DiskError>;
 
     /// Takes the advisory lock of a file, which is created when missing; it is held until the
@@ -129,8 +129,8 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     fn write_at(&self, pieces: &[&[u8]], position: u64) -> Result<(), DiskError>;
 
     /// Like [`DiskFile::read_at`], but bypasses the page cache if possible, for data that will not be read again soon.
-    /// For that, the length, position and buffer address must be multiples of 4096, and the caller must have exclusive
-    /// use of this handle.
+    /// Bypassing requires exclusive use of this handle, and a length, position and buffer address that are multiples
+    /// of 4096.
     ///
     /// # Errors
     /// The file system call failed.
@@ -158,7 +158,7 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     /// The file system call failed.
     fn length(&self) -> Result<u64, DiskError>;
 
-    /// Makes what was written so far durable (the data and what is needed to find it).
+    /// Makes all writes so far durable, including the file metadata needed to read them back.
     ///
     /// # Errors
     /// The sync failed, and the file must no longer be trusted.
@@ -186,20 +186,20 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     /// The descriptor to give to sendfile, where there is one.
     fn fd(&self) -> Option<BorrowedFd<'_>>;
 
-    /// The name under which it was opened, for messages.
+    /// The path with which the file was opened, for error messages.
     fn path(&self) -> &Path;
 }
 
-/// How [`Disk::open`] opens.
+/// The mode in which [`Disk::open`] opens a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenMode {
-    /// The file must be there.
+    /// Opens an existing file for reading.
     Read,
-    /// The file must be there.
+    /// Opens an existing file for reading and writing.
     ReadWrite,
-    /// Creates it when missing.
+    /// Creates the file if it does not exist.
     Create,
-    /// Creates it, or empties it.
+    /// Creates the file, or empties it if it exists.
     Truncate,
 }
 
@@ -211,7 +211,7 @@ pub struct DirEntry {
     pub name: String,
     /// Whether it is a directory.
     pub is_folder: bool,
-    /// Length in bytes, of a file.
+    /// The length in bytes, if the entry is a file.
     pub length: u64,
     /// When it was last changed, in ms since 1970, where the file system knows it.
     pub modified_ms: Option<i64>,
@@ -229,8 +229,8 @@ pub enum DiskTask {
     },
     /// Syncs one directory's entries.
     SyncFolder(PathBuf),
-    /// Syncs the whole file system that holds a directory, which beats very many single syncs. Fails as "unsupported"
-    /// if the system has no such call, or the call does not report errors.
+    /// Syncs the whole file system that holds a directory, which is faster than syncing a great many files one by one.
+    /// Fails as "unsupported" if the OS has no such call, or the call does not report errors.
     SyncFileSystem(PathBuf),
     /// Renames a file or directory.
     Rename {
@@ -247,7 +247,7 @@ pub enum DiskTask {
     Reserve {
         /// The file.
         file: Arc<dyn DiskFile>,
-        /// Up to this length.
+        /// The file length up to which space is reserved.
         length: u64,
     },
     /// Truncates a file.
@@ -276,7 +276,7 @@ pub struct Completion {
     pub result: Result<(), DiskError>,
 }
 
-/// Takes completions; called on an I/O thread.
+/// The callback that receives the completions of disk tasks. It runs on an I/O thread.
 pub type CompletionSink = Arc<dyn Fn(Completion) + Send + Sync>;
 
 /// The queue is full. The rejected task is returned.
@@ -296,7 +296,7 @@ pub struct Space {
 /// Holds a lock until it is dropped.
 pub trait LockGuard: Send + Sync + fmt::Debug {}
 
-/// A lock was not taken.
+/// Why a file lock could not be acquired.
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
     /// The lock is already held.
@@ -327,7 +327,7 @@ impl DiskError {
         Self { operation, path: path.to_owned(), kind: cause.kind(), cause: Arc::new(cause) }
     }
 
-    /// The system's classification.
+    /// The kind of the underlying I/O error.
     pub fn kind(&self) -> io::ErrorKind {
         self.kind
     }
@@ -405,8 +405,8 @@ pub fn read_whole(
 
 /// Creates a directory and its missing parents. Syncs their directory entries, and the entries in the directory.
 ///
-/// It also tries to sync all higher ancestors, because a killed process or an operator may just have created one. Only
-/// a device failure is an error there, because those directories may belong to other users and other file systems.
+/// It also tries to sync all higher ancestors, because a killed process or an operator may just have created one. For
+/// those, any error but a device failure is ignored, because they may belong to other users or file systems.
 ///
 /// # Errors
 /// A directory cannot be created or synced.

@@ -16,7 +16,7 @@ pub(super) struct TaskQueue {
 #[derive(Default)]
 struct State {
     tasks: VecDeque<(u64, DiskTask)>,
-    /// Threads that wait for a task.
+    /// The number of threads that are waiting for a task.
     idle: usize,
     /// The idle threads that have not been woken yet, the most recent last.
     sleeping: Vec<Arc<Condvar>>,
@@ -24,7 +24,7 @@ struct State {
 }
 
 impl TaskQueue {
-    /// `tasks_max` tasks may wait while all threads are busy.
+    /// Creates a queue that holds up to `tasks_max` tasks while all threads are busy.
     pub fn new(tasks_max: usize) -> Self {
         Self { state: Mutex::default(), tasks_max }
     }

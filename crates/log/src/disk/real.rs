@@ -29,23 +29,23 @@ const WRITE_PIECES_MAX: usize = 512;
 /// units of this size, and a later small write into a large unit is slow.
 const ZEROS_BYTES: usize = 64 * 1024;
 
-/// A limit on open files that is high enough for any broker.
+/// The default cap on a disk's open file handles, however high the OS limit is. No broker needs more.
 const HANDLES_MAX: usize = 32 * 1024;
 
-/// The process's limit of open files, which logs share with connections.
+/// The process's open file limit, which log files and sockets both count against.
 fn allowed_files() -> usize {
     let allowed = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
     usize::try_from(allowed.unwrap_or(u64::MAX)).unwrap_or(usize::MAX)
 }
 
-/// How a [`RealDisk`] is made.
+/// The options for creating a [`RealDisk`].
 #[derive(Clone)]
 pub struct DiskOptions {
     /// I/O threads; `>= 1`.
     pub threads: usize,
-    /// Tasks that may wait for a thread.
+    /// The maximum number of tasks that wait for a free thread.
     pub queued_max: usize,
-    /// Handles kept open for reading cold files.
+    /// The maximum number of shared file handles that are kept open for reads.
     pub shared_handles_max: usize,
     /// Above this number of open files, those that can be reopened are closed.
     pub handles_max: usize,
@@ -71,7 +71,7 @@ impl fmt::Debug for DiskOptions {
     }
 }
 
-/// The machine's file system. Dropping it finishes what was submitted and ends its threads.
+/// The real file system. Dropping it waits for the submitted tasks and stops its threads.
 pub struct RealDisk {
     queue: Arc<TaskQueue>,
     threads: Vec<JoinHandle<()>>,
@@ -86,11 +86,11 @@ pub struct RealDisk {
 /// The state that a disk's files share.
 #[derive(Debug, Default)]
 struct SharedFileState {
-    /// Open files.
+    /// The number of open files.
     handles: AtomicUsize,
     /// The sync counters, by device.
     syncs: Mutex<BTreeMap<u64, Arc<SyncTracker>>>,
-    /// Counts the syncs of files.
+    /// How many file syncs have begun. It provides each sync's sequence number.
     syncs_begun: AtomicU64,
     /// The paths of the files being synced, keyed by each sync's sequence number, so that the oldest sync comes first.
     syncing: Mutex<BTreeMap<u64, PathBuf>>,
@@ -138,8 +138,8 @@ impl Drop for RealDisk {
     fn drop(&mut self) {
         self.queue.close();
         for thread in std::mem::take(&mut self.threads) {
-            // The completion sink may own the last reference to the disk. This then runs on an I/O thread, which must
-            // not join itself.
+            // Skip the current thread, which cannot join itself. This drop runs on an I/O thread if the completion sink
+            // held the last reference to the disk.
             if thread.thread().id() != std::thread::current().id() {
                 let _ = thread.join();
             }
@@ -207,7 +207,7 @@ fn run_task(task: &DiskTask, shared: &Mutex<SharedHandles>) -> Result<(), DiskEr
     }
 }
 
-/// From this many files on, several threads sync them, because the file system commits concurrent syncs together.
+/// With at least this many files, sync them from several threads, because the file system batches concurrent syncs.
 const PARALLEL_SYNC_FILES_MIN: usize = 32;
 const SYNC_THREADS: usize = 4;
 
@@ -350,15 +350,15 @@ struct FileLock {
 
 impl Drop for FileLock {
     fn drop(&mut self) {
-        // Closing is not enough, because a child process that another thread has just forked still has the file open.
-        // If unlocking fails, the lock is released when the child calls `exec`.
+        // Unlock explicitly. Closing the file may not release the lock, because a child process that another thread has
+        // just forked shares the descriptor. If unlocking fails, the lock is released when the child calls `exec`.
         let _ = rustix::fs::flock(&self.file, FlockOperation::NonBlockingUnlock);
     }
 }
 
 impl LockGuard for FileLock {}
 
-/// Handles for reading, the least recently used closed first.
+/// An LRU cache of file handles for reading.
 #[derive(Debug)]
 struct SharedHandles {
     max: usize,

@@ -16,7 +16,7 @@ pub struct FileSlice {
     pub file: Arc<dyn DiskFile>,
     /// Where the range starts, in bytes.
     pub position: u64,
-    /// How long it is, in bytes.
+    /// The length of the range, in bytes.
     pub length: u32,
 }
 
@@ -51,7 +51,7 @@ impl FileSlice {
         }
     }
 
-    /// Takes bytes away from the front, after they were sent.
+    /// Advances the start of the slice by `bytes`, for example after they were sent.
     pub fn consume(&mut self, bytes: usize) {
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.length);
         self.length -= bytes;
@@ -70,8 +70,8 @@ impl FileSlice {
         Ok(Bytes::from(bytes))
     }
 
-    /// Advises the kernel to evict the range from the page cache. It keeps dirty pages and begins to write them, so
-    /// this may wait for the disk.
+    /// Advises the kernel to evict the range from the page cache. The kernel starts writeback of dirty pages instead of
+    /// evicting them, so this may block on the disk.
     #[doc(hidden)]
     pub fn evict(&self) {
         #[cfg(target_os = "linux")]

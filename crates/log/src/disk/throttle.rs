@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// The size of one throttled read or write, a multiple of the block size. A disk takes 0.1 to 0.3 ms for it.
 const PART_BYTES: usize = 64 * 1024;
-/// The pause after each part.
+/// The pause after each throttled read or write.
 const PAUSE: Duration = Duration::from_micros(600);
 /// The number of reads or writes that stay throttled after the last sync on the disk, because another sync is likely to
 /// follow.
@@ -52,7 +52,7 @@ struct State {
     /// The last observed value of [`DiskFile::syncs_count`]. A different value means that the disk has run an fsync
     /// since then, or is running one.
     seen: AtomicU64,
-    /// The number of reads or writes that are still throttled, unless another sync happens.
+    /// How many more reads or writes are throttled. Each new fsync on the disk restarts this countdown.
     parts_left: AtomicU32,
 }
 
@@ -86,7 +86,7 @@ impl IoThrottle {
         Ok(done)
     }
 
-    /// Whether to throttle the next part.
+    /// Whether to throttle the next part of a transfer, because the disk has recently run a sync.
     fn should_throttle(&self, syncs_count: u64) -> bool {
         let State { is_disabled: hurries, seen, parts_left } = &*self.0;
         let left = match seen.swap(syncs_count, Ordering::Relaxed) == syncs_count {

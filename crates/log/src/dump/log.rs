@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Walks a `.log` file. The last row says what is broken, if anything is.
+/// Iterates over the batches of a `.log` file. If the file is corrupt, the last row describes the problem.
 #[derive(Debug)]
 pub struct LogDump {
     file: Arc<dyn DiskFile>,
@@ -35,7 +35,7 @@ impl LogDump {
         Ok(Self { file, base, position: 0, length, ahead: VecDeque::new() })
     }
 
-    /// The offset at which the file starts, by its name.
+    /// The segment's base offset, taken from its file name.
     pub fn base_offset(&self) -> i64 {
         self.base
     }
@@ -69,7 +69,7 @@ impl LogDump {
     }
 }
 
-/// Bytes of batches read ahead.
+/// The limit on how many bytes of batches are read ahead.
 const AHEAD_BYTES_MAX: usize = 1 << 20;
 
 impl Iterator for LogDump {

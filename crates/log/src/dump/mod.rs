@@ -57,7 +57,7 @@ pub enum FileKind {
 /// Why a file cannot be dumped.
 #[derive(Debug, thiserror::Error)]
 pub enum DumpError {
-    /// It cannot be read.
+    /// The file cannot be read.
     #[error(transparent)]
     Disk(#[from] DiskError),
     /// Its name or content is invalid for this kind of file.
@@ -70,7 +70,7 @@ pub enum DumpError {
     },
 }
 
-/// The kind and the offset in a file's name; `None` for other files.
+/// Parses a file name into the file's kind and offset. Returns `None` for files that cannot be dumped.
 pub fn file_kind(path: &Path) -> Option<(FileKind, i64)> {
     let name = path.file_name()?.to_str()?;
     if name == "leader-epoch-checkpoint" {

@@ -1,9 +1,9 @@
-//! The rows, and how Apache Kafka's tool prints them.
+//! The rows of a log dump, formatted as Apache Kafka's `kafka-dump-log` prints them.
 
 use bytes::Bytes;
 use std::fmt;
 
-/// One step through a `.log` file.
+/// One row in the dump of a `.log` file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogRow {
     /// A batch.
@@ -41,7 +41,7 @@ pub struct BatchRow {
     pub is_control: bool,
     /// When compaction may drop its tombstones.
     pub delete_horizon_ms: Option<i64>,
-    /// Whether its timestamps are the broker's.
+    /// Whether the batch's timestamp type is `LogAppendTime`.
     pub is_log_append_time: bool,
     /// Largest timestamp.
     pub max_timestamp: i64,
@@ -62,7 +62,7 @@ pub struct BatchRow {
 pub struct BrokenRow {
     /// The byte position in the file.
     pub position: u64,
-    /// Bytes from there to the file's end.
+    /// The number of bytes from `position` to the end of the file.
     pub bytes_left: u64,
     /// A description of the problem.
     pub problem: String,
@@ -77,7 +77,7 @@ pub struct RecordRow {
     pub timestamp: i64,
     /// Whether the timestamp is the broker's log-append time.
     pub is_log_append_time: bool,
-    /// Its sequence, or -1.
+    /// The record's producer sequence number, or -1.
     pub sequence: i32,
     /// Key.
     pub key: Option<Bytes>,
@@ -103,12 +103,12 @@ pub struct HeaderRow {
 pub enum ControlRow {
     /// The end of a transaction.
     EndTransaction {
-        /// Committed, or aborted.
+        /// True for a commit marker, false for an abort marker.
         committed: bool,
         /// Epoch of the coordinator.
         coordinator_epoch: i32,
     },
-    /// Another kind, by its number.
+    /// Any other control record, with its type code.
     Other(i16),
 }
 
@@ -126,7 +126,7 @@ pub struct OffsetIndexRow {
 pub struct TimeIndexRow {
     /// The largest timestamp in the segment up to `offset`.
     pub timestamp: i64,
-    /// Last offset of the batch that has it.
+    /// The last offset of the batch that contains this timestamp.
     pub offset: i64,
 }
 
@@ -152,15 +152,15 @@ pub struct ProducerRow {
     pub producer_epoch: i16,
     /// Epoch of the coordinator that wrote its last marker, or -1.
     pub coordinator_epoch: i32,
-    /// Where its open transaction begins.
+    /// The first offset of the producer's open transaction, if it has one.
     pub current_txn_first_offset: Option<i64>,
     /// Sequence of the first record of its last batch, or -1.
     pub first_sequence: i32,
-    /// Sequence of the last record of its last batch, or -1.
+    /// The sequence number of the last record in the producer's last batch, or -1.
     pub last_sequence: i32,
     /// The offset of the last record in the producer's last batch, or -1.
     pub last_offset: i64,
-    /// Offsets from the batch's first record to its last.
+    /// The difference between the batch's last and first offsets.
     pub offset_delta: i32,
     /// Timestamp of its last batch or marker.
     pub timestamp: i64,
@@ -171,7 +171,7 @@ pub struct ProducerRow {
 pub struct EpochRow {
     /// The epoch.
     pub epoch: i32,
-    /// Its first offset.
+    /// The epoch's start offset.
     pub start_offset: i64,
 }
 

@@ -24,9 +24,9 @@ const WRITE_BACK_BYTES: u64 = 2 << 20;
 enum SyncStrategy {
     /// In the journal or the logs' own files, whichever takes fewer syncs.
     Cheapest,
-    /// In the logs' own files.
+    /// In the logs' own files, bypassing the journal.
     OwnFiles,
-    /// In the logs' own files, with one file system sync if there are many.
+    /// In the logs' own files. If there are many files, the whole file system is synced at once.
     FileSystem,
 }
 
@@ -100,7 +100,7 @@ impl Commit {
     /// Runs the commit on the calling thread.
     ///
     /// # Errors
-    /// When anything could not be made durable: none of the plans has succeeded then.
+    /// Something could not be made durable. All sync plans of the commit then count as failed.
     pub(crate) fn run(&self) -> Result<(), DiskError> {
         self.journal.check_not_failed()?;
         self.run_once().inspect_err(|error| self.journal.fail(error))
@@ -121,7 +121,7 @@ impl Commit {
         }
     }
 
-    /// Decides what is journaled and what is synced in its own files.
+    /// Splits the sync plans into those that are written to the journal and those that fsync the log's own files.
     fn split_plans(&self) -> (Vec<&SyncPlan>, Vec<&SyncPlan>) {
         let of_proof = usize::from(sync_mode_for(&self.plans) == SyncMode::Now);
         let syncs = of_proof + self.plans.iter().map(SyncPlan::syncs_count).sum::<usize>();
@@ -234,8 +234,8 @@ impl Commit {
                 deferred = DeferredSyncs::default();
             }
             if extents.is_empty() {
-                // No records were appended; only directory entries and small files changed. Record just the durable
-                // end, and defer their syncs until this journal file is reused.
+                // No records were appended; only directory entries and small files changed. Journal just the durable
+                // end, and defer the fsyncs of those files and directories until this journal file is reused.
                 let event = LogEvent::Durable { end: plan.end, recovery_point: EndOffset(0) };
                 entries.push((
                     Entry { identity: &of.identity, event, data: &[] as &[Bytes] },
@@ -250,8 +250,9 @@ impl Commit {
         Ok(())
     }
 
-    /// Has another thread sync a log whose segment has grown by [`WRITE_BACK_BYTES`]. Otherwise producers would wait for all
-    /// those bytes at the log's next checkpoint. One such task runs at a time, so that commits find a free thread.
+    /// Starts a background sync of a log whose segment has grown by [`WRITE_BACK_BYTES`]. Otherwise producers would
+    /// wait for all those bytes at the log's next checkpoint. Only one such task runs at a time, so that commits find a
+    /// free thread.
     fn write_back(&self, entries: &[(Entry<'_>, DeferredSyncs<'_>)]) {
         let is_busy = |entry: &Entry<'_>| {
             let bytes: usize = entry.data.iter().map(Bytes::len).sum();

@@ -27,7 +27,7 @@ const MAGIC: &[u8; 8] = b"HWJRNL01";
 pub(super) const HEADER_BYTES: usize = 28;
 /// Bytes in front of a frame's checksummed part.
 const PREFIX_BYTES: usize = 8;
-/// Kind, partition, topic id, length of the name, three numbers.
+/// The size of a frame's fixed fields: kind, partition, topic id, topic name length and three `i64` values.
 const FIXED_BYTES: usize = 1 + 4 + 16 + 2 + 3 * 8;
 /// Longest topic name.
 const NAME_BYTES_MAX: usize = 249;
@@ -52,7 +52,7 @@ pub(crate) enum LogEvent {
     Durable { end: EndOffset, recovery_point: EndOffset },
     /// The segment `base` was truncated at `position`, and all later segments were removed. The log ends at `end`.
     Truncated { base: i64, position: u64, end: EndOffset },
-    /// Segments with a smaller base are gone.
+    /// All segments with a base offset below `base` were deleted.
     StartMoved { base: i64 },
     /// The partition is gone.
     Removed,
@@ -87,7 +87,7 @@ impl LogEvent {
     }
 }
 
-/// The header of a file in its `generation`-th use.
+/// Encodes a journal file's header. `generation` increases each time that either of the two files is started anew.
 pub(super) fn header(generation: u64, seed: u64) -> Vec<u8> {
     let mut bytes = MAGIC.to_vec();
     bytes.extend(generation.to_be_bytes());
@@ -121,12 +121,12 @@ pub(super) fn mark(seed: u64, position: u64) -> Vec<u8> {
     bytes
 }
 
-/// Bytes that a frame takes.
+/// The encoded size of a frame with `data_bytes` of data.
 pub(super) fn frame_bytes(identity: &LogIdentity, data_bytes: usize) -> usize {
     PREFIX_BYTES + FIXED_BYTES + identity.topic.len() + data_bytes
 }
 
-/// Appends everything of a frame but its data to `out`.
+/// Appends an encoded frame to `out`, except for the `data` payload itself.
 pub(super) fn put_frame(
     out: &mut Vec<u8>,
     seed: u64,
@@ -191,7 +191,8 @@ pub(super) struct FrameReader<'a> {
 }
 
 impl<'a> FrameReader<'a> {
-    /// `None` when the file has no header: it was never used, or its first use was cut short.
+    /// Opens a reader on a journal file. Returns `None` if the file has no valid header, because it was never used or
+    /// its first write was interrupted.
     pub fn open(file: &'a dyn DiskFile) -> Result<Option<Self>, DiskError> {
         let mut bytes = [0; HEADER_BYTES];
         let read = file.read_at(&mut bytes, 0)?;

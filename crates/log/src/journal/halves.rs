@@ -18,8 +18,8 @@ impl Half {
         }
     }
 
-    /// The journal uses plain files, because a non-partition subdirectory would stop Apache Kafka from opening the log
-    /// directory.
+    /// The journal file's name. The files lie directly in the log directory, because Apache Kafka refuses to open one
+    /// that has a non-partition subdirectory.
     pub fn file_name(self) -> &'static str {
         match self {
             Self::First => ".headwater-journal-0",

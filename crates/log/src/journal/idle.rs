@@ -1,7 +1,7 @@
 //! Closes the files of logs that have gone idle.
 //!
-//! The journal keeps each file open whose writes are durable only in the journal, until it reuses the journal file. On
-//! a quiet broker that may take weeks.
+//! A log file whose writes are durable only in the journal stays open until the journal file is reused. On a quiet
+//! broker that may take weeks.
 
 use super::{COVERED_FILES_SOFT_MAX, Half, Journal, sync_file_system};
 use crate::disk::DiskError;

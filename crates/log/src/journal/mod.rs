@@ -46,8 +46,8 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-/// The most unsynced bytes of one log that are journaled. Beyond this, writing twice costs more than syncing the log's
-/// own file.
+/// The limit on a log's unsynced bytes for using the journal. Above it, writing them twice costs more than syncing the
+/// log's own file.
 pub(crate) const JOURNALED_BYTES_MAX: usize = 256 * 1024;
 /// The largest append that is journaled when the alternative is just one sync of its segment. Up to this size the
 /// journal is still cheaper, because syncing a growing segment also writes file system metadata.
@@ -59,13 +59,13 @@ const JOURNALED_ALONE_SETS_MIN: usize = 128;
 pub(crate) const FILE_BYTES_DEFAULT: u64 = 32 << 20;
 /// The minimum file size, so that a file holds at least one journaled append.
 const FILE_BYTES_MIN: u64 = 16 * 1024;
-/// The journal keeps each log file open until that file is synced. If file handles are scarce, it switches to its other
-/// file once the current one holds writes of more log files than this.
+/// The number of distinct log files that one journal file may cover when file handles are scarce. Above it, the journal
+/// switches to its other file, because each covered log file stays open until it is synced.
 const COVERED_FILES_SOFT_MAX: usize = 256;
 /// The memory limit for appends that await their sync, across all logs of a log directory.
 pub(super) const RETAINED_BYTES_MAX: usize = 64 << 20;
 
-/// The most deleted partitions that the journal remembers.
+/// The maximum number of deleted partitions that the journal remembers.
 const REMOVED_MAX: usize = 64 * 1024;
 
 /// Identifies a partition by topic id and index.
@@ -79,7 +79,7 @@ pub(crate) fn key_of(identity: &LogIdentity) -> Key {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DurableOffsets {
     pub identity: Arc<LogIdentity>,
-    /// Everything before it is on stable storage; `>= recovery_point`.
+    /// All records before this offset are on stable storage. It is at least `recovery_point`.
     pub end: EndOffset,
     /// Everything before it is durable in the log's own files.
     pub recovery_point: EndOffset,
@@ -104,7 +104,7 @@ pub(crate) struct Journal {
     state: Mutex<JournalState>,
     /// Lets only one thread at a time sync log files to free a journal file for reuse.
     reclaiming: Mutex<()>,
-    /// Whether a task syncs the files of a busy log.
+    /// Whether a background task is currently syncing the files of a heavily written log.
     is_writing_back: AtomicBool,
     /// Bytes that wait for a sync in all logs.
     retained_bytes: Arc<AtomicUsize>,
@@ -115,7 +115,7 @@ pub(crate) struct Journal {
 /// The write state of the journal files.
 #[derive(Debug, Default)]
 struct Writer {
-    /// Opened when first needed.
+    /// The two journal files, each opened on first use.
     files: Halves<Option<Arc<dyn DiskFile>>>,
     current: Half,
     /// Counts the journal files started so far, which lets replay order the two files. 0 if none has been started.
@@ -124,7 +124,7 @@ struct Writer {
     seed: u64,
     /// Where the next frame goes.
     position: u64,
-    /// The most that the current file may grow to.
+    /// The size limit of the current journal file.
     bytes_max: u64,
     reserved: u64,
     /// The current file has been extended with zeros up to this position.
@@ -223,8 +223,8 @@ impl Journal {
         self.state.lock().truncated.clear();
     }
 
-    /// Drops a log's durable offsets once its checkpointed recovery point has reached them. They are kept if the log
-    /// was truncated since the checkpoint began, because the recovery point may predate the truncation.
+    /// Forgets the journal's durable offsets for a log once its checkpointed recovery point covers them. Keeps them if
+    /// the log was truncated since the checkpoint began, because that recovery point may be stale.
     pub fn handle_checkpoint(&self, key: Key, recovery_point: EndOffset) {
         let mut state = self.state.lock();
         if state.truncated.contains(&key) {
@@ -276,7 +276,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Syncs a log's own files if the journal holds data of these closed segments. Returns whether it does.
+    /// Syncs a log's own files if the journal holds data for any closed segment with a base offset in `bases`. Returns
+    /// whether the files were synced.
     ///
     /// # Errors
     /// A sync failed, which takes the log directory offline.
@@ -378,8 +379,8 @@ impl Journal {
         self.state.lock().covered.iter().any(|covered| covered.logs.contains(&key))
     }
 
-    /// The files and directories of a log that still need a sync. Even its directory entries may be durable only
-    /// through the journal.
+    /// The files and directories of the log in `dir` that still need an fsync. Directories are included because their
+    /// new entries may so far be durable only in the journal.
     fn pending_syncs_in(&self, dir: &Path) -> PendingSyncs {
         let state = self.state.lock();
         let mut pending = PendingSyncs { latest: state.additions, ..PendingSyncs::default() };
@@ -480,8 +481,9 @@ impl Journal {
             })
             .sum();
         let result = self.ensure_capacity(writer, (MARK_BYTES + bytes) as u64).and_then(|began| {
-            // A new journal file begins with the durable offsets of all logs. Encode them before these frames advance
-            // them. Otherwise a torn write could persist the new offsets without the frames that hold their data.
+            // A new journal file starts with a preamble that lists each log's durable offsets. Encode it before
+            // `entries` advance those offsets. Otherwise a torn write could persist the new offsets without the frames
+            // that hold their data.
             let opening = if began { self.preamble(writer) } else { Vec::new() };
             self.register_covered(entries);
             self.write_frames(writer, opening, entries, sync)?;
@@ -553,8 +555,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Durably clears a file's header before its frames are overwritten, because replaying only some of them could be
-    /// wrong. The logs' durable offsets are synced in the other journal file first.
+    /// Durably clears a journal file's header before the file is reused, because replaying a partly overwritten file
+    /// could give a wrong result. First syncs the other journal file, which holds the logs' durable offsets.
     fn invalidate(&self, writer: &Writer, next: Half) -> Result<(), DiskError> {
         let old = self.opened_file(writer, next)?;
         if old.length()? == 0 {
@@ -577,7 +579,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Returns a file that is already open. A missing one is an error, because skipped writes would count as durable.
+    /// Returns one of the journal's two files, which must already be open. Otherwise it fails, because a silently
+    /// skipped write would count as durable.
     fn opened_file(&self, writer: &Writer, half: Half) -> Result<Arc<dyn DiskFile>, DiskError> {
         writer.files.get(half).clone().ok_or_else(|| {
             let path = self.log_dir.join(half.file_name());
@@ -646,7 +649,7 @@ impl Journal {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SyncMode {
     Now,
-    /// The frames only save recovery work, so they can wait for the next sync.
+    /// The frames may wait for the next sync, because losing them only makes recovery slower.
     Later,
 }
 
@@ -711,7 +714,7 @@ pub(crate) struct MemoryReservation {
 }
 
 impl MemoryReservation {
-    /// `None` when too much is retained already.
+    /// Reserves `bytes` on the counter `of`. Returns `None` if that would exceed `RETAINED_BYTES_MAX`.
     pub fn try_acquire(bytes: usize, of: &Arc<AtomicUsize>) -> Option<Self> {
         let before = of.fetch_add(bytes, Ordering::Relaxed);
         let taken = Self { bytes, counter: Arc::clone(of) };

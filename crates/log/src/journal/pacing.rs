@@ -7,8 +7,8 @@
 
 /// The current journal file may grow to this multiple of its usual size while the other file cannot be reused yet.
 const GROWTH_MAX: u64 = 8;
-/// The current journal file's size limit is its usual size times the number of pending syncs divided by this constant.
-/// Up to this many syncs run at once instead of being spread over time.
+/// The current journal file may grow to `usual size * pending syncs / SYNCS_PER_GROWTH`. If at most this many syncs are
+/// pending, they run immediately instead of being spread over time.
 const SYNCS_PER_GROWTH: u64 = 128;
 /// Unless syncs are overdue, one sync runs per this many journal writes.
 const WRITES_PER_SYNC: u32 = 4;
@@ -19,7 +19,7 @@ pub(super) struct Pacing {
     /// The number of syncs that the inactive journal file needed when the current file was started. 0 if they all run
     /// at once instead of being spread over time.
     syncs: u64,
-    /// The size limit of the current journal file while syncs remain.
+    /// The size limit of the current journal file while the inactive one still has pending syncs.
     bytes_max: u64,
     position: u64,
     /// The number of journal writes since the last background sync task began.
@@ -65,8 +65,8 @@ impl Pacing {
         self.has_task = false;
     }
 
-    /// How many of the `left` remaining syncs are behind schedule. The schedule is linear, and ends when the current
-    /// file reaches 7/8 of its size limit.
+    /// How many of the `left` remaining syncs are behind schedule. The syncs are spread evenly, so that all are done
+    /// when the current file reaches 7/8 of its size limit.
     pub fn overdue(&self, left: usize) -> usize {
         let deadline = self.bytes_max - self.bytes_max / 8;
         let room = deadline.saturating_sub(self.position);

@@ -69,7 +69,7 @@ impl Journal {
 }
 
 impl JournalState {
-    /// The number of syncs that the inactive journal file needs before reuse.
+    /// How many log files and directories must still be synced before the inactive journal file can be reused.
     pub(super) fn syncs_left(&self) -> usize {
         let CoveredFiles { files, dirs, .. } = self.covered.get(self.current.other());
         files.len() + dirs.len()

@@ -31,9 +31,9 @@ const COPIED_BYTES: usize = 256 * 1024;
 /// The statistics of a journal replay.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReplaySummary {
-    /// Frames that were read.
+    /// The number of journal frames read.
     pub frames: u64,
-    /// The number of logs in those frames.
+    /// The number of partitions that the replayed frames belong to.
     pub partitions: u64,
     /// Bytes that were missing or different in the segments.
     pub restored_bytes: u64,
@@ -53,9 +53,10 @@ struct Extent {
 #[derive(Debug, Default)]
 struct Segments {
     by_base: BTreeMap<i64, Vec<Extent>>,
-    /// Segments with a smaller base were being removed.
+    /// The base offset of the log's first segment, if the journal recorded a move of the log start. Replay finishes
+    /// removing the earlier segments.
     first_base: Option<i64>,
-    /// The segment in which the last truncation ended.
+    /// The base offset of the segment that the last truncation cut into.
     last_truncated: Option<i64>,
 }
 
@@ -69,7 +70,8 @@ impl Segments {
     fn truncate(&mut self, base: i64, position: u64) {
         self.by_base.retain(|at, _| *at <= base);
         let Some(extents) = self.by_base.get_mut(&base) else { return };
-        // Check only the last extents, because they ascend without overlap and this runs for every frame.
+        // The extents are sorted and do not overlap, so only the last ones can be affected. Avoid a full scan, because
+        // this runs for every frame.
         while extents.pop_if(|last| last.position >= position).is_some() {}
         if let Some(last) = extents.last_mut() {
             last.bytes = last.bytes.min(position - last.position);
@@ -249,7 +251,7 @@ impl Journal {
     }
 }
 
-/// Above this number of files and directories, one sync of the file system is faster.
+/// Above this number of files and directories, syncing the whole file system is faster than syncing each of them.
 pub(crate) const SEPARATE_SYNCS_MAX: usize = 64;
 
 /// Syncs the whole file system of a log directory. Returns false if the system does not support that.
@@ -364,7 +366,8 @@ fn restore(
         touched.files.push(record_lost_frames(disk, &dir)?);
     }
     for (base, extents) in &segments.by_base {
-        // The journal may cover more segments than can be open at once.
+        // If file handles run out, sync and close the files restored so far. The journal may cover more segments than
+        // can be open at once.
         if disk.spare_handles() == 0 {
             std::mem::take(&mut touched.files).iter().try_for_each(|file| file.sync())?;
         }
@@ -403,8 +406,8 @@ fn restore(
     Ok(())
 }
 
-/// Finishes an interrupted removal of segments. Their journaled data is not restored, so otherwise incomplete segments
-/// would remain.
+/// Finishes an interrupted removal of segments. Replay does not restore their journaled data, so they would be
+/// incomplete if they stayed.
 fn finish_removal(
     disk: &dyn Disk,
     dir: &Path,
@@ -478,7 +481,8 @@ fn contradicts(
     Ok(there.iter().zip(&wanted).any(|(there, wanted)| *there != 0 && there != wanted))
 }
 
-/// Copies an extent. Returns how many bytes the segment did not have.
+/// Copies an extent from the journal into its segment. Returns the total size of the pieces that were missing or
+/// different there.
 fn copy(source: &dyn DiskFile, extent: &Extent, segment: &dyn DiskFile) -> Result<u64, DiskError> {
     let mut restored = 0;
     let mut done = 0;
@@ -506,7 +510,7 @@ fn copy(source: &dyn DiskFile, extent: &Extent, segment: &dyn DiskFile) -> Resul
 mod tests {
     use super::*;
 
-    /// A walk over all extents for each frame would take hours here.
+    /// Guards against quadratic replay: if each frame scanned all extents, this test would take hours.
     #[test]
     fn a_truncation_checks_only_the_last_of_very_many_extents() {
         let mut segments = Segments::default();

@@ -13,9 +13,9 @@ use std::sync::atomic::{AtomicU64, AtomicUsize};
 pub(crate) struct Extent {
     /// The segment's base offset.
     pub base: i64,
-    /// Their start position in the segment.
+    /// The position in the segment at which the bytes start.
     pub position: u64,
-    /// Their end offset.
+    /// The end offset of the records in these bytes.
     pub end: EndOffset,
     pub pieces: Vec<Bytes>,
     pub bytes: usize,
@@ -62,7 +62,7 @@ impl UnsyncedAppends {
         }
     }
 
-    /// Drops the kept data, so that the next sync uses the log's own files.
+    /// Drops the appends that were buffered for the journal, so that the next sync fsyncs the log's own files instead.
     pub fn discard(&mut self) {
         *self = Self { incomplete: true, ..Self::default() };
     }

@@ -7,14 +7,14 @@ use headwater_types::buggify;
 
 /// Space is preallocated in steps of this size, to limit fragmentation.
 const RESERVED_BYTES: u64 = 4 << 20;
-/// A growing journal file is zero-filled ahead of its frames by its current size, clamped to these bounds. Most syncs
-/// then need not update the file's length or block allocation.
+/// A growing journal file is zero-filled beyond its last frame, so that most fsyncs need not update its length or block
+/// allocation. Each fill is as large as the data written so far, clamped to these bounds.
 const ZEROS_BYTES_MIN: u64 = 64 * 1024;
 const ZEROS_BYTES_MAX: u64 = 1 << 20;
 
 impl Journal {
-    /// Writes a frame for each entry. The frames follow `opening` in a new file, or a sync mark if the previous write
-    /// was synced.
+    /// Writes a frame for each entry. In a new file, `opening` is written first. Otherwise a sync mark is written first
+    /// if the previous write was synced.
     pub(super) fn write_frames(
         &self,
         writer: &mut Writer,
@@ -51,12 +51,12 @@ impl Journal {
         }
         let written = if file.fd().is_some() || buggify::fires("journal: whole blocks are written")
         {
-            // Bypass the page cache only if this write is synced at once and the previous one was synced. After an
-            // unsynced write, a direct write would first wait for its write-back.
+            // Bypass the page cache only if this write is synced at once and the previous one was synced too. Otherwise
+            // a direct write could have to wait until the previous write's dirty pages are flushed.
             let is_direct = sync == SyncMode::Now && writer.is_synced;
             match writer.blocks.append(&*file, &pieces, writer.position, is_direct) {
-                // The frames may have fitted, and only their zero padding failed. Retry without padding, because
-                // complete frames would be replayed and so must not be reported as failed.
+                // The disk may have filled up during the zero padding, after the frames were fully written. Recovery
+                // would replay those frames, so retry without padding instead of reporting a failure.
                 Err(error) if error.is_retriable_full() => file.write_at(&pieces, writer.position),
                 written => written,
             }
@@ -65,12 +65,14 @@ impl Journal {
         };
         if let Err(error) = written {
             if began {
-                // The file may lack its header, so mark it as full to prevent further frames in it.
+                // The failed write was the first in this journal file, so the header may be missing. Mark the file as
+                // full, so that no more frames are written to it.
                 writer.position = writer.bytes_max;
             }
             return Err(error);
         }
-        // Do not zero-fill beyond the usual file size, because that would double the writes just when the disk is busy.
+        // Do not zero-fill beyond the usual file size. A file only grows that far when the disk is busy, and
+        // zero-filling would double the writes.
         let lacks_zeros = end > writer.zeroed && end < self.file_bytes;
         if lacks_zeros && entries.iter().any(|(entry, _)| !entry.data.is_empty()) {
             let ahead = end.clamp(ZEROS_BYTES_MIN, ZEROS_BYTES_MAX);

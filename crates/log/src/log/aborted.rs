@@ -22,9 +22,10 @@ const BLOCK_BYTES: usize = BLOCK_ENTRIES * txn_index::ENTRY_BYTES;
 /// The aborted transactions of a closed segment. The first reader checks the whole index, and later ones read single blocks.
 #[derive(Debug, Default)]
 pub(crate) struct AbortedTxnCache {
-    /// The checksum of each block of an intact index.
+    /// If the transaction index is intact: its summary, and the checksum of each block.
     in_file: OnceLock<(TxnSummary, Vec<u32>)>,
-    /// The entries themselves, if there are none or their index is damaged.
+    /// All entries, held in memory. Used instead of the index file if that file is damaged or the segment has no
+    /// aborted transactions.
     in_memory: OnceLock<(TxnSummary, Vec<AbortedTransaction>)>,
 }
 
@@ -54,7 +55,8 @@ impl Log {
                 |one: &&AbortedTransaction| range.start <= one.last && one.first < range.end;
             aborted.extend(entries.iter().filter(overlaps));
         };
-        // A transaction is listed in the index of the segment that holds its marker.
+        // Also search the segments after the range, because a transaction is indexed in the segment that holds its
+        // abort marker.
         let holding = self.sealed.range(..=range.start.0).next_back().map_or(0, |(base, _)| *base);
         for (&base, segment) in self.sealed.range(holding..) {
             if self.segment_end(base).0 > range.start.0

@@ -234,7 +234,8 @@ impl Log {
         Ok(())
     }
 
-    /// Fails the log because the prepared segment is not open. Otherwise unwritten records would be acknowledged.
+    /// Takes the log offline when an append finds no open segment. Ignoring that would acknowledge records that were
+    /// never written.
     fn fail_without_segment(&mut self) -> AppendError {
         let cause = io::Error::other("the log has no open segment to write to");
         let error = DiskError::new("write", &self.dir, cause);
@@ -270,7 +271,7 @@ impl Log {
         Ok(())
     }
 
-    /// Keeps the written bytes until the next sync, if that sync may use the journal.
+    /// Keeps the appended bytes in memory if the next sync may write them to the journal.
     fn keep_for_journal(
         &mut self,
         batches: &[AssignedBatch],
@@ -282,8 +283,8 @@ impl Log {
         let (Some(active), Some(last), true) =
             (&self.active, batches.last(), self.config.journaled)
         else {
-            // Record that this append was not kept for the journal, so that the next sync uses the log's own files even
-            // if journaling is enabled by then.
+            // This append bypasses the journal. Record that, so that the next sync fsyncs the log's own files even if
+            // journaling is enabled by then.
             return self.sync.unsynced.discard();
         };
         let end = EndOffset::after(Offset(last.head.last));
@@ -315,7 +316,7 @@ impl Log {
         // A partial write lies beyond the log end, and the next write overwrites it. Truncate it anyway, so that a
         // crash leaves no torn batch.
         let cut = file.map_or(Ok(()), |(file, length)| file.set_length(length));
-        // This truncation is not journaled, so it is durable only once the file itself is synced.
+        // Make the next sync fsync the segment file itself, because the journal does not record this truncation.
         self.sync.unsynced.discard();
         match cut {
             Ok(()) => AppendError::Full(error),
@@ -353,7 +354,7 @@ impl AssignedBatch {
         [&self.header, &self.records]
     }
 
-    /// The whole batch in one piece: for control batches, which are small.
+    /// Copies the whole batch into one buffer. It is meant for control batches, which are small.
     fn to_vec(&self) -> Vec<u8> {
         debug_assert_eq!(self.header.len(), HEAD_BYTES);
         self.pieces().concat()

@@ -12,7 +12,7 @@ use crate::error::{AppendError, RecordProblem};
 use bytes::Bytes;
 use std::error::Error;
 
-/// Attribute bit of batches whose timestamps are the broker's.
+/// The batch attribute bit for the timestamp type LogAppendTime.
 const LOG_APPEND_TIME: i16 = 0x08;
 /// The most record errors reported for a rejected batch, which may have millions of records.
 const PROBLEMS_MAX: usize = 1000;
@@ -28,7 +28,7 @@ pub(crate) struct ValidatedBatch {
     records: Bytes,
 }
 
-/// A batch as it is written: a patched header, and record bytes as they came.
+/// A batch ready to be written, with its offsets assigned in the header. The record bytes are unchanged.
 #[derive(Clone, Debug)]
 pub(crate) struct AssignedBatch {
     pub head: ParsedHeader,
@@ -48,7 +48,7 @@ impl ValidatedBatch {
         Ok(Self { head, header, records: bytes.split_off(HEAD_BYTES) })
     }
 
-    /// Gives the batch its offsets and epoch, which the checksum does not cover.
+    /// Sets the batch's offsets and leader epoch. The checksum stays valid, because it does not cover those fields.
     pub fn assign_offsets(mut self, base: i64, epoch: i32) -> AssignedBatch {
         self.head.last = base.saturating_add(self.head.last - self.head.base);
         self.head.base = base;
@@ -86,7 +86,8 @@ fn patch(header: &mut [u8; HEAD_BYTES], at: usize, bytes: &[u8]) {
 }
 
 impl Log {
-    /// Checks batches by the topic's rules, and changes them where the topic asks for it.
+    /// Validates batches against the topic's config, and rewrites them if the config requires it, for example to change
+    /// their timestamp type.
     pub(super) fn check_batches(
         &self,
         batches: Vec<ValidBatch>,
@@ -196,8 +197,8 @@ impl LogValidator<'_> {
         let config = self.config;
         config.record_validation == RecordValidation::Full
             || config.cleanup_compact
-            // Some producers leave the largest timestamp out. Retention, lookups by time and the
-            // expiration of producers need it.
+            // Scan if the producer left the header's max timestamp unset, as some do. Retention, timestamp lookups and
+            // producer expiration need that timestamp.
             || head.max_timestamp < head.base_timestamp
                 && config.timestamp_type == TimestampType::CreateTime
             || self.is_out_of_range(head.max_timestamp)
@@ -310,8 +311,8 @@ impl<'a> RecordCheck<'a> {
         }
     }
 
-    /// Validates all records at once from the batch's timestamp range and key flag, and returns the largest timestamp.
-    /// `None` if each record must be checked.
+    /// A fast path that validates all records at once, from the batch's timestamp range and whether all have keys.
+    /// Returns the largest timestamp, or `None` if each record must be checked.
     fn check_by_bounds(&self, batch: &ValidBatch) -> Option<i64> {
         let ((times, have_keys), (earliest, latest)) = (batch.plain_bounds()?, self.allowed_times);
         let is_good = earliest <= *times.start() && *times.end() <= latest;
@@ -346,9 +347,9 @@ impl<'a> RecordCheck<'a> {
 /// The records of a batch that break a rule.
 #[derive(Default)]
 struct RecordErrors {
-    /// The first `PROBLEMS_MAX` of them.
+    /// The first `PROBLEMS_MAX` record errors.
     records: Vec<RecordProblem>,
-    /// How many there are.
+    /// The total number of record errors, including those not kept in `records`.
     count: usize,
     has_invalid_timestamp: bool,
 }

@@ -30,7 +30,8 @@ pub struct ColdChunk {
     size: u64,
     /// The chunk's byte range in the segment. A batch belongs to the chunk if it starts in this range.
     part: Range<u64>,
-    /// The byte range whose batches have valid checksums. It begins at a batch before the chunk.
+    /// The byte range whose batch checksums have been verified so far. It starts at a batch boundary, which may precede
+    /// the chunk.
     checksummed: Range<u64>,
     /// The log, and its count of removals and truncations when the chunk was created. They show whether the chunk is
     /// stale.
@@ -99,8 +100,8 @@ impl Log {
         }
     }
 
-    /// Roughly the file range that a read of `bytes` bytes from an offset would send. It is unchecked, and only useful
-    /// for filling the page cache. `None` near the end of the log, and if the files cannot be read.
+    /// The approximate file range of a read of `bytes` bytes at `from`. Its data is not validated, so use it only to
+    /// fill the page cache. `None` near the log end, or if the files cannot be read.
     #[doc(hidden)]
     pub fn prefetch_range(&self, from: Offset, bytes: usize) -> Option<FileSlice> {
         let segment = self.segment_before_tail(from).filter(|_| self.log_end.covers(from))?;
@@ -118,7 +119,7 @@ impl Log {
         }
     }
 
-    /// A position at or shortly before an offset. It reads no batches.
+    /// A file position at or shortly before the offset `from`, found without reading any batches.
     fn position_near(&self, segment: i64, from: Offset) -> Option<u64> {
         self.cursors.find(segment, from.0).or_else(|| {
             let entry = self.entry_by_offset(segment, relative(segment, from.0)?).ok()?;

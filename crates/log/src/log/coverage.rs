@@ -8,8 +8,9 @@
 //! - Each line `FROM TO` allows one gap between segments. Only Apache Kafka's compaction and a repair leave such gaps, so
 //!   most of these files are empty.
 //!
-//! Apache Kafka and earlier releases ignore the file, so their retention does not rename it. A later first segment is
-//! therefore also accepted if the checkpointed log start offset or the first leader epoch entry confirms it.
+//! Apache Kafka and earlier Headwater releases ignore the file, so their retention does not rename it. A first segment
+//! with a higher base offset is therefore accepted if the checkpointed log start offset or the first leader epoch entry
+//! confirms it.
 //!
 //! If the file is missing, the existing segments are trusted and the file is created. The metadata log has no such
 //! file, because its snapshots and its commit index say which entries it must have.
@@ -33,14 +34,15 @@ const PREFIX: &str = "headwater-segments-v1-";
 /// The offsets that a log's segments must cover, as stored in the coverage file `headwater-segments-v1-OFFSET`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Coverage {
-    /// The first segment begins here or earlier.
+    /// The first segment's base offset must not be higher than this.
     pub first: i64,
-    /// The offsets between segments that may be missing.
+    /// The offset ranges in which a gap between segments is allowed.
     pub gaps: Vec<Range<i64>>,
 }
 
 impl Coverage {
-    /// Finds the file among a directory's entries and reads it. `None` if it is missing or malformed.
+    /// Finds and reads the `headwater-segments-v1-OFFSET` file among `entries`. Returns `None` if it is missing or
+    /// malformed.
     pub fn read(
         disk: &dyn Disk,
         dir: &Path,
@@ -71,20 +73,21 @@ impl Coverage {
         write_whole_durably(disk, &path, lines.concat().as_bytes())
     }
 
-    /// Renames the file for a new first segment. The caller syncs the directory.
+    /// Renames the coverage file to record `first` as the base offset of the first segment. The caller must sync the
+    /// directory.
     pub fn move_to(&mut self, disk: &dyn Disk, dir: &Path, first: i64) -> Result<(), DiskError> {
         if first != self.first {
             match disk.rename(&path(dir, self.first), &path(dir, first)) {
                 Err(error) if !error.is_not_found() => return Err(error),
-                // If the file is lost, the next start writes it again.
+                // A missing file is not an error, because the next startup recreates it.
                 _ => self.first = first,
             }
         }
         Ok(())
     }
 
-    /// Whether the offsets in `gap` may be missing after `segment`. They may if the gap is listed in `gaps`, or if a
-    /// relative offset would overflow across the gap or within that segment, because the log then skips offsets itself.
+    /// Whether `gap` is a legitimate offset gap after `segment`. It is if `gaps` lists it, or if the gap or the segment
+    /// spans more than a relative offset can express, which forces the log to skip offsets.
     pub fn allows(&self, segment: i64, gap: &Range<i64>) -> bool {
         relative(gap.start, gap.end).is_none()
             || relative(segment, gap.start).is_none()
@@ -160,7 +163,7 @@ impl Log {
         settled.or_else(|error| if error.is_retriable_full() { Ok(()) } else { Err(error) })
     }
 
-    /// The gaps between the segments. `None` if one of them may be a loss.
+    /// The offset gaps between the segments. `None` if any gap may mean data loss.
     fn find_gaps(&self) -> Result<Option<Vec<Range<i64>>>, DiskError> {
         let mut gaps = Vec::new();
         for (&base, segment) in &self.sealed {

@@ -35,7 +35,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 pub(super) const DAMAGE_FILE: &str = "headwater-damage";
 /// The size limit for reading the damage file.
 const DAMAGE_FILE_BYTES_MAX: u64 = 64 * 1024;
-/// Begins a line about damage in a segment that was removed.
+/// In the damage file, the prefix of a line whose damaged segment has since been removed.
 const REMOVED: &str = "removed: ";
 /// The line in the damage file which records that the journal lost frames. Without it, lost segments could be mistaken
 /// for gaps from compaction or retention.
@@ -77,8 +77,8 @@ impl fmt::Display for Damage {
 
 impl std::error::Error for Damage {}
 
-/// The most damaged byte ranges that are tracked exactly. Beyond this, new damage takes the whole rest of its segment
-/// out of service.
+/// The maximum number of damaged byte ranges that are tracked exactly. Beyond this, new damage takes the rest of its
+/// segment out of service.
 const PARTS_MAX: usize = 1000;
 
 /// The known damage of a log.
@@ -96,7 +96,7 @@ pub(crate) struct Quarantine {
     pub unopened_bytes: u64,
     /// The damage prevented opening the whole log.
     pub found_at_open: bool,
-    /// Whether the damage file has the line [`LOST_FRAMES`].
+    /// Whether the journal has lost frames, as recorded by the [`LOST_FRAMES`] line in the damage file.
     pub has_lost_frames: bool,
 }
 
@@ -112,9 +112,9 @@ struct DamagedPart {
 /// Where a segment's intact data resumes after damage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ResyncPoint {
-    /// The file position, or the file's size if nothing follows.
+    /// The file position of the next intact batch, or the file's size if there is none.
     pub position: u64,
-    /// The first offset that can be read; `i64::MAX` where none is known to be there.
+    /// The first readable offset after the damage, or `i64::MAX` if none is known.
     pub offset: i64,
 }
 
@@ -170,7 +170,8 @@ impl Quarantine {
 }
 
 impl Log {
-    /// The log's first known damage. Its records cannot be read, but those before and after it can.
+    /// The first known damaged range of the log. Records in that range cannot be read, but those before and after it
+    /// can.
     pub fn damage(&self) -> Option<Arc<Damage>> {
         if self.quarantine.is_empty() {
             return None;
@@ -196,7 +197,8 @@ impl Log {
         self.damage().map_or(Ok(()), Err)
     }
 
-    /// Fails if no intact data is known to follow the damage. Guards appends and the removal of old records.
+    /// Fails if the log's tail is damaged, meaning that no intact data is known after some damage. Called before
+    /// appending or removing old records.
     pub(super) fn check_tail(&self) -> Result<(), Arc<Damage>> {
         if self.quarantine.is_empty() {
             return Ok(());
@@ -206,7 +208,7 @@ impl Log {
         open.map_or(Ok(()), |part| Err(Arc::clone(&part.damage)))
     }
 
-    /// How far the log can be read from an offset on.
+    /// The end of the intact records that start at `from`: the next known damage, or else the log end.
     ///
     /// # Errors
     /// When the offset itself is damaged.
@@ -300,7 +302,7 @@ impl Log {
         }
         let mut removed = String::new();
         for part in gone {
-            // If a segment has very many damaged parts, the first ones are enough.
+            // List only the first damaged parts, so that the damage file stays within its size limit.
             if removed.len() < DAMAGE_FILE_BYTES_MAX as usize / 4 {
                 let _ = writeln!(removed, "{REMOVED}{}", part.damage);
             }
@@ -318,8 +320,8 @@ impl Log {
         }
     }
 
-    /// Writes the damage file: the segments to check again, then the damage in removed segments, newest first. The file
-    /// is synced if it lists removed segments, because it is their only record.
+    /// Writes the damage file. It lists the segments to recheck at startup, followed by the damage in removed segments,
+    /// newest first. If it lists removed segments, it is synced, because nothing else records their damage.
     fn write_damage_file(&self, parts: &[DamagedPart], removed: &str) -> Result<(), DiskError> {
         let path = self.dir.join(DAMAGE_FILE);
         let before = read_whole(&*self.disk, &path, DAMAGE_FILE_BYTES_MAX).ok().flatten();
@@ -334,7 +336,7 @@ impl Log {
             }
         }
         text.push_str(removed);
-        // Skip lines that an earlier attempt at the same removal has written.
+        // Keep the lines about earlier removals, except those that `removed` repeats because this removal is a retry.
         let is_new = |line: &&str| line.starts_with(REMOVED) && !removed.contains(*line);
         let history = before.lines().filter(is_new);
         for line in history {

@@ -65,8 +65,8 @@ impl EpochCache {
         self.entries.len() != before
     }
 
-    /// Moves the start of the epoch that contains `start` up to it, and drops earlier epochs. Returns whether anything
-    /// changed.
+    /// Drops the epochs that end at or before `start`, and makes the epoch that contains `start` begin there. Returns
+    /// whether anything changed.
     pub fn truncate_from_start(&mut self, start: Offset) -> bool {
         let passed = self.entries.partition_point(|entry| entry.start <= start.0);
         let Some(last_passed) = passed.checked_sub(1) else { return false };
@@ -85,14 +85,15 @@ impl EpochCache {
         self.entries.get(passed.checked_sub(1)?).map(|entry| LeaderEpoch(entry.epoch))
     }
 
-    /// The start offset of the next epoch after an offset.
+    /// The start offset of the first leader epoch that begins after `offset`.
     pub fn next_start(&self, offset: Offset) -> Option<i64> {
         let passed = self.entries.partition_point(|entry| entry.start <= offset.0);
         self.entries.get(passed).map(|next| next.start)
     }
 
-    /// The largest epoch at or below the requested one, and the start of the next epoch. Below the first epoch, returns
-    /// the requested epoch and the start of the first. `None` above the latest epoch.
+    /// Returns the largest epoch at or below `epoch`, with its end offset: the start of the next epoch, or `log_end`
+    /// for the latest. If `epoch` precedes all known epochs, returns it with the start of the first. `None` if `epoch`
+    /// is negative or above the latest.
     pub fn end_offset_for(&self, epoch: LeaderEpoch, log_end: EndOffset) -> Option<EpochEnd> {
         if epoch.0 < 0 {
             return None;

@@ -19,9 +19,9 @@ use crate::error::{OpenError, ReadError};
 use headwater_types::{LeaderEpoch, Offset};
 
 impl Log {
-    /// Drops a last leader epoch that has no records and exceeds the partition's `newest` epoch, and returns whether it
-    /// did. Such an epoch means that the checkpoint is damaged or from another cluster. `newest` must come from current
-    /// metadata.
+    /// Drops the log's latest leader epoch if it has no records and is above `newest`, the partition's epoch in current
+    /// metadata. Returns whether it was dropped. Such an epoch means that the checkpoint is damaged or from another
+    /// cluster.
     pub fn forget_empty_epoch_above(&mut self, newest: LeaderEpoch) -> bool {
         let forgets =
             self.epochs.latest() > Some(newest) && self.epochs.truncate_from_end(self.log_end);
@@ -29,8 +29,9 @@ impl Log {
         forgets
     }
 
-    /// Marks the tail as damaged if it has an epoch that the partition has never had. No checksum covers the epoch of a batch,
-    /// and the last batch has no successor that could contradict it. `newest` must come from current metadata.
+    /// Marks the log's tail as damaged if its leader epoch is above `newest`, which must come from current metadata.
+    /// This check is needed because no checksum covers a batch's epoch, and the last batch has no later one to be
+    /// compared with.
     pub fn check_latest_epoch(&self, newest: LeaderEpoch) {
         let wrong = self.epochs.entries().last().filter(|latest| latest.epoch > newest.0);
         let Some(wrong) = wrong.filter(|_| self.check_tail().is_ok()) else { return };
@@ -58,7 +59,8 @@ impl Log {
         self.intact_until(Offset(known.end.0.saturating_sub(1))).map(drop)
     }
 
-    /// Reads the epoch checkpoint, and returns a copy. `None` if the file is missing or malformed.
+    /// Loads `leader-epoch-checkpoint` into the log's epoch cache, and returns a copy of that cache. `None` if the file
+    /// is missing or malformed.
     pub(super) fn load_epochs(&mut self) -> Result<Option<EpochCache>, OpenError> {
         let path = self.dir.join(EPOCHS);
         let Some(bytes) = read_whole(&*self.disk, &path, checkpoint::FILE_BYTES_MAX)? else {
@@ -76,7 +78,7 @@ impl Log {
         let mut epochs = EpochCache::default();
         let bases: Vec<i64> = self.segments().map(|(base, _)| base).collect();
         for base in bases.into_iter().filter(|base| *base < known_from) {
-            // In a damaged segment, use the readable batches.
+            // Ignore read errors, so that a damaged segment still contributes the epochs of its readable batches.
             let _ = self.walk(base, 0, |batch, _| {
                 if batch.head.base >= known_from {
                     return Ok(Walk::Stop);
@@ -94,8 +96,8 @@ impl Log {
 
     /// Corrects the leader epoch cache to match the log's batches. `stored` holds the entries of the checkpoint file.
     pub(super) fn reconcile_epochs(&mut self, stored: Option<EpochCache>) -> Result<(), OpenError> {
-        // Rebuild the earliest epochs if the checkpoint begins after the log start offset. That happens when it was
-        // written after a deletion of records that a crash then undid.
+        // Rebuild the earliest epochs if the leader epoch checkpoint begins after the log start offset. That happens if
+        // the checkpoint was trimmed for a record deletion, and a crash then undid the deletion.
         let first = self.epochs.entries().first().map(|first| first.start);
         let front_missing = first.is_some_and(|first| first > self.log_start.0);
         let mut is_anew = stored.is_none() || front_missing;
@@ -138,8 +140,8 @@ impl Log {
             .or_else(|error| if error.is_retriable_full() { Ok(()) } else { Err(error) })
     }
 
-    /// Whether each epoch starts at its first batch, and the last two batches belong to the last epoch that has
-    /// records.
+    /// Whether the leader epoch cache agrees with the log. Checks that each epoch starts at its first batch, and that
+    /// the last two batches belong to the last epoch that has records.
     fn epochs_match_batches(&self) -> Result<bool, DiskError> {
         let mut ends = self.epochs.entries().iter().skip(1).map(|next| next.start);
         for entry in self.epochs.entries() {
@@ -156,8 +158,8 @@ impl Log {
             let before = self.head_before(entry.start)?;
             let is_first = before.is_none_or(|before| before.epoch < entry.epoch);
             let fits = first.epoch == entry.epoch && begins_there && is_first;
-            // If a batch's epoch conflicts with its neighbours, the batch is wrong rather than the file, and is
-            // detected as damage later.
+            // Blame the leader epoch checkpoint only if the batches' own epochs are in order. An out-of-order epoch
+            // means a corrupt batch, which is detected later.
             if !fits
                 && self.is_epoch_in_order(&first)?
                 && self.is_epoch_in_order(&before.unwrap_or(first))?
@@ -173,8 +175,8 @@ impl Log {
         Ok(last.magic != 2 || of_last(last) || before.is_none_or(|one| one.epoch != last.epoch))
     }
 
-    /// Whether a batch's epoch lies between those of its neighbours. For the last batch, the file's latest epoch is the
-    /// upper bound.
+    /// Whether a batch's leader epoch lies between those of the previous and next batches. For the last batch, the
+    /// upper bound is the latest epoch in the leader epoch checkpoint.
     fn is_epoch_in_order(&self, head: &ParsedHeader) -> Result<bool, DiskError> {
         let epoch_of =
             |head: Option<ParsedHeader>| head.filter(|head| head.magic == 2).map(|head| head.epoch);
@@ -194,7 +196,8 @@ impl Log {
         Ok(head.filter(|head| head.last < offset))
     }
 
-    /// The batch that holds an offset or, where it is missing, the next one of its segment.
+    /// The header of the batch that contains `offset`. If the offset is in a gap, returns the next batch in the same
+    /// segment.
     fn head_at(&self, offset: i64) -> Result<Option<ParsedHeader>, DiskError> {
         let holding = self.segments().take_while(|(base, _)| *base <= offset).last();
         let Some((base, size)) = holding else { return Ok(None) };

@@ -90,7 +90,8 @@ impl Log {
         Ok(self.append_fetched(batches, LeaderEpoch(i32::MAX), now_ms)?)
     }
 
-    /// Checks that batches continue the log.
+    /// Checks that the fetched batches' offsets and leader epochs do not go backwards. Stops at the first batch with an
+    /// epoch newer than `epoch`.
     fn validate_fetched(
         &self,
         batches: Vec<ValidBatch>,
@@ -132,7 +133,8 @@ impl Log {
     }
 }
 
-/// The part of an empty placeholder batch from `end` on. Replicas compact independently, so their placeholders differ.
+/// Trims an empty placeholder batch so that it starts at `end`. Replicas compact independently, so the leader's
+/// placeholder may overlap offsets that this log already has.
 fn trim_placeholder(batch: &AssignedBatch, end: EndOffset) -> Result<AssignedBatch, AppendError> {
     let head = &batch.head;
     let gap = || AppendError::OffsetGap { expected: end, found: Offset(head.base) };

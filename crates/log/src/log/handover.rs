@@ -1,4 +1,4 @@
-//! When a future replica replaces a log, it takes over the state that is not in the records.
+//! When a future replica replaces a log, it inherits the old log's start offset, leader epochs and producer state.
 
 use super::Log;
 use crate::error::OpenError;
@@ -8,7 +8,7 @@ impl Log {
     /// are gone. All records must already be copied. Nothing is durable before [`close_clean`](Self::close_clean).
     ///
     /// # Errors
-    /// When it does not end where `from` does, or a file cannot be written.
+    /// This log's end offset differs from that of `from`, or a file cannot be written.
     pub(crate) fn take_over(&mut self, from: &Log, now_ms: i64) -> Result<(), OpenError> {
         if self.log_end < from.log_end && from.log_end.0 <= from.log_start.0 {
             // The source has no records left, so restart the copy at the source's end.

@@ -2,7 +2,7 @@
 
 use crc_fast::{CrcAlgorithm, Digest};
 
-/// Bytes of a v2 batch up to its first record.
+/// The size of a v2 batch header, in bytes.
 pub(crate) const HEAD_BYTES: usize = 61;
 /// The bytes that the length field does not count: the base offset and the length itself.
 pub(crate) const PREFIX_BYTES: usize = 12;
@@ -11,7 +11,7 @@ pub(crate) const PREFIX_BYTES: usize = 12;
 pub(crate) const MAGIC_POSITION: usize = 16;
 /// The number of leading bytes that a v2 batch's CRC does not cover.
 const UNCHECKED_BYTES: usize = 21;
-/// The smallest message of the old formats.
+/// The minimum size of a message in format v0 or v1, in bytes.
 const LEGACY_BYTES_MIN: usize = 26;
 
 /// The value for a missing timestamp.
@@ -27,7 +27,7 @@ const DELETE_HORIZON: i16 = 0x40;
 /// A parsed batch header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ParsedHeader {
-    /// Offset of the first record (old formats: of the last).
+    /// The offset of the first record. In message formats 0 and 1, this field holds the last record's offset instead.
     pub base: i64,
     /// Offset of the last record; `>= base`.
     pub last: i64,
@@ -51,7 +51,7 @@ pub(crate) struct ParsedHeader {
     pub producer_epoch: i16,
     /// Sequence of the first record, or -1.
     pub base_sequence: i32,
-    /// Records (old formats: 1).
+    /// The number of records. Always 1 in the old message formats.
     pub count: i32,
 }
 
@@ -126,7 +126,7 @@ impl ParsedHeader {
         self.attributes & LOG_APPEND_TIME != 0
     }
 
-    /// The largest timestamp as far as the header tells, or -1.
+    /// The largest timestamp according to the batch header, or -1 if it has none.
     pub fn largest_timestamp(&self) -> i64 {
         self.unindexed_timestamp().unwrap_or(self.max_timestamp)
     }
@@ -165,9 +165,9 @@ impl ParsedHeader {
 /// Computes a batch's checksum piece by piece.
 #[expect(clippy::large_enum_variant, reason = "it lives on the stack for one batch")]
 pub(crate) enum Checksum {
-    /// CRC-32C, of v2.
+    /// CRC-32C, used by message format v2.
     Castagnoli(Digest),
-    /// CRC-32, of the old formats.
+    /// CRC-32, used by message formats v0 and v1.
     Ieee(crc32fast::Hasher),
 }
 

@@ -1,9 +1,10 @@
 //! Writes the indexes of the active segment.
 //!
-//! If a snapshot of producers is at or before the recovery point, a recovery trusts the indexes up to it. So two rules hold:
+//! Recovery trusts the indexes up to any producer snapshot that is at or before the recovery point. This requires two
+//! rules:
 //!
-//! - The indexes are durable before such a snapshot can be.
-//! - Entries before such a snapshot never change in place.
+//! - The indexes must be durable before such a snapshot becomes durable.
+//! - Index entries below the snapshot's offset must never be modified in place.
 
 use super::names::FileKind;
 use super::segment::IndexEntryCounts;
@@ -21,7 +22,8 @@ pub(super) enum IndexEnd {
 }
 
 impl Log {
-    /// Brings the indexes up to date, so that the caller may write a snapshot at the log's end.
+    /// Writes the pending index entries, and fsyncs them if needed. Call this before writing a producer snapshot at the
+    /// log end.
     pub(super) fn write_indexes(&mut self, end: IndexEnd) -> Result<(), DiskError> {
         let files = self.write_index_files(end)?;
         if !self.needs_indexes_first()? {
@@ -31,9 +33,9 @@ impl Log {
         self.fail_if_unsynced(synced)
     }
 
-    /// Whether the indexes must be synced before a producer snapshot is written at the log end. This is unnecessary if
-    /// the recovery point is below the log end, because the sync that advances it includes the indexes. It is also
-    /// unnecessary if that snapshot already exists, because the indexes were synced before it.
+    /// Whether the indexes must be synced before a producer snapshot is written at the log end. False if the recovery
+    /// point is below the log end, because advancing the recovery point syncs the indexes. Also false if the snapshot
+    /// already exists, because they were synced when it was written.
     pub(super) fn needs_indexes_first(&self) -> Result<bool, DiskError> {
         Ok(self.active.as_ref().is_some_and(|active| active.size > 0)
             && self.recovery_point_reaches_end()
@@ -111,8 +113,8 @@ impl Log {
         let path = self.path(base, kind);
         self.disk.forget_shared(&path);
         let file = self.disk.open(&path, OpenMode::Create)?;
-        // An index that was rebuilt from the batches may differ from the existing file. Replace the file atomically
-        // then, instead of changing its entries in place.
+        // If a rebuilt index differs from the existing file, replace the file atomically, because entries must not be
+        // changed in place.
         if at == 0 && has_other_entries(&*file, bytes)? {
             let replaced = write_whole_durably(&*self.disk, &path, bytes);
             self.fail_if_unsynced(replaced)?;
@@ -128,7 +130,8 @@ impl Log {
     }
 }
 
-/// Whether `index` would overwrite other entries. Apache Kafka pads an open index with zeros, which are no entries.
+/// Whether `file` has entries that differ from those at the same positions in `index`. Trailing zeros are ignored,
+/// because Apache Kafka pads an active segment's index with them.
 fn has_other_entries(file: &dyn DiskFile, index: &[u8]) -> Result<bool, DiskError> {
     let mut old = vec![0; index.len()];
     file.read_at(&mut old, 0)?;

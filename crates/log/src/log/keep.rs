@@ -10,11 +10,11 @@ use headwater_types::{EndOffset, Offset};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-/// The maximum size of one copy. The partition is blocked while it is written.
+/// The maximum size of one copy of truncated records. The partition is blocked while the copy is written.
 const KEPT_BYTES_MAX: u64 = 256 << 20;
 /// A copy of records that are about to be truncated must leave 1/`FREE_SPACE_DIVISOR` of the disk free.
 const FREE_SPACE_DIVISOR: u64 = 50;
-/// Bytes that are copied at once.
+/// The number of bytes copied per read.
 const PIECE_BYTES: u64 = 1 << 20;
 
 /// The result of [`Log::keep_aside`].
@@ -70,7 +70,8 @@ impl Log {
         Ok(KeptRecords { file: path, end })
     }
 
-    /// Returns where the copied batches end.
+    /// Copies whole batches from offset `from` into the file `to`, up to `capacity` bytes. Returns the end offset of
+    /// the copy.
     fn copy_batches(
         &self,
         mut from: Offset,

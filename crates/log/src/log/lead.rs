@@ -5,16 +5,15 @@ use crate::error::LeadError;
 use headwater_types::LeaderEpoch;
 
 impl Log {
-    /// Notes that an epoch begins at the end of the log. The leader calls this whenever its leadership
-    /// begins, also for a log that it has just opened, and before it answers a follower: without it
-    /// [`epoch_end`](Self::epoch_end) could not tell a follower with records of an older epoch where to
-    /// truncate, as long as the new epoch has no records.
+    /// Records that a leader epoch starts at the log end. Call it whenever leadership begins or a leader opens its log,
+    /// before serving any follower. This lets [`epoch_end`](Self::epoch_end) tell followers where to truncate even
+    /// before the new epoch has records.
     ///
-    /// It costs a small write if the epoch is new, and nothing otherwise. The next sync of the log makes it
-    /// durable. A power cut before that loses nothing, because the leader calls this again.
+    /// A new epoch costs one small write, which the log's next sync makes durable. Losing it in a crash is harmless,
+    /// because the leader calls this again after reopening the log.
     ///
     /// # Errors
-    /// When the log has a later epoch, or the file of epochs cannot be written. Call it again then.
+    /// The log has a later epoch, or the leader epoch checkpoint cannot be written. The caller should retry later.
     pub fn begin_leadership(&mut self, epoch: LeaderEpoch) -> Result<(), LeadError> {
         if let Some(failure) = &self.failure {
             return Err(LeadError::Disk(failure.clone()));

@@ -45,7 +45,7 @@ impl Log {
         }
     }
 
-    /// The first of the records with the largest timestamp of all.
+    /// Finds the record with the log's largest timestamp. In a tie, the lowest offset wins.
     ///
     /// # Errors
     /// When the files cannot be read.
@@ -64,8 +64,8 @@ impl Log {
         }
     }
 
-    /// The next offset at which a search for a timestamp would meet [cold data](Self::cold_chunk). `None` also if the files
-    /// cannot be read, because the search then reports that.
+    /// The next offset at which a timestamp search would read [cold data](Self::cold_chunk). Returns `None` if there is
+    /// none or a file cannot be read. The search itself reports read errors.
     ///
     /// A log's first timestamp search reads from every closed segment before the matching one. `i64::MAX` stands for
     /// [the largest timestamp](Self::max_timestamp).
@@ -140,13 +140,14 @@ impl Log {
         Ok(batch.filter(is_its).map(|_| entry))
     }
 
-    /// The first record of a segment whose timestamp satisfies `wanted`, which must test a lower bound.
+    /// The first record of a segment whose timestamp satisfies `wanted`. If `wanted` accepts a timestamp, it must
+    /// accept all later ones.
     fn find_timestamp(
         &self,
         base: i64,
         wanted: impl Fn(i64) -> bool,
     ) -> Result<Option<TimestampedOffset>, ReadError> {
-        // No record up to the index entry's offset matches, so start at the batch that holds it.
+        // No record up to the time index entry's offset matches, so start at the batch that contains that offset.
         let from = match self.time_entry_before(base, &wanted) {
             Some(entry) => {
                 let offset = Offset(base.saturating_add(i64::from(entry.relative)));
@@ -201,8 +202,8 @@ impl Log {
         Ok(record.map(|record| answer(record.offset.0, record.timestamp)))
     }
 
-    /// The last entry of a closed segment's time index for which `before` holds; `None` also when
-    /// the index cannot be read.
+    /// The last entry of a closed segment's time index for which `before` is true. `None` if there is none, or the
+    /// index cannot be read.
     fn time_entry(&self, base: i64, before: impl Fn(&Entry) -> bool) -> Option<Entry> {
         let file = self.disk.open_shared(&self.path(base, FileKind::TimeIndex)).ok()?;
         let before = |bytes: &[u8; time_index::ENTRY_BYTES]| before(&Entry::parse(bytes));

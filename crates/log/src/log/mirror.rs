@@ -11,8 +11,9 @@ use headwater_types::{EndOffset, LeaderEpoch, Offset};
 
 #[doc(hidden)]
 impl Log {
-    /// Replaces [`begin_leadership`](Self::begin_leadership) while mirroring. It begins no epoch, and drops an epoch
-    /// without records, because the log would reject the source's batches after it.
+    /// Used instead of [`begin_leadership`](Self::begin_leadership) while mirroring. Adds no leader epoch to the log,
+    /// and drops a trailing epoch that has no records. Either would make the log reject the source's batches, whose
+    /// epochs are older.
     ///
     /// # Errors
     /// The log has a later epoch.
@@ -20,9 +21,9 @@ impl Log {
         if let Some(latest) = self.epochs.latest().filter(|latest| *latest > epoch) {
             return Err(LeadError::OlderEpoch { epoch, latest });
         }
-        // If all records were deleted, their epoch starts at the log end and looks empty. Keep it, because followers
-        // request its end offset and it shows that the log once had records. The source cluster may not know this
-        // epoch.
+        // If all records were deleted, the latest leader epoch starts at the log end and looks unused. Keep it, even
+        // though the source cluster may not know it: followers request its end offset, and it shows that the log once
+        // had records.
         let is_all_deleted = self.log_start > Offset(0) && self.log_start.as_end() == self.log_end;
         if !is_all_deleted {
             self.epochs_dirty |= self.epochs.truncate_from_end(self.log_end);

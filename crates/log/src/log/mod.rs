@@ -113,9 +113,9 @@ pub struct Log {
     config: Arc<LogConfig>,
     /// Closed segments by their base offset, all before the active one.
     sealed: BTreeMap<i64, Segment>,
-    /// `None` as long as there are no files.
+    /// The active segment, or `None` while the log has no files.
     active: Option<ActiveSegment>,
-    /// `log_start <= log_end`.
+    /// The log start offset. It never exceeds `log_end`.
     log_start: Offset,
     log_end: EndOffset,
     /// The log end when the log was opened, lowered by later truncations. It is never above `log_end`.
@@ -123,7 +123,7 @@ pub struct Log {
     producers: ProducerStateManager,
     refused_sequences: RefusedSequences,
     epochs: EpochCache,
-    /// The epochs in memory are not those in the file.
+    /// Whether the leader epoch cache differs from its checkpoint file.
     epochs_dirty: bool,
     /// See [`Log::epoch_before_start`].
     epoch_before_start: Option<LeaderEpoch>,
@@ -138,16 +138,16 @@ pub struct Log {
     removal_unsynced: bool,
     /// Counts segment removals, so that a running compaction can detect that it is outdated.
     removals: Arc<AtomicU64>,
-    /// Has a strong reference while a compaction of this log is running.
+    /// Shows whether a compaction of this log is running: the compaction holds the strong reference.
     cleaning: Weak<()>,
     /// Has a strong reference while the first segment is being removed. The journal may already record that segment as
     /// gone, so its file name must not be reused for other records meanwhile.
     removing: Weak<()>,
     /// A compacted segment that is being swapped in.
     swap: Option<Arc<clean::Swap>>,
-    /// The segments whose log files still have their `.swap` names.
+    /// The base offsets of the segments whose log files still have the `.swap` suffix.
     under_swap_name: Vec<i64>,
-    /// Everything before it was compacted.
+    /// The log is compacted up to this offset.
     cleaned_to: Offset,
     /// The expected first segment and the allowed offset gaps, used to detect lost segments. `None` while they are
     /// unknown.
@@ -158,7 +158,8 @@ pub struct Log {
     tail_budget: Arc<TailBudget>,
     /// The log directory's journal, if the log belongs to a `LogDir`.
     journal: Option<Arc<Journal>>,
-    /// For a future replica, the journal of its log directory. It gets no records, but is notified of failed syncs.
+    /// For a future replica, the journal of its log directory. The replica writes nothing to it, but reports a failed
+    /// sync to it, which takes the log directory offline.
     future_journal: Option<Arc<Journal>>,
 }
 
@@ -208,8 +209,8 @@ impl Log {
         self.sealed.len() + usize::from(self.active.is_some())
     }
 
-    /// Where an epoch ends: the answer to OffsetForLeaderEpoch. `None` when the epoch is above the
-    /// latest one, or the log has none.
+    /// The end offset of a leader epoch, as OffsetForLeaderEpoch returns it. `None` if the epoch is above the latest
+    /// one, or the log has no epochs.
     pub fn epoch_end(&self, epoch: LeaderEpoch) -> Option<EpochEnd> {
         self.epochs.end_offset_for(epoch, self.log_end)
     }
@@ -230,13 +231,13 @@ impl Log {
         self.producers.list()
     }
 
-    /// The producer whose open transaction has begun first.
+    /// The producer of the oldest open transaction.
     pub fn oldest_open_transaction(&self) -> Option<ActiveProducer> {
         self.producers.oldest_open()
     }
 
-    /// The last stable offset: the high watermark, or the start of the earliest transaction before it that is still
-    /// open or whose marker is not below the high watermark yet.
+    /// The last stable offset: the first offset of the earliest unstable transaction, capped at the high watermark. A
+    /// transaction is unstable until its marker is below the high watermark.
     pub fn last_stable(&self, high_watermark: EndOffset) -> EndOffset {
         // Clamp to the log start offset, because an open transaction may have begun before it.
         self.producers.last_stable(high_watermark).max(self.log_start.as_end()).min(high_watermark)
@@ -248,7 +249,7 @@ impl Log {
         self.producers.update_high_watermark(high_watermark);
     }
 
-    /// Takes a changed configuration.
+    /// Replaces the log's configuration.
     pub fn set_config(&mut self, config: Arc<LogConfig>) {
         self.config = config;
     }
@@ -263,13 +264,13 @@ impl Log {
         &self.identity
     }
 
-    /// Where its files are (or will be).
+    /// The log's directory, which may not exist yet.
     #[doc(alias = "folder")]
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// Makes a failed sync of this future replica take the journal's log directory offline.
+    /// Sets the journal to which this future replica reports a failed sync, so that its log directory goes offline.
     pub(crate) fn set_future_journal(&mut self, journal: &Arc<Journal>) {
         self.future_journal = Some(Arc::clone(journal));
     }

@@ -78,7 +78,7 @@ pub(crate) enum Name {
     Leftover,
     /// A cleaned segment about to take the place of others (`.swap`).
     Swap { base: i64, kind: FileKind },
-    /// Something else.
+    /// Any other file name.
     Other,
 }
 

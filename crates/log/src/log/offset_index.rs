@@ -6,13 +6,13 @@
 use crate::disk::{DiskError, DiskFile};
 use std::ops::Range;
 
-/// Bytes of an entry.
+/// The size of an entry, in bytes.
 pub(crate) const ENTRY_BYTES: usize = 8;
 
-/// One entry.
+/// An offset index entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Entry {
-    /// Offset less the segment's base.
+    /// The offset relative to the segment's base offset.
     pub relative: u32,
     /// Position in the log file.
     pub position: u32,
@@ -46,7 +46,8 @@ impl OffsetIndex {
         (rest.is_empty() && ascending && inside).then_some(Self { entries })
     }
 
-    /// Reads the entries at the front of a file that ascend and for which `wanted` holds.
+    /// Parses entries from the start of an index file, and stops at the first that is out of order or that `wanted`
+    /// rejects.
     pub fn parse_prefix(bytes: &[u8], wanted: impl Fn(&Entry) -> bool) -> Self {
         let mut entries: Vec<Entry> = Vec::new();
         for entry in bytes.as_chunks::<ENTRY_BYTES>().0.iter().map(Entry::parse) {
@@ -61,7 +62,7 @@ impl OffsetIndex {
         Self { entries }
     }
 
-    /// Drops the entries from the first one on for which `wanted` does not hold.
+    /// Truncates the index at the first entry for which `wanted` is false.
     pub fn retain_prefix(&mut self, wanted: impl Fn(&Entry) -> bool) {
         self.entries.truncate(self.entries.partition_point(wanted));
     }
@@ -124,10 +125,10 @@ pub(crate) fn last_before(
         .map(|found| found.as_ref().map(Entry::parse))
 }
 
-/// The entries of a file that point into a range of positions.
+/// Reads the index entries whose segment byte position lies in `range`.
 pub(crate) fn within(file: &dyn DiskFile, range: &Range<u64>) -> Result<Vec<Entry>, DiskError> {
     let size = ENTRY_BYTES as u64;
-    // Entries before `low` point before the range, and those from `high` on do not.
+    // Binary search for the first entry whose position is at or after `range.start`.
     let (mut low, mut high) = (0, file.length()? / size);
     while low < high {
         let middle = low + (high - low) / 2;
@@ -176,7 +177,7 @@ pub(crate) fn last_chunk_before<const N: usize>(
             high = middle;
         }
     }
-    // The entry before `low` is a candidate too.
+    // Also read the entry just before `low`, which is the result if no later entry satisfies `before`.
     let from = low.saturating_sub(1);
     let mut bytes = vec![0; usize::try_from((high - from) * size).unwrap_or(0)];
     let read = file.read_at(&mut bytes, from * size)?;

@@ -98,8 +98,8 @@ impl Log {
         Ok(log)
     }
 
-    /// A log without a directory is new, unless it had durable records. Then the directory was lost, and an empty one
-    /// is created so that the next startup detects the loss too.
+    /// Opens a log whose directory is missing. The log is new, unless the checkpoint shows durable records. In that
+    /// case the directory was lost, and an empty one is created so that the next startup detects the loss too.
     fn open_without_dir(
         &mut self,
         checkpointed: Checkpointed,
@@ -134,8 +134,9 @@ impl Log {
         checkpointed.known_end = checkpointed.known_end.max(lost_end.unwrap_or_default());
         if self.quarantine.has_lost_frames {
             self.replace_first_lost_in_journal(&mut inventory, checkpointed, now_ms)?;
-            // Lower `cleaned_to`, below which offset gaps are accepted, to the recovery point. Compaction does not sync
-            // a segment that it leaves unchanged, so a later gap may come from the lost journal frames.
+            // Offset gaps below `cleaned_to` are attributed to compaction, so cap it at the recovery point. A gap after
+            // that may come from the lost journal frames, because compaction does not fsync a segment that it leaves
+            // unchanged.
             self.cleaned_to = self.cleaned_to.min(checkpointed.recovery_point.next());
         }
         match kind {
@@ -162,7 +163,8 @@ impl Log {
             self.remove_orphans(&inventory)?;
         }
         self.reconcile_coverage()?;
-        // The steps above have queued all files that may not be durable, and `sync_now` syncs them.
+        // Mark the whole log as durable. `sync_now` below makes that true, because the steps above have queued every
+        // unsynced file.
         self.sync.durable_end = self.log_end;
         self.sync.recovery_point = checkpointed.recovery_point.min(self.log_end);
         self.sync.follows_recovery = self.recovered.is_some();
@@ -210,9 +212,9 @@ impl Log {
             {
                 Err(OpenError::Damaged { file: path, problem })
             }
-            // `partition.metadata` is missing or torn, because a crash interrupted the directory's creation. That crash
-            // may predate a clean run that never opened this log. Rewrite the file durably, because a directory with a
-            // torn topic id is assumed to belong to the topic in the checkpoints.
+            // `partition.metadata` is missing or torn, because a crash interrupted the directory's creation. This is
+            // possible even after a clean shutdown, if the log was never opened since that crash. Rewrite the file
+            // durably, because until then the directory is assumed to belong to the topic in the checkpoints.
             (Some(Err(_)) | None, _) => {
                 let text = metadata_text(self.identity.topic_id);
                 Ok(write_whole_durably(&*self.disk, &path, text.as_bytes())?)
@@ -283,7 +285,8 @@ impl Log {
         now_ms: i64,
     ) -> Result<(), OpenError> {
         let Some((&last, _)) = inventory.logs.last_key_value() else {
-            // Run recovery, because all segments may have been lost since the shutdown.
+            // No segment exists. Run recovery despite the clean shutdown, because the segments may have been lost since
+            // then.
             return self.recover(inventory, checkpointed, now_ms);
         };
         // A clean shutdown syncs everything, and writes the indexes and then a snapshot. If one of them is missing, the
@@ -305,7 +308,8 @@ impl Log {
         }
     }
 
-    /// Reads the active segment's indexes and finds its end; `None` when they do not fit it.
+    /// Reads the active segment's indexes and finds its end offset. Returns `None` if an index is missing, invalid or
+    /// does not match the segment.
     fn load_active(
         &self,
         base: i64,
@@ -405,7 +409,8 @@ impl Log {
     }
 
     /// Durably removes the producer snapshots beyond the recovery point, except those at a segment's base offset.
-    /// Recovery trusts the indexes up to a snapshot, but a power cut may have torn the indexes written with these.
+    /// Recovery treats a snapshot as proof that the indexes are valid up to it, but beyond the recovery point a power
+    /// cut may have torn them.
     fn remove_late_snapshots(
         &self,
         inventory: &mut Inventory,
@@ -422,8 +427,8 @@ impl Log {
         Ok(())
     }
 
-    /// Removes the indexes and snapshots that belong to no segment, except for the newest snapshot. A crash leaves
-    /// them if it comes while a segment is removed.
+    /// Removes the indexes and snapshots that belong to no segment, except for the newest snapshot. A crash during a
+    /// segment's removal can leave such files behind.
     fn remove_orphans(&mut self, inventory: &Inventory) -> Result<(), OpenError> {
         let newest = inventory.snapshots().into_iter().filter(|at| *at <= self.log_end.0).max();
         let segments: BTreeSet<i64> = self.segments().map(|(base, _)| base).collect();

@@ -1,9 +1,9 @@
 //! Reading whole batches.
 //!
-//! Reads near the log end are served from the [`TailCache`](super::tail::TailCache) cache, without a system call. For older
+//! Reads near the log end are served from the [`TailCache`](super::tail::TailCache), without a system call. For older
 //! offsets, the offset index gives a nearby position, and headers are scanned from there. The end of each read is
 //! cached, so that a sequential reader needs no search. Batches and index entries that were on disk when the log was
-//! opened are checked once before they are trusted, see [`verified`](super::verified).
+//! opened are checked once before they are trusted: see [`verified`](super::verified).
 
 use super::Log;
 use super::head::ParsedHeader;
@@ -31,7 +31,7 @@ const MARKER_BYTES_MAX: usize = 128;
 /// The number of cached read positions.
 const CURSORS_MAX: usize = 8;
 
-/// Where reads ended, so that the next one need not search.
+/// The positions at which recent reads ended, so that a sequential read needs no search.
 #[derive(Debug, Default)]
 pub(crate) struct Cursors {
     recent: Mutex<VecDeque<Cursor>>,
@@ -78,9 +78,9 @@ impl Log {
     /// Reads for a consumer: like [`Log::read`], but skips the empty batches that compaction left in
     /// front of the first record, if there is one to read.
     ///
-    /// Clients expect records. Some continue from the last record they got, so they would fetch the
-    /// same empty batches for ever. librdkafka takes a response without records for one that was cut
-    /// off: after ten of them it reports to its application that a message is too large.
+    /// Clients cannot handle a response with only empty batches. Some continue from the last record they got, so they
+    /// would fetch the same batches forever. librdkafka treats such a response as truncated, and after ten of them
+    /// reports that a message is too large.
     ///
     /// # Errors
     /// As [`Log::read`].
@@ -89,7 +89,8 @@ impl Log {
             return self.read(from, limit);
         }
         let mut read = self.read_starting_at(from, &limit, StartAt::FirstRecord)?;
-        // Read on, because the result may be a single compacted batch whose remaining records all precede `from`.
+        // Read once more, because the first read may have returned only a compacted batch with no records at or after
+        // `from`.
         if read.bytes > 0 && read.first < from {
             let max_bytes = limit.max_bytes.saturating_sub(read.bytes);
             let limit = ReadLimit { max_bytes, ..limit };
@@ -103,8 +104,8 @@ impl Log {
         Ok(read)
     }
 
-    /// Whether the range holds a record that is neither a marker nor aborted. It reads only headers. An aborted
-    /// record may count if its marker lies beyond the range.
+    /// Whether the range holds a record that is neither a transaction marker nor aborted. Reads only batch headers. An
+    /// aborted record may be taken as committed if its abort marker lies beyond the range.
     ///
     /// # Errors
     /// The files cannot be read.
@@ -176,8 +177,8 @@ impl Log {
             let found = self.quarantine.found_count();
             let upper = limit.upper.min(self.intact_until(from)?);
             let read = self.read_below(from, upper, limit, wanted);
-            // If this read found new damage, its result may include it. Retry, to return only the data before the
-            // damage.
+            // Retry if this read discovered new damage, because its result may contain the damaged bytes. The retry
+            // stops before them.
             if self.quarantine.found_count() == found {
                 return read;
             }
@@ -200,7 +201,7 @@ impl Log {
         }
         let holding = self.sealed.range(..=from.0).next_back().map(|(base, _)| *base);
         let active = self.active.as_ref().map(|active| active.base).filter(|base| *base <= from.0);
-        // Retention may have left the start of the log before the first segment.
+        // Fall back to the first segment, because after retention the log start offset may be below its base offset.
         let first = self.segments().map(|(base, _)| base).next();
         let Some(mut segment) = active.max(holding).or(first) else { return Ok(empty_read(from)) };
         let read = loop {
@@ -263,7 +264,7 @@ impl Log {
         Ok(Some(Read { slices, bytes, first: Offset(first.base), next }))
     }
 
-    /// Reads from one segment; `None` when it holds nothing that is wanted from the offset on.
+    /// Reads from one segment, starting at `from`. Returns `None` if the segment has no batch to return from there on.
     fn read_segment(
         &self,
         segment: i64,
@@ -309,8 +310,8 @@ impl Log {
         };
         let is_reached = |head: &ParsedHeader| head.last >= offset.0;
         match self.first_where(segment, from, window, is_reached) {
-            // Retry once. If the scan did not start at a batch boundary, the failed attempt has rebuilt the offset
-            // index.
+            // Retry once. A wrong index entry may have started the scan inside a batch, in which case the failed scan
+            // has rebuilt the offset index.
             Err(ReadError::Disk(_)) if from > 0 => {
                 let from = self.position_before(segment, offset)?;
                 self.first_where(segment, from, WINDOW_LOOKUP, is_reached)
@@ -363,8 +364,8 @@ impl Log {
         }
     }
 
-    /// Handles invalid bytes in a range that was already verified. Either the data was damaged since, or the scan did
-    /// not start at a batch boundary, which returns an error.
+    /// Handles invalid bytes in a range that was already verified, by verifying the segment again. If that finds no
+    /// damage, the scan must have started inside a batch, so this rebuilds the offset index and returns an error.
     fn handle_invalid_bytes(&self, segment: i64, problem: &str) -> Result<(), ReadError> {
         self.cursors.clear();
         if self.verify_segment(segment)?.is_some() {
@@ -431,7 +432,7 @@ impl Log {
         self.checked_entry(segment, || self.entry_by_offset(segment, relative))
     }
 
-    /// A position where a batch starts, at or before another position.
+    /// The byte position of a batch that starts at or before `position`, according to the offset index.
     pub(super) fn boundary_before(&self, segment: i64, position: u64) -> Result<u64, ReadError> {
         self.checked_entry(segment, || self.entry_by_position(segment, position))
     }
@@ -443,7 +444,7 @@ impl Log {
         entry: impl Fn() -> Result<Option<Entry>, ReadError>,
     ) -> Result<u64, ReadError> {
         let mut found = entry()?;
-        // Verifying a wrong entry rebuilds the index, so look it up once more.
+        // Try twice, because verification rebuilds the index if the entry turns out to be wrong.
         for _ in 0..2 {
             let Some(Entry { position, .. }) = found else { return Ok(0) };
             let position = u64::from(position);

@@ -11,7 +11,7 @@ pub(crate) struct RecordTime {
     pub timestamp: i64,
 }
 
-/// The records of a batch from a log, in order.
+/// The offset and timestamp of each record in a batch, in order.
 ///
 /// # Errors
 /// The batch is damaged, of an old format, or its codec was not built in.

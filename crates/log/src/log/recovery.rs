@@ -35,15 +35,15 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Largest producer snapshot that is read: twenty million producers.
+/// The maximum size of a producer snapshot that recovery reads. It is enough for twenty million producers.
 pub(super) const SNAPSHOT_BYTES_MAX: u64 = 1 << 30;
 
 /// Offsets that matter to a recovery.
 #[derive(Clone, Copy, Debug)]
 struct Limits {
-    /// Everything before it is in the log's own files.
+    /// All records before this offset are durable in the log's own files, without the journal.
     recovery_point: EndOffset,
-    /// Everything before it was durable, so a bad batch there is damage.
+    /// The log is known to have been durable up to this offset. A bad batch below it is damage, not a torn write.
     known_end: EndOffset,
     /// The producer state is loaded up to this offset. Later batches must be replayed.
     replay_from: i64,
@@ -58,11 +58,11 @@ struct Limits {
 struct ScanState {
     /// The byte position at which the scan began.
     from: u64,
-    /// The latest epoch.
+    /// The latest leader epoch seen so far.
     epoch: i32,
     /// Every batch from this position on has a verified checksum.
     checked_from: Option<u64>,
-    /// The batches from here on were not known to be durable.
+    /// The byte position of the first batch that is not known to be durable.
     unknown_from: Option<u64>,
 }
 
@@ -82,8 +82,8 @@ impl Log {
         let mut replay_from = None;
         let mut cut = false;
         while let Some(base) = bases.next() {
-            // Trust a segment only if the recovery point is beyond the next segment's base offset, because its indexes
-            // are synced together with that segment's first record.
+            // Skip the scan of a segment only if the recovery point is past the next segment's base offset. A closed
+            // segment's indexes become durable only when the next segment's first record is synced.
             let synced = bases.peek().is_some_and(|next| *next < recovery_point.0);
             if synced {
                 self.load_sealed(base, inventory)?;
@@ -111,17 +111,18 @@ impl Log {
                     };
                     begun = begun_there;
                     self.log_end = EndOffset(start);
-                    // Epochs that begin here or later come from the batches.
+                    // Drop the leader epochs that begin here or later. They are rebuilt from the scanned batches.
                     self.epochs_dirty |= self.epochs.truncate_from_end(self.log_end);
-                    // Without a checkpoint, rebuild the producer state from the whole segment.
+                    // If recovery cannot resume in mid-segment, rebuild the producer state from the segment's start.
                     let usable = if begun.is_some() { recovery_point.0 } else { base };
                     let offset = self.load_producers(start, usable, &inventory.snapshots())?;
                     *replay_from.insert(offset)
                 }
             };
             if let Some(before) = &self.active {
-                // The log never leaves an overlap between segments, and leaves a gap only if it is too wide for an
-                // index. Anything else means that the previous segment's tail was lost or changed.
+                // The log never writes overlapping segments. It leaves an offset gap between segments only if the gap
+                // is too wide for an index's relative offsets. Anything else means that the previous segment's tail was
+                // lost or changed.
                 let mut gap = self.log_end.0 < base && relative(self.log_end.0, base).is_some();
                 let is_allowed = self.allows_gap(before.base, self.log_end.0..base);
                 gap &= is_allowed != Some(true);
@@ -178,7 +179,8 @@ impl Log {
             self.stop_at_damage(inventory, bases, &epochs, known_end, None);
             return Ok(());
         }
-        // Restore an epoch without records from the file, because no batch shows it.
+        // If the latest leader epoch has no records yet, restore it from the epoch file, because scanning the batches
+        // cannot find it.
         let latest = self.epochs.latest().unwrap_or(LeaderEpoch::NONE).0;
         let empty = epochs.entries().iter().find(|entry| entry.start == self.log_end.0);
         if let Some(empty) = empty.filter(|empty| empty.epoch > latest) {
@@ -223,8 +225,8 @@ impl Log {
         self.log_end = self.log_end.max(known_end);
     }
 
-    /// Checks from their last few batch headers that closed segments end where the next ones begin. After a clean
-    /// shutdown, only empty segments are checked if the log has no coverage file, which lists the expected offset gaps.
+    /// Checks that each closed segment ends where the next begins, by reading its last few batch headers. The coverage
+    /// file lists the allowed gaps. If that file is absent and the shutdown was clean, only empty segments are checked.
     pub(super) fn check_ends(&mut self, kind: OpenKind) -> Result<(), OpenError> {
         let closed: Vec<(i64, u64)> =
             self.sealed.iter().map(|(base, segment)| (*base, segment.size)).collect();
@@ -252,7 +254,8 @@ impl Log {
         Ok(found.is_some_and(|found| found == end || found < end && may_lack(found)))
     }
 
-    /// Where the batches of a closed segment end. `None` if its last index entry does not lead there.
+    /// The end offset of a closed segment's batches, found by scanning from its last index entry. `None` if that scan
+    /// does not reach the end of the file cleanly.
     pub(super) fn end_of_batches(
         &self,
         base: i64,
@@ -282,7 +285,8 @@ impl Log {
         Ok(())
     }
 
-    /// Quarantines the missing records before the next segment, and continues there.
+    /// Quarantines the missing offsets between the log end and `next`, the next segment's base offset, and moves the
+    /// log end to `next`.
     fn skip_missing(&mut self, next: i64, epochs: &EpochCache) {
         let Some((base, position)) = self.active.as_ref().map(|active| (active.base, active.size))
         else {
@@ -313,8 +317,8 @@ impl Log {
         let mut scanner = Scanner::new(&*file, active.size, size, WINDOW_WHOLE);
         let mut epoch = self.epochs.latest().unwrap_or(LeaderEpoch::NONE).0;
         if limits.epoch_by_file {
-            // Take the starting leader epoch from the previous batch rather than from the epoch checkpoint. That batch
-            // is available when the scan starts at a segment boundary.
+            // Prefer the previous batch's leader epoch to the one from the epoch checkpoint, which has no checksum.
+            // That batch is available when the scan starts at a segment boundary.
             let before = self.head_before(self.log_end.0)?.filter(|head| head.magic == 2);
             epoch = before.map_or(epoch, |head| head.epoch);
         }
@@ -376,8 +380,8 @@ impl Log {
         scan_state: &mut ScanState,
         limits: Limits,
     ) -> Result<Option<&'static str>, OpenError> {
-        // A segment that Kafka before 2.0 has compacted may exceed the range of relative offsets. The next compaction
-        // splits it.
+        // Tolerate a relative offset overflow in the compacted part of the log, because the cleaner of Kafka before 2.0
+        // could produce one. The next compaction splits such a segment.
         let is_too_far =
             active.relative(batch.head.last).is_none() && batch.head.last >= self.cleaned_to.0;
         if batch.head.base < self.log_end.0 || is_too_far {
@@ -388,7 +392,8 @@ impl Log {
         let next_segment = limits.next_segment.filter(|next| *next < limits.known_end.0);
         let is_first = batch.position == scan_state.from && limits.epoch_by_file;
         if batch.head.magic == 2 && batch.head.epoch < scan_state.epoch && is_first {
-            // If two batches contradict the epoch checkpoint, the checkpoint is wrong.
+            // If the next batch's epoch is also below the checkpointed one, trust the two batches rather than the epoch
+            // checkpoint.
             let next = self.successor(scanner, next_segment)?;
             if next.is_some_and(|next| next.magic == 2 && next.epoch < scan_state.epoch) {
                 scan_state.epoch = batch.head.epoch;
@@ -397,7 +402,8 @@ impl Log {
         if batch.head.magic == 2 && batch.head.epoch < scan_state.epoch {
             return Ok(Some("its leader epoch is older than that of the batch before"));
         }
-        // A batch is also wrong if its offset or epoch jumps ahead and the next batch's does not.
+        // A batch is also corrupt if its offset or leader epoch jumps ahead, and the next batch goes back to a lower
+        // one.
         let gap = batch.head.base > self.log_end.0;
         let rises = batch.head.epoch > scan_state.epoch;
         let next = if gap || rises { self.successor(scanner, next_segment)? } else { None };
@@ -415,8 +421,8 @@ impl Log {
             return Ok(Some("records are missing before it"));
         }
         let may_be_torn = batch.head.last >= limits.recovery_point.0;
-        // Verify it even below the recovery point, because producer state, transactions and indexes are rebuilt from
-        // its header.
+        // Verify the checksum even below the recovery point, because producer state, transactions and indexes are
+        // rebuilt from the batch header.
         if !scanner.has_valid_checksum(batch)? {
             return Ok(Some("its checksum is wrong"));
         }
@@ -430,8 +436,8 @@ impl Log {
         Ok(None)
     }
 
-    /// Skips damage below the known durable end. Returns the position where the segment continues, or `None` if no
-    /// intact batch follows at or before that end.
+    /// Quarantines and skips corrupt bytes among the records known to be durable (below `known_end`). Returns the file
+    /// position at which the scan resumes, or `None` if the damage extends beyond those records.
     fn skip_damage(
         &mut self,
         active: &mut ActiveSegment,
@@ -579,13 +585,14 @@ impl Log {
             &offsets,
             &active.offsets.to_bytes(),
         )?);
-        // Write it atomically, because a partial time index would look complete and make retention delete too early.
+        // Write the time index atomically, because a partial one would look complete and make retention delete too
+        // early.
         write_whole_durably(&*self.disk, &times, &active.times.to_bytes())?;
         Ok(())
     }
 }
 
-/// The outcome for one segment.
+/// The result of recovering one segment.
 enum SegmentOutcome {
     Intact,
     Truncated,
@@ -593,8 +600,8 @@ enum SegmentOutcome {
     Damaged(&'static str),
 }
 
-/// `rewrite_range` rewrites at most this many bytes at the end of its range. That is more than is ever in flight to the
-/// disk.
+/// `rewrite_range` rewrites only the tail of its range, up to this many bytes. Writes in flight to the disk never
+/// exceed this size.
 const REWRITTEN_BYTES_MAX: u64 = 64 << 20;
 
 /// Rewrites a range with its own content. After a failed sync, the page cache may mark pages clean that never reached

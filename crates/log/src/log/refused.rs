@@ -8,7 +8,7 @@
 use super::head::ParsedHeader;
 use std::collections::BTreeMap;
 
-/// The most producers that are tracked. Further ones are not protected.
+/// The maximum number of tracked producers. For any further producer, a later batch can overtake a rejected one.
 const PRODUCERS_MAX: usize = 10_000;
 
 /// For each producer id, the epoch and first sequence number of its earliest rejected batch.
@@ -40,7 +40,7 @@ impl RefusedSequences {
         (epoch == head.producer_epoch && sequence < head.base_sequence).then_some(sequence)
     }
 
-    /// Clears a producer's entry after a successful append.
+    /// Forgets a producer's rejected batch once one of its appends succeeds.
     pub fn handle_append(&mut self, head: &ParsedHeader) {
         if !self.first.is_empty() {
             self.first.remove(&head.producer);

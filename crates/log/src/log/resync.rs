@@ -13,18 +13,18 @@ use super::scan::{Scanner, Step, WINDOW_LOOKUP};
 use crate::disk::{DiskError, DiskFile};
 use std::ops::Range;
 
-/// After damage, this many consecutive valid batch headers prove a batch boundary even if they reach no position in the
-/// offset index, because the index may be lost.
+/// When searching past damage, this many consecutive valid batch headers confirm a batch boundary. They need not lead
+/// to a position in the offset index, because the index may be lost too.
 const CHAIN_MAX: usize = 1000;
 /// The number of bytes searched at a time.
 const SEARCH_BYTES: usize = 256 * 1024;
 
-/// A search for the next batch of a segment.
+/// A search for the next valid batch after a corrupt part of a segment.
 pub(super) struct Search<'a> {
     pub file: &'a dyn DiskFile,
     /// The segment's size.
     pub size: u64,
-    /// The offsets that the next batch may have.
+    /// A candidate batch is plausible only if its first and last offsets are in this range.
     pub offsets: Range<i64>,
     /// Positions where batches begin, ascending.
     pub batch_starts: Vec<u64>,
@@ -54,8 +54,8 @@ impl Search<'_> {
         ResyncPoint { position: self.size, offset: self.offsets.end }
     }
 
-    /// The first batch with plausible offsets at or after `from`, if consecutive headers lead from there to an indexed
-    /// position or the segment's end.
+    /// Follows consecutive batch headers from `from`, and returns the first batch with plausible offsets. Returns
+    /// `None` if it meets a corrupt header before an indexed position, the segment's end or `CHAIN_MAX` batches.
     fn follow_chain(&self, from: u64) -> Result<Option<ResyncPoint>, DiskError> {
         let mut scanner = Scanner::new(self.file, from, self.size, WINDOW_LOOKUP);
         let mut first = None;
@@ -122,7 +122,7 @@ mod tests {
         bytes[16] = 2;
         bytes[57..61].copy_from_slice(&1i32.to_be_bytes());
         bytes.extend(value);
-        // The number of headers.
+        // A record ends with its header count, here 0.
         bytes.push(0);
         bytes
     }

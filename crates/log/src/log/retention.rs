@@ -20,7 +20,7 @@ use std::sync::atomic::Ordering;
 /// After this long without appends, a log releases its cache and its file handle.
 const IDLE_MS: i64 = 60_000;
 
-/// The removal of a log's first segment, in progress. If it is dropped, the segment stays for now.
+/// An unfinished removal of a log's first segment. Dropping this value leaves the segment in place.
 #[derive(Debug)]
 pub struct Removal {
     disk: Arc<dyn Disk>,
@@ -28,11 +28,11 @@ pub struct Removal {
     identity: Arc<LogIdentity>,
     journal: Option<Arc<Journal>>,
     base: i64,
-    /// Where the segment's offsets end.
+    /// The segment's end offset (exclusive).
     end: EndOffset,
-    /// How many segments the log had removed when this one was chosen.
+    /// The log's count of segment removals when this removal began. It shows whether another one happened meanwhile.
     removals: u64,
-    /// Blocks compaction and truncation of the log while it lives.
+    /// Blocks compaction and truncation of the log until this removal is dropped.
     _in_flight: Arc<()>,
 }
 
@@ -152,7 +152,8 @@ impl Log {
         if let Some(failure) = &self.failure {
             return Err(ChangeError::Offline(failure.clone()));
         }
-        // A damaged tail blocks appends, so the remaining records must not expire before the repair.
+        // Suspend retention until a damaged tail is repaired. Nothing can be appended meanwhile, so retention would
+        // only drain the log.
         if self.check_tail().is_err() {
             return Ok(None);
         }
@@ -277,8 +278,9 @@ impl Log {
         let is_old = |newest| {
             u64::try_from(now_ms.saturating_sub(newest)).is_ok_and(|age_ms| age_ms > limit_ms)
         };
-        // Earlier versions stored batches that the time index skips. If the file itself is old enough, none of them is
-        // recent. Otherwise read all headers once before removing the segment.
+        // Earlier versions stored batches without a max timestamp, which the time index skips. If the file's
+        // modification time is past the retention limit, they have expired too. Otherwise scan the segment for them
+        // once before removing it.
         let is_old_file = || is_old(self.modified_ms(base));
         Ok(is_old(newest) && (is_old_file() || is_old(self.newest_unindexed(base)?)))
     }
@@ -307,7 +309,8 @@ impl Log {
                 }
                 Step::End => break,
                 Step::Corrupt { .. } => {
-                    // Continue with `walk`, which skips damage but also reads all records.
+                    // Fall back to `walk`, which can skip damage. It is slower, because it reads the records as well as
+                    // the headers.
                     self.walk(base, scanner.position(), |batch, _| {
                         newest = newest.max(batch.head.unindexed_timestamp().unwrap_or(-1));
                         Ok(Walk::Continue)
@@ -364,7 +367,7 @@ impl Log {
         self.rename_deleted(base, indexes.chain([FileKind::Snapshot]), due_ms)
     }
 
-    /// Renames files of a segment that are to be removed.
+    /// Adds the `.deleted` suffix to a segment's files of the given kinds, and schedules their removal for `due_ms`.
     pub(super) fn rename_deleted(
         &mut self,
         base: i64,
@@ -385,11 +388,11 @@ impl Log {
 
     /// Renames a segment's files to `.deleted` immediately. The next retention run unlinks them.
     pub(super) fn remove_segment_files(&mut self, base: i64) {
-        // A failure takes the log offline, so the next write reports it.
+        // The error can be ignored here: a failure takes the log offline, so the next write reports it.
         let _ = self.mark_deleted(base, i64::MIN);
     }
 
-    /// Removes the files that are due.
+    /// Unlinks the files of removed segments whose deletion delay has passed.
     fn unlink_removed(&mut self, now_ms: i64) -> Result<(), ChangeError> {
         let (due, later): (Vec<_>, Vec<_>) =
             std::mem::take(&mut self.removed).into_iter().partition(|(due, _)| *due <= now_ms);

@@ -46,8 +46,8 @@ impl Log {
         }
         let file = self.disk.open(&self.path(base, FileKind::Log), OpenMode::Truncate)?;
         if self.config.preallocate {
-            // Ignore errors, because the writes will report a full disk. The new segment must become active anyway, or
-            // the old one would grow past the new file's base offset.
+            // Ignore a failed preallocation, because later writes report a full disk. The roll must complete now that
+            // the new file exists. Otherwise the old segment would grow past the new one's base offset.
             let _ = file.reserve(u64::from(self.config.segment_bytes));
         }
         let new = ActiveSegment {
@@ -58,8 +58,8 @@ impl Log {
         self.seal_active();
         self.active = Some(new);
         self.sync.dirs.insert(self.dir.clone());
-        // If this is the log's only segment, record it as the first one, so that its loss can be detected. On failure
-        // the next roll tries again; until then there is no later segment that could be mistaken for the first.
+        // If this is the log's only segment, record it in the coverage file, so that its loss can be detected. A
+        // failure is harmless, because the next roll retries before it creates a second segment.
         let _ = self.cover_only_segment();
         Ok(())
     }

@@ -12,7 +12,7 @@ pub(crate) struct ScannedBatch {
 }
 
 impl ScannedBatch {
-    /// Where the next one starts.
+    /// The file position just after this batch.
     pub fn end(&self) -> u64 {
         self.position.saturating_add(self.head.size as u64)
     }
@@ -64,7 +64,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// The next batch, without looking at its records.
+    /// Advances to the next batch, and parses only its header.
     pub fn step(&mut self) -> Result<Step, DiskError> {
         let position = self.position;
         let left = self.end.saturating_sub(position);
@@ -108,7 +108,7 @@ impl<'a> Scanner<'a> {
         self.position = position;
     }
 
-    /// Whether the range ends here.
+    /// Whether the scanner has reached the end of its byte range.
     pub fn is_at_end(&self) -> bool {
         self.position >= self.end
     }
@@ -139,7 +139,7 @@ impl<'a> Scanner<'a> {
         Ok(bytes)
     }
 
-    /// At least `wanted` bytes from `at` on, fewer where the range ends.
+    /// Returns at least `wanted` bytes from position `at`, or fewer if the scanned range ends first.
     fn bytes_at(&mut self, at: u64, wanted: usize, window: usize) -> Result<&[u8], DiskError> {
         let buffered_end = self.buffered_from.saturating_add(self.buffer.len() as u64);
         let available = self.end.saturating_sub(at);

@@ -38,13 +38,13 @@ pub struct ScrubStep {
     pub bytes: u64,
     /// Where to continue; `None` once all closed segments are checked.
     pub next: Option<ScrubCursor>,
-    /// Damage that was found just now.
+    /// The damage that this scrub step found, if any.
     pub damage: Option<Arc<Damage>>,
 }
 
 impl Log {
-    /// Checks the closed segment that holds an offset, and takes its damaged parts out of service. It checks the segment before
-    /// too, because a batch may only seem wrong beside a damaged predecessor.
+    /// Checks the closed segment that holds `offset`, and stops serving its damaged parts. Also checks the previous
+    /// segment, because damage in one batch can make the next batch look wrong.
     ///
     /// # Errors
     /// When a file cannot be read.
@@ -55,14 +55,14 @@ impl Log {
         Ok(())
     }
 
-    /// Checks at most about `budget_bytes` more of the closed segments: a batch is checked whole, and
-    /// one step stays within a segment.
+    /// Checks the next part of the closed segments, about `budget_bytes` at most. A batch is always checked whole, and
+    /// one step never crosses a segment boundary.
     ///
     /// # Errors
     /// A file cannot be read, so its state is unknown. Restart from the beginning later.
     pub fn scrub(&self, cursor: ScrubCursor, budget_bytes: u64) -> Result<ScrubStep, ReadError> {
         let done = ScrubStep { bytes: 0, next: None, damage: None };
-        // Deleted segments that are not gone yet are skipped.
+        // Skip segments that lie entirely before the log start offset and are only waiting to be removed.
         let mut left = self
             .sealed
             .range(cursor.segment..)

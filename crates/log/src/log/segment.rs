@@ -19,7 +19,7 @@ use std::sync::{Arc, OnceLock};
 pub(crate) struct Segment {
     /// Bytes of its log file.
     pub size: u64,
-    /// When the file was last changed, for records without timestamps.
+    /// The file's modification time, used as a fallback if the records have no timestamps.
     pub modified_ms: i64,
     /// Its largest timestamp, cached on first use; -1 if no record has one.
     pub largest_timestamp: Mutex<Option<i64>>,
@@ -37,7 +37,7 @@ pub(crate) struct Segment {
 pub(crate) struct ActiveSegment {
     pub base: i64,
     pub size: u64,
-    /// Opened at the first append.
+    /// The segment's log file, which is opened at the first append.
     pub file: Option<Arc<dyn DiskFile>>,
     pub offsets: OffsetIndex,
     pub times: TimeIndex,
@@ -47,7 +47,7 @@ pub(crate) struct ActiveSegment {
     pub aborted: Vec<AbortedTransaction>,
     /// A summary of `aborted`, which readers update on demand.
     pub aborted_summary: Mutex<TxnSummary>,
-    /// The checksum of `aborted`, which checkpoints update.
+    /// The checksum of `aborted`. It is brought up to date only at checkpoints.
     pub aborted_checksum: Checksum,
     /// Log bytes since the last index entry.
     pub bytes_since_index: usize,
@@ -57,18 +57,19 @@ pub(crate) struct ActiveSegment {
     pub largest: Option<(i64, i64)>,
     /// The largest timestamp of the batches whose headers have no max timestamp, or -1.
     pub unindexed_timestamp: i64,
-    /// Like `unindexed_timestamp`, but cached from a scan of all headers that existed at that time.
+    /// Like `unindexed_timestamp`, but found by a one-time scan of the segment's batch headers. Later appends do not
+    /// update it.
     pub unindexed_found: OnceLock<i64>,
-    /// Whether this process wrote all of it.
+    /// Whether this process wrote the whole segment.
     pub is_written_by_this_process: bool,
     pub created_ms: i64,
-    /// When something was last appended.
+    /// The time of the last append.
     pub modified_ms: i64,
     pub tail: TailCache,
     pub verified: VerifiedRanges,
 }
 
-/// Numbers of index entries.
+/// The entry count of each of a segment's indexes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct IndexEntryCounts {
     pub offsets: usize,
@@ -109,7 +110,7 @@ impl ActiveSegment {
         }
     }
 
-    /// An offset as the indexes hold it; `None` when it is too far from the base.
+    /// Converts an offset to the base-relative form that the indexes store. Returns `None` if it does not fit.
     pub fn relative(&self, offset: i64) -> Option<u32> {
         relative(self.base, offset)
     }
@@ -123,7 +124,8 @@ impl ActiveSegment {
             || self.relative(incoming.last).is_none()
     }
 
-    /// The time index reserves its last slot for the entry that closes the segment.
+    /// Whether the offset index or the time index is full. The time index's last slot is reserved for the entry written
+    /// when the segment closes.
     fn are_indexes_full(&self, config: &LogConfig) -> bool {
         let entries_max = |entry_bytes| config.segment_index_bytes as usize / entry_bytes;
         self.offsets.len() >= entries_max(offset_index::ENTRY_BYTES)
@@ -138,7 +140,8 @@ impl ActiveSegment {
         waited_ms > config.segment_ms_max().saturating_sub(self.jitter_ms(config))
     }
 
-    /// A jitter that spreads the rolls of many logs. It is constant for each segment.
+    /// How much earlier than `segment.ms` this segment rolls, so that logs do not all roll at once. The value is fixed
+    /// for each segment.
     fn jitter_ms(&self, config: &LogConfig) -> i64 {
         let limit = config.segment_jitter_ms.min(config.segment_ms_max());
         if limit <= 0 {
@@ -150,7 +153,7 @@ impl ActiveSegment {
         spread as i64 % limit
     }
 
-    /// Notes the timestamps of a batch, and leaves the indexes as they are.
+    /// Updates the segment's largest timestamps with those of a batch. Does not change the indexes.
     pub fn update_timestamps(&mut self, head: &ParsedHeader) {
         // Keep the first batch with the largest timestamp. Skip emptied batches, because a lookup would find no record
         // in them.
@@ -161,7 +164,7 @@ impl ActiveSegment {
         self.unindexed_timestamp = self.unindexed_timestamp.max(unindexed);
     }
 
-    /// Notes a batch that was appended, in the indexes too.
+    /// Updates the segment's state and indexes for a batch that was just appended.
     pub fn index_batch(&mut self, head: &ParsedHeader, config: &LogConfig) {
         self.update_timestamps(head);
         if self.size == 0 {
@@ -205,7 +208,8 @@ impl ActiveSegment {
     }
 }
 
-/// An offset as a segment's indexes hold it; `None` when it is too far from the base.
+/// Converts an offset to the relative offset that a segment's indexes store. Returns `None` if it is below `base`, or
+/// more than `i32::MAX` above it.
 pub(crate) fn relative(base: i64, offset: i64) -> Option<u32> {
     let distance = offset.checked_sub(base)?;
     i32::try_from(distance).ok().and_then(|distance| u32::try_from(distance).ok())

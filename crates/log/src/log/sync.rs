@@ -37,7 +37,8 @@ const SNAPSHOTS_KEPT: usize = 2;
 #[derive(Debug, Default)]
 pub(crate) struct SyncState {
     pub durable_end: EndOffset,
-    /// Everything before it is durable in the log's own files; `<= durable_end`.
+    /// Records before this offset are durable in the log's own files, and do not depend on the journal. Never above
+    /// `durable_end`.
     pub recovery_point: EndOffset,
     /// Files that need a sync, besides the active segment.
     pub files: Vec<Arc<dyn DiskFile>>,
@@ -65,11 +66,11 @@ pub(crate) struct SyncState {
     pub in_flight: Option<EndOffset>,
     /// The entries that the sync in flight took from `files` and `dirs`.
     in_flight_targets: Option<SyncTargets>,
-    /// Whether the final sync of a clean shutdown, which covers everything, has begun. An earlier group commit may
-    /// finish before it. No other sync may begin then, because it would find nothing to write, and the journal would
-    /// mark data as durable that the final sync has not written yet.
+    /// Whether the final sync of a clean shutdown has begun. That sync covers all data. A group commit already in
+    /// flight may still finish, but no new sync may begin: it would find nothing to write, and the journal would mark
+    /// data as durable before the final sync has written it.
     pub closing: bool,
-    /// Records written since the last sync began, and when the first of them was.
+    /// The number of records written since the last sync began. `since_ms` is when the first of them was written.
     pub records: u64,
     pub since_ms: Option<i64>,
 }
@@ -127,8 +128,8 @@ impl Log {
         self.failure.is_none() && !self.sync.closing && self.sync.is_dirty(self.log_end)
     }
 
-    /// Whether a sync is due even if no request waits for it. That is so if `flush.messages` or `flush.ms` requires it,
-    /// or a segment was closed, because the sync then advances the recovery point and frees file handles.
+    /// Whether a sync is due even if no request waits for it. A sync is due when `flush.messages` or `flush.ms`
+    /// requires it. It is also due after a segment was closed, to advance the recovery point and free file handles.
     pub fn sync_due(&self, now_ms: i64) -> bool {
         let waited_ms = self.sync.since_ms.map(|since| now_ms.saturating_sub(since));
         let old = |waited_ms: i64| {
@@ -154,8 +155,8 @@ impl Log {
         // point.
         let epochs_written = self.write_epochs().is_ok();
         let is_adopted = self.adopt_unsynced_changes().is_ok();
-        // Sync the log's own files if journaling is off or a segment removal is not durable yet. The next removal would
-        // otherwise have to wait for a directory sync.
+        // Bypass the journal and fsync the log's own files if journaling is off. Do the same if a segment removal is
+        // not durable yet, or the next removal would have to wait for a directory fsync.
         if self.removal_unsynced || !self.config.journaled {
             self.sync.unsynced.discard();
         }
@@ -181,8 +182,8 @@ impl Log {
         })
     }
 
-    /// A killed process may have truncated the active segment or removed a snapshot without syncing. So the first sync
-    /// after a recovery covers that segment and the directory.
+    /// Adds the active segment and the directory to the first fsync after a recovery. A killed process may have
+    /// truncated that segment or removed a snapshot without an fsync.
     pub(super) fn adopt_unsynced_changes(&mut self) -> Result<(), DiskError> {
         if let Some(active) = self.active.as_ref().filter(|_| self.sync.follows_recovery) {
             if active.file.is_none() {
@@ -195,8 +196,9 @@ impl Log {
         Ok(())
     }
 
-    /// Frees the log's file handles without waiting for the next sync. Each file is synced first, because a new handle
-    /// might not see a failed write-back. The next sync still covers the directories and advances the durable end.
+    /// Closes the log's file handles now instead of after the next sync. Each file is fsynced first, because a
+    /// write-back error might not be reported after reopening. Syncing the directories and advancing the durable end
+    /// are left to the next sync.
     #[cold]
     pub(super) fn sync_and_close_files(&mut self) -> Result<(), DiskError> {
         // Write the leader epoch checkpoint now, so that the next sync needs no file handle for it. If this fails, that
@@ -290,7 +292,8 @@ impl Log {
             return Err(self.fail(error));
         }
         if let Some(failure) = &self.failure {
-            // A failure in the meantime may have dropped data before this sync could write it.
+            // Fail although this sync succeeded. The log failed while the sync was running, and may have lost data that
+            // the sync should have written.
             return Err(failure.clone());
         }
         if plan.dirs.contains(&self.dir) && !self.sync.dirs.contains(&self.dir) {
@@ -321,7 +324,7 @@ impl Log {
         Ok(())
     }
 
-    /// Begins a sync of everything, in the log's own files.
+    /// Begins a sync that makes all unsynced data durable in the log's own files, rather than in the journal.
     pub(super) fn begin_last_sync(&mut self) -> Option<SyncPlan> {
         // Do not wait for a sync that is already in flight. Include its files in this sync instead.
         self.sync.in_flight = None;

@@ -1,8 +1,7 @@
 //! The tail cache: the positions of a log's newest batches, and the bytes of small ones.
 //!
-//! Small batches are copied once into a block, which serves the write and the consumers at the end
-//! of the log. The copies are slices of blocks, so that a batch of 1 KB never keeps a network
-//! buffer of 1 MB alive.
+//! Small batches are copied once into a memory block, which is used both for the disk write and for consumers at the
+//! end of the log. The copy ensures that a batch of 1 KB never keeps a network buffer of 1 MB alive.
 
 use super::head::ParsedHeader;
 use bytes::{Bytes, BytesMut};
@@ -12,7 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Appends of at least this size are not copied. Readers get them from the page cache by sendfile.
 pub(crate) const COPIED_BYTES_MAX: usize = 16 * 1024;
-/// The most batches whose positions are cached.
+/// The maximum number of batches whose positions are cached.
 const BATCHES_MAX: usize = 128;
 /// The most batch bytes that one log caches.
 const HELD_BYTES_MAX: usize = 64 * 1024;
@@ -51,7 +50,7 @@ const LOG_DIR_BYTES_MAX: usize = 64 << 20;
 #[derive(Debug, Default)]
 pub(crate) struct TailCache {
     batches: VecDeque<TailBatch>,
-    /// At least this many of the oldest batches have no cached bytes.
+    /// The batches before this index have had their cached bytes released.
     released: usize,
     held_bytes: usize,
     block: BytesMut,
@@ -107,7 +106,7 @@ impl TailCache {
         }
     }
 
-    /// Releases the cached bytes of the oldest batches.
+    /// Releases the cached bytes of the oldest batches, until `bytes_min` bytes are freed or none are left.
     fn evict(&mut self, bytes_min: usize) {
         let mut bytes = 0;
         while bytes < bytes_min

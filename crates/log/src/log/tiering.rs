@@ -19,17 +19,18 @@ const PIECE_BYTES: usize = 1 << 20;
 /// A segment that takes no more records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClosedSegment {
-    /// Its first offset, which may lie before the log's start.
+    /// The segment's base offset, which may be below the log start offset.
     pub base: Offset,
-    /// The end of its offsets.
+    /// The segment's end offset, exclusive.
     pub end: EndOffset,
-    /// Its size.
+    /// The segment's size.
     pub bytes: u64,
-    /// Its last change, by the wall clock.
+    /// When the segment was last modified, by the wall clock.
     pub modified_ms: i64,
 }
 
-/// The unchecked bytes of a closed segment from one batch on. Reads bypass the page cache, and need no lock of the log.
+/// Reads a closed segment from a given batch on, without validating the bytes. Reads bypass the page cache, and do not
+/// need the log's lock.
 #[derive(Debug)]
 pub struct SegmentReader {
     file: BulkReader,
@@ -84,7 +85,8 @@ impl Log {
         all.filter(|segment| segment.end.covers(self.log_start))
     }
 
-    /// The largest timestamp of a segment, or without one the time of its last change. The first call for a segment may read it.
+    /// A segment's largest record timestamp, or its modification time if its records have none. The first call for a
+    /// segment may read from disk.
     ///
     /// # Errors
     /// The files cannot be read.
@@ -98,7 +100,8 @@ impl Log {
         self.active.as_ref().map(|active| active.created_ms)
     }
 
-    /// Each epoch with its first offset, in order. The first one moves along with the log's start.
+    /// Each leader epoch with its start offset, in order. The first epoch's start offset advances with the log start
+    /// offset.
     pub fn epoch_starts(&self) -> impl Iterator<Item = (LeaderEpoch, Offset)> {
         self.epochs.entries().iter().map(|entry| (LeaderEpoch(entry.epoch), Offset(entry.start)))
     }
@@ -112,8 +115,8 @@ impl Log {
     /// Opens the closed segment that ends at `end`, from the batch that has `from`, or the next one.
     ///
     /// # Errors
-    /// There is no such segment, or its file cannot be read. Damage from `from` on is an error too, also in a later segment,
-    /// because it may hide the marker that has aborted these records.
+    /// There is no such segment, its file cannot be read, or the log is damaged at or after `from`. Damage in a later
+    /// segment counts too, because it may hide an abort marker for these records.
     pub fn open_closed(&self, from: Offset, end: EndOffset) -> Result<SegmentReader, ReadError> {
         let last = self.sealed.range(..end.0).next_back();
         let Some((&base, segment)) = last.filter(|(base, _)| self.segment_end(**base) == end)
@@ -143,8 +146,8 @@ impl Log {
         })
     }
 
-    /// A snapshot of the producers that have no open transaction and no batch at or after `start`. A replica that
-    /// fetches from `start` would never see them. `None` if there are none.
+    /// A producer snapshot of the producers that have no open transaction and no batch at or after `start`. Without it,
+    /// a replica that fetches from `start` would never learn of them. `None` if there are no such producers.
     pub fn idle_producers(&self, start: Offset) -> Option<Bytes> {
         self.producers.snapshot_of_idle(start).map(Bytes::from)
     }

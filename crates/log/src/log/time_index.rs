@@ -6,12 +6,12 @@
 /// Bytes of an entry.
 pub(crate) const ENTRY_BYTES: usize = 12;
 
-/// One entry.
+/// A time index entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
-    /// In ms.
+    /// The entry's timestamp, in ms.
     pub timestamp: i64,
-    /// Offset less the segment's base.
+    /// The offset relative to the segment's base offset.
     pub relative: u32,
 }
 
@@ -33,7 +33,7 @@ pub(crate) struct TimeIndex {
 }
 
 impl TimeIndex {
-    /// Reads a file's bytes; `None` when they cannot be an index.
+    /// Parses a time index file. Returns `None` if the last entry is incomplete, or the entries are out of order.
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         let (entries, rest) = bytes.as_chunks::<ENTRY_BYTES>();
         let entries: Vec<Entry> = entries.iter().map(Entry::parse).collect();
@@ -42,7 +42,7 @@ impl TimeIndex {
         (rest.is_empty() && ascending).then_some(Self { entries })
     }
 
-    /// Reads the entries at the front of a file that ascend and for which `wanted` holds.
+    /// Parses a time index file from the start. Stops at the first entry that is out of order or that `wanted` rejects.
     pub fn parse_prefix(bytes: &[u8], wanted: impl Fn(&Entry) -> bool) -> Self {
         let mut entries: Vec<Entry> = Vec::new();
         for entry in bytes.as_chunks::<ENTRY_BYTES>().0.iter().map(Entry::parse) {
@@ -57,7 +57,7 @@ impl TimeIndex {
         Self { entries }
     }
 
-    /// Drops the entries from the first one on for which `wanted` does not hold.
+    /// Keeps the leading entries for which `wanted` holds, and drops the rest.
     pub fn retain_prefix(&mut self, wanted: impl Fn(&Entry) -> bool) {
         self.entries.truncate(self.entries.partition_point(wanted));
     }
@@ -66,7 +66,7 @@ impl TimeIndex {
         self.to_bytes_from(0)
     }
 
-    /// Serialises the entries after the first `skipped`.
+    /// Serialises all entries except the first `skipped` ones.
     pub fn to_bytes_from(&self, skipped: usize) -> Vec<u8> {
         self.entries.iter().skip(skipped).flat_map(|entry| entry.to_bytes()).collect()
     }
@@ -87,7 +87,8 @@ impl TimeIndex {
         self.entries.last().copied()
     }
 
-    /// The last entry whose timestamp does not satisfy `wanted`, which must test a lower bound.
+    /// The last entry whose timestamp does not satisfy `wanted`. If `wanted` accepts a timestamp, it must also accept
+    /// all later ones.
     pub fn last_before(&self, wanted: impl Fn(i64) -> bool) -> Option<Entry> {
         let behind = self.entries.partition_point(|entry| !wanted(entry.timestamp));
         self.entries.get(behind.checked_sub(1)?).copied()

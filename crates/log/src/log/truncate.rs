@@ -22,14 +22,15 @@ use std::sync::{Arc, OnceLock};
 pub(super) struct TruncationPoint {
     /// The segment that becomes the last one.
     pub segment: i64,
-    /// Its size after the truncation.
+    /// The segment's size in bytes after the truncation.
     pub size: u64,
     pub end: EndOffset,
 }
 
 /// Detects whether a log was truncated since [`Log::watch_truncations`], without the log's lock.
 ///
-/// A truncation shortens a file in place, so a file slice that is read without the lock may hold newer records.
+/// A truncation shortens a file in place, and later appends reuse the space. So a file slice that is read without the
+/// lock may hold different records than expected.
 #[derive(Debug)]
 pub struct TruncationWatch {
     count: Arc<AtomicU64>,
@@ -37,7 +38,7 @@ pub struct TruncationWatch {
 }
 
 impl TruncationWatch {
-    /// Whether a truncation has begun. If not, the bytes read before this call are still the original ones.
+    /// Whether a truncation has started since this watch was created. If not, all bytes read so far are valid.
     #[doc(alias = "was_cut")]
     pub fn was_truncated(&self) -> bool {
         self.count.load(Ordering::SeqCst) != self.before
@@ -63,8 +64,8 @@ impl Log {
         Self::truncate_all([(self, end)], now_ms)
     }
 
-    /// Finds the truncation point. `None` if no record must be removed, or if this call has already truncated the whole
-    /// log.
+    /// Finds the truncation point, or returns `None` if there is nothing to remove. If `end` is below the log start,
+    /// truncates the whole log immediately and also returns `None`.
     pub(super) fn plan_truncation(
         &mut self,
         end: EndOffset,
@@ -72,8 +73,8 @@ impl Log {
     ) -> Result<Option<TruncationPoint>, ChangeError> {
         self.check_not_failed()?;
         if end >= self.log_end {
-            // Drop an epoch without records, because the leader may have a different one there, and the two would never
-            // agree (KAFKA-10706).
+            // Drop any epoch that starts at the log end and so has no records. The leader may have a different epoch at
+            // that offset, and the two logs would never converge (KAFKA-10706).
             self.epochs_dirty |= self.epochs.truncate_from_end(self.log_end);
             return Ok(None);
         }
@@ -174,8 +175,8 @@ impl Log {
         Ok(file)
     }
 
-    /// Makes a segment the active one, and rebuilds its indexes by a scan. If it was already active, its valid index
-    /// entries are kept, because producers wait while followers truncate.
+    /// Makes a segment the active one, and rebuilds its indexes by scanning it. If it was already active, its valid
+    /// index entries are reused to save time, because producers wait while followers truncate.
     fn reactivate(
         &mut self,
         base: i64,
@@ -328,9 +329,10 @@ impl Log {
             // them.
             self.finish_removal().map_err(|error| self.handle_change_error(error))?;
         }
-        // Only a segment's name records the start offset of an empty log for the next startup.
+        // Create an empty segment, because the next startup learns an empty log's start offset from the segment's file
+        // name.
         if had_files || start > Offset(0) {
-            // The snapshot is durable first, so that no crash leaves the segment without it.
+            // Make the snapshot durable first, so that a crash cannot leave the segment without its snapshot.
             if let Some(snapshot) = snapshot {
                 self.create_dir()?;
                 write_whole_durably(
@@ -376,7 +378,7 @@ impl Log {
         self.remove_segment_files(base);
     }
 
-    /// Makes the active segment a closed one, without beginning another.
+    /// Closes the active segment without starting a new one.
     pub(super) fn seal_active(&mut self) {
         let Some(old) = self.active.take() else { return };
         let largest = old.newest_timestamp();

@@ -104,7 +104,7 @@ fn truncate_together(members: &mut [LogTruncation<'_>], now_ms: i64) -> Result<(
         None => plans.try_for_each(|plan| plan.run(&*disk)),
     };
     for (log, plan) in syncing {
-        // The log stores any error in its `failure`.
+        // The result can be ignored, because the log records any error in its `failure` field.
         let _ = log.complete_sync(plan, synced.clone());
     }
     Ok(())

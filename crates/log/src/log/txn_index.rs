@@ -3,8 +3,9 @@
 //! An entry is 34 bytes: version 0, producer id, first and last offset, and the last stable offset
 //! at the time. The file exists only where a transaction was aborted.
 //!
-//! Kafka's format has no checksum, and one wrong bit would show aborted records or hide committed ones. So `.txncrc` beside
-//! it holds the length of the index (8 bytes) and its CRC-32C (4 bytes). A crash may leave an index that is longer.
+//! Kafka's format has no checksum, and one wrong bit would show aborted records or hide committed ones. So a separate
+//! `.txncrc` file holds the index's length (8 bytes) and CRC-32C (4 bytes). After a crash, the index may be longer than
+//! that length.
 
 use super::head::{crc32c, i16_at, i64_at};
 use super::types::AbortedTransaction;
@@ -14,7 +15,7 @@ use headwater_types::{EndOffset, Offset, ProducerId};
 /// Bytes of an entry.
 pub(crate) const ENTRY_BYTES: usize = 34;
 
-/// Reads a file's bytes; `None` when they cannot be an index.
+/// Parses the contents of a `.txnindex` file. Returns `None` if an entry is incomplete, malformed or out of order.
 pub(crate) fn parse(bytes: &[u8]) -> Option<Vec<AbortedTransaction>> {
     let (entries, rest) = bytes.as_chunks::<ENTRY_BYTES>();
     let entries: Option<Vec<_>> = entries.iter().map(|bytes| parse_entry(bytes)).collect();
@@ -71,7 +72,8 @@ pub(crate) struct Checksum {
 }
 
 impl Checksum {
-    /// Takes in the entries that the index has gained since the last call, and returns the bytes of `.txncrc`.
+    /// Extends the checksum with the index entries added since the last call, and returns the contents of the `.txncrc`
+    /// file.
     pub fn catch_up(&mut self, all: &[AbortedTransaction]) -> Vec<u8> {
         let new = to_bytes(all.get(self.entries_count..).unwrap_or_default());
         if !new.is_empty() {

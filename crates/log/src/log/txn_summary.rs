@@ -1,4 +1,5 @@
-//! A summary of a segment's aborted transactions, so that a fetch looks at a few blocks of them.
+//! Summarises a segment's transaction index, so that a fetch reads only the few blocks that may hold relevant aborted
+//! transactions.
 //!
 //! Index entries are sorted by abort marker, and a fetch also needs the transactions that begin in its range but abort
 //! much later. The entries' last stable offsets cannot end that search early: one open transaction keeps them all low,
@@ -24,7 +25,7 @@ pub(crate) struct TxnSummary {
 #[derive(Debug)]
 struct Block {
     last_marker: Offset,
-    /// The lowest first offset of its transactions.
+    /// The lowest first offset among this block's transactions.
     first: Offset,
     /// The lowest first offset in this block and all later ones.
     first_onward: Offset,
@@ -37,7 +38,7 @@ impl TxnSummary {
         summary
     }
 
-    /// Takes in the entries that the segment has gained since the last call.
+    /// Adds the aborted transactions that are new since the last call. `all` is the segment's complete list.
     pub fn catch_up(&mut self, all: &[AbortedTransaction]) {
         for entry in all.get(self.entries_count..).unwrap_or_default() {
             let AbortedTransaction { first, last, last_stable, .. } = *entry;

@@ -31,13 +31,13 @@ impl LogIdentity {
 /// A log's offsets from the checkpoints of its log directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Checkpointed {
-    /// Everything before it is on stable storage, in the log's own files.
+    /// All records before this offset are on stable storage, in the log's own files.
     pub recovery_point: EndOffset,
-    /// Everything before it is on stable storage. It equals the recovery point if nothing more is known.
+    /// All records before this offset are known to be durable. It is at least the recovery point.
     pub known_end: EndOffset,
-    /// Records before it were deleted, though their segment may still be there.
+    /// Records before this offset are deleted, though their segment may still exist.
     pub log_start: Offset,
-    /// Everything before it was compacted.
+    /// The log is compacted up to this offset (exclusive).
     pub cleaned_to: Offset,
 }
 
@@ -100,7 +100,7 @@ pub struct AppendOptions {
     pub origin: Origin,
 }
 
-/// Batches that are in the log now (or were there already).
+/// The result of an append: the offsets of the new batches, or of the original ones in the case of a duplicate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
     /// Offset of the first record.
@@ -113,7 +113,7 @@ pub struct Appended {
     pub log_append_time: Option<i64>,
     /// The log's first offset.
     pub log_start: Offset,
-    /// The log's end afterwards.
+    /// The log end offset after the append.
     pub end: EndOffset,
     /// The batch was a duplicate of one of the producer's last five. Nothing was appended, and the offsets are the
     /// original ones.
@@ -122,7 +122,7 @@ pub struct Appended {
     pub bytes: usize,
     /// Records appended.
     pub records: u64,
-    /// The log rolled to a new segment, so waiting fetches are answered.
+    /// Whether the log rolled to a new segment. If so, waiting fetches are answered.
     pub rolled: bool,
 }
 
@@ -140,7 +140,7 @@ pub struct ReadLimit {
 /// A run of whole batches.
 #[derive(Clone, Debug)]
 pub enum ReadSlice {
-    /// In memory.
+    /// The bytes are held in memory.
     Memory(Bytes),
     /// In a file, to be given to sendfile.
     File(FileSlice),
@@ -151,7 +151,7 @@ pub enum ReadSlice {
 pub struct Read {
     /// The batches, in order.
     pub slices: Vec<ReadSlice>,
-    /// Their total size; 0 if there is nothing to read below the upper bound.
+    /// The total size of the batches; 0 if there is nothing to read below the upper bound.
     pub bytes: usize,
     /// The base offset of the first batch, or the requested offset if nothing was read.
     pub first: Offset,
@@ -163,20 +163,21 @@ pub struct Read {
 #[derive(Clone, Debug)]
 pub struct SyncPlan {
     pub(crate) end: EndOffset,
-    /// The log's truncation count at the start. A sync that began before a truncation does not cover later appends.
+    /// The log's truncation count when this sync began. A sync that began before a truncation does not cover later
+    /// appends.
     pub(crate) truncations: u64,
     pub(crate) files: Vec<Arc<dyn DiskFile>>,
     pub(crate) dirs: Vec<PathBuf>,
-    /// The part that the log directory's journal may handle.
+    /// The part of this sync that may go through the log directory's journal instead of the log's own files.
     pub(crate) journal_plan: Option<Arc<JournalPlan>>,
-    /// Whether the sync makes everything before its end durable in the log's own files.
+    /// Whether the sync makes all records before `end` durable in the log's own files, not just in the journal.
     pub(crate) moves_recovery_point: bool,
     /// Set if the plan cannot make the log durable, because a written file is missing from `files`.
     pub(crate) error: Option<DiskError>,
 }
 
 impl SyncPlan {
-    /// How far the log is durable when it succeeds.
+    /// The offset up to which the log is durable once this sync succeeds.
     pub fn end(&self) -> EndOffset {
         self.end
     }
@@ -215,7 +216,7 @@ impl SyncPlan {
 pub struct RetentionOutcome {
     /// Segments taken out of the log.
     pub segments_removed: usize,
-    /// Their size.
+    /// The total size of the removed segments.
     pub bytes_removed: u64,
     /// The log's first offset moved.
     pub log_start_moved: bool,
@@ -237,15 +238,15 @@ pub struct TimestampedOffset {
 pub struct ActiveProducer {
     /// The producer id.
     pub producer: ProducerId,
-    /// Its latest epoch.
+    /// The producer's latest epoch.
     pub epoch: ProducerEpoch,
     /// Sequence of its last record, or -1.
     pub last_sequence: i32,
     /// Timestamp of its last batch, or -1.
     pub last_timestamp: i64,
-    /// Epoch of the coordinator that wrote its last marker, or -1.
+    /// The coordinator epoch of the producer's last transaction marker, or -1.
     pub coordinator_epoch: i32,
-    /// Where its open transaction begins.
+    /// The first offset of the producer's open transaction, if any.
     pub transaction_start: Option<Offset>,
 }
 
@@ -258,6 +259,6 @@ pub struct AbortedTransaction {
     pub first: Offset,
     /// The offset of its abort marker.
     pub last: Offset,
-    /// The last stable offset when it was aborted.
+    /// The partition's last stable offset at the time of the abort.
     pub last_stable: EndOffset,
 }

@@ -13,7 +13,8 @@ pub(crate) fn take_varint(rest: &mut &[u8]) -> Option<i64> {
     None
 }
 
-/// Takes a length and as many bytes off the front; a negative length stands for `Some(None)`.
+/// Consumes a varint length and that many bytes. Returns `Some(None)` for null (a negative length), and `None` for
+/// malformed input.
 pub(crate) fn take_bytes<'a>(rest: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
     let Ok(length) = usize::try_from(take_varint(rest)?) else { return Some(None) };
     let (taken, left) = rest.split_at_checked(length)?;

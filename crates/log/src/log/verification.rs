@@ -23,7 +23,7 @@ pub struct Verification {
 pub struct TransactionEnd {
     /// The producer.
     pub producer: ProducerId,
-    /// The epoch of the marker.
+    /// The producer epoch of the transaction marker.
     pub epoch: ProducerEpoch,
     /// The outcome, and the coordinator's epoch.
     pub marker: EndTransactionMarker,
@@ -32,8 +32,8 @@ pub struct TransactionEnd {
 }
 
 impl Log {
-    /// Begins the verification of a producer's transaction. `None` if its batches need none: the transaction is open here
-    /// already, or the epoch is stale.
+    /// Begins to verify a producer's transaction with its coordinator. Returns `None` if that is not needed: the
+    /// transaction is already open in this log, or the epoch is stale and will be rejected anyway.
     pub fn begin_verification(
         &self,
         producer: ProducerId,
@@ -57,9 +57,9 @@ impl Log {
     ) -> Result<(), AppendError> {
         let (producer, epoch) = (batch.producer_id, batch.producer_epoch);
         let ended_at = self.producers.get(producer.0).map_or(-1, |known| known.last_marker_offset);
-        // The verification is stale if a transaction marker was appended after it began. A reopened log no longer knows
-        // its markers' offsets, so any append between the verification's start and the reopening also makes it stale. A
-        // log is reopened only after a move between log directories.
+        // The verification is stale if a transaction marker was appended after it began. A log that was reopened after
+        // a move between log directories has forgotten its marker offsets, so assume that any append before the
+        // reopening may have been a marker.
         let holds =
             |since: Verification| ended_at < since.log_end.0 && self.end_at_open <= since.log_end;
         if self.begin_verification(producer, epoch).is_none() || verified.is_some_and(holds) {
@@ -80,8 +80,8 @@ impl Log {
         epoch: LeaderEpoch,
         now_ms: i64,
     ) -> Result<Appended, AppendError> {
-        // A late duplicate of the last marker must not end the next transaction. While none is open, a duplicate is
-        // harmless and is accepted, so that its coordinator can make progress (KAFKA-19999).
+        // A late duplicate of the last transaction marker must not end the next transaction. If no transaction is open,
+        // the duplicate is harmless and is accepted, so that the coordinator can make progress (KAFKA-19999).
         if let Some(known) = self.producers.get(end.producer.0)
             && end.raises_epoch
             && known.epoch == end.epoch.0

@@ -39,26 +39,26 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-/// Bytes of a segment that are checked together.
+/// The size of the chunks in which a segment is verified.
 pub(super) const CHUNK_BYTES: u64 = 1 << 20;
 
 /// The parts of a segment that were verified since the log was opened.
 #[derive(Debug, Default)]
 pub(crate) struct VerifiedRanges {
-    /// Batches that start here or later were checked before they were written.
+    /// Batches at or after this file position need no verification, because they were checked before they were written.
     appended_from: u64,
     /// All batches that start before this position are verified.
     prefix: AtomicU64,
     /// One bit for each 1 MiB chunk before `appended_from`, set once the chunk is verified.
     chunks: OnceLock<Box<[AtomicU64]>>,
-    /// Set once the offset index was found to ascend.
+    /// Set once the offset index's entries have been verified to be in ascending order.
     index_ascends: OnceLock<()>,
     /// A rebuilt offset index that replaces a wrong in-memory one.
     rebuilt_index: OnceLock<OffsetIndex>,
 }
 
 impl VerifiedRanges {
-    /// For a segment that is unverified before the position `appended_from`.
+    /// Creates the state of a segment whose bytes before `appended_from` have not been verified.
     pub fn unverified_before(appended_from: u64) -> Self {
         Self { appended_from, ..Self::default() }
     }
@@ -80,12 +80,12 @@ impl VerifiedRanges {
         Self { appended_from, index_ascends, rebuilt_index: index_anew, ..left }
     }
 
-    /// How many bytes may be unchecked at most.
+    /// An upper bound on the segment's unverified bytes.
     pub fn cold_bytes(&self) -> u64 {
         self.appended_from.saturating_sub(self.prefix.load(Ordering::Acquire))
     }
 
-    /// Whether the batches that start in a part of a chunk were checked.
+    /// Whether the batches that start in the byte range `part` are already verified. `part` must lie within one chunk.
     pub fn is_checked(&self, part: &Range<u64>) -> bool {
         part.start >= self.appended_from
             || part.end.min(self.appended_from) <= self.prefix.load(Ordering::Acquire)
@@ -115,7 +115,7 @@ impl VerifiedRanges {
         self.prefix.fetch_max(end, Ordering::AcqRel);
     }
 
-    /// Notes that everything between two positions was checked.
+    /// Extends the verified prefix to `end`, unless unverified bytes lie before `start`.
     pub fn extend_prefix(&self, start: u64, end: u64) {
         if start <= self.prefix.load(Ordering::Acquire) {
             self.mark_prefix(end);
@@ -157,7 +157,7 @@ pub(crate) struct VerifyCursor {
 }
 
 impl VerifyCursor {
-    /// At the start of a segment.
+    /// A cursor at the start of a segment.
     pub const fn start(segment: i64) -> Self {
         Self {
             position: 0,
@@ -178,9 +178,10 @@ impl VerifyCursor {
 /// The scope of a check, which limits what it can conclude.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum VerifyScope {
-    /// A part of a segment. Only compaction leaves gaps, so a gap in any other log needs a check of the whole segment.
+    /// Only part of a segment is checked. An offset gap is legitimate only in a compacted log; in any other log, it
+    /// triggers a check of the whole segment.
     Part {
-        /// The checksums of the batches between these positions were compared already.
+        /// The range of positions in which the batches' checksums have already been verified.
         checksummed: (u64, u64),
     },
     /// A whole segment.
@@ -362,8 +363,8 @@ impl Log {
             if !is_summed && !scanner.has_valid_checksum(&batch)? {
                 return flaw("its checksum is wrong");
             }
-            // Compare the batch with the next one. If its offset or epoch jumps ahead and the next batch's does not,
-            // its header is corrupt.
+            // If the batch's offset or leader epoch jumps ahead and the next batch goes back again, this batch's header
+            // is corrupt.
             let gap = head.base > at.end;
             if gap && !self.may_have_gap_at(at.end) {
                 if matches!(extent, VerifyScope::Part { .. }) {
@@ -514,7 +515,8 @@ impl Log {
         }
     }
 
-    /// An entry of a closed segment's index; `None` also when the index cannot be read.
+    /// The last entry of a closed segment's offset index for which `before` holds. `None` if there is none, or if the
+    /// index cannot be read.
     fn index_entry(
         &self,
         segment: i64,
@@ -560,7 +562,8 @@ impl Log {
         Ok(())
     }
 
-    /// Rebuilds a segment's offset index from its batch headers. It is not synced, because it is only a hint.
+    /// Rebuilds a segment's offset index from the batch headers. The index file is not synced, because it is only a
+    /// hint.
     pub(super) fn rebuild_offset_index(&self, segment: i64) -> Result<(), DiskError> {
         let mut model = ActiveSegment::new(segment, 0, &self.tail_budget);
         let file = self.log_file(segment)?;

@@ -116,7 +116,7 @@ impl LogDir {
     }
 
     /// Durably creates `.headwater-topics` if it is missing. It starts empty, because the checkpoints on disk may
-    /// belong to other topics.
+    /// belong to earlier topics with the same names.
     pub(super) fn ensure_topics_file(&self) -> Result<(), DiskError> {
         let _one_at_a_time = self.checkpoint_files.lock();
         if self.state.lock().checkpoints.has_topics_file() {

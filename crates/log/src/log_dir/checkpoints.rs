@@ -35,8 +35,8 @@ pub(crate) struct Checkpoints {
 }
 
 impl Checkpoints {
-    /// Reads the files, and treats a damaged one as missing. Also returns the names of those damaged files whose loss
-    /// may make a log start or end too early.
+    /// Reads the checkpoint files, treating a damaged one as missing. Also returns the names of damaged recovery point
+    /// and log start offset files, because without them a log may end or start too early.
     pub fn load(disk: &dyn Disk, log_dir: &Path) -> Result<(Self, Vec<&'static str>), DiskError> {
         let text_of = |name| -> Result<String, DiskError> {
             let bytes = read_whole(disk, &log_dir.join(name), FILE_BYTES_MAX)?.unwrap_or_default();
@@ -78,8 +78,8 @@ impl Checkpoints {
         let mut there = BTreeSet::new();
         for found in found {
             let key = (found.topic.clone(), found.partition.0);
-            // Keep the topic id of an entry with durable records. If the directory has another id, that id is corrupt
-            // or the directory was replaced.
+            // If the checkpoint entry shows durable records, do not overwrite its topic id with the directory's. A
+            // mismatch means that the directory's id is corrupt, or the directory was replaced.
             let is_promised = self.topics.contains_key(&key)
                 && self
                     .by_partition
@@ -194,7 +194,7 @@ pub(crate) struct CheckpointFiles {
     texts: [(&'static str, String); 4],
     /// The new content of `.headwater-topics`, if it has changed.
     topics: Option<String>,
-    /// The removed entries that these files no longer contain.
+    /// The entries that were removed in memory. Writing these files removes them from disk too.
     removed: BTreeSet<Key>,
 }
 

@@ -53,8 +53,8 @@ impl LogDir {
         self.retire_as(identity, &self.free_stray_name(identity, identity.topic_id)?)
     }
 
-    /// Deletes a replica whose topic lives on, in one durable step. If the partition is opened here again, its log is
-    /// empty. This works on a full disk.
+    /// Deletes a replica of a topic that still exists, in one durable step. If the partition is opened here again, its
+    /// log is empty. This succeeds even on a full disk.
     ///
     /// # Errors
     /// The directory cannot be renamed. The log is then intact.
@@ -77,7 +77,8 @@ impl LogDir {
         }
     }
 
-    /// Removes the damaged replicas that are not needed any more, and returns their partitions. May take long.
+    /// Deletes the directories of damaged replicas for which `is_replaced` holds, and returns their partitions. May be
+    /// slow.
     ///
     /// # Errors
     /// A damaged replica's directory cannot be removed.
@@ -151,8 +152,8 @@ impl LogDir {
     /// so it no longer depends on the journal.
     pub fn hand_over(&self, identity: &LogIdentity, unique: Uuid) -> Result<(), LogDirError> {
         self.journal.sync_partition(&self.path.join(identity.dir_name()))?;
-        // Reset the recovery point first. The new name has no topic id, so after a crash the checkpointed records would
-        // appear lost.
+        // Reset the recovery point first. Deletion renames the directory to a name without the topic id, so after a
+        // crash the checkpointed records would appear lost.
         self.reset_recovery_point(identity)?;
         self.delete_log(identity, unique)
     }
@@ -208,7 +209,8 @@ impl LogDir {
         errors
     }
 
-    /// The directories of deleted partitions, and of records truncated before `cut_before_ms`.
+    /// The directories that may be removed: those of deleted partitions, and backups of truncated records that were
+    /// made before `cut_before_ms`.
     fn deletable_dirs(&self, cut_before_ms: i64) -> Result<Vec<String>, DiskError> {
         let entries = self.disk.list(&self.path)?.into_iter();
         let deleted = entries.filter(|entry| {
@@ -265,7 +267,8 @@ impl LogDir {
         self.detach_and_rename(&LogIdentity { topic_id: found, ..identity.clone() }, &aside)
     }
 
-    /// The id of the topic that owns the directory with this partition's name.
+    /// The id of the topic that the partition directory belongs to. It may be another topic with the same name as
+    /// `identity`.
     fn owner_of(&self, identity: &LogIdentity) -> Result<Option<TopicId>, DiskError> {
         let promised = self
             .state
@@ -275,8 +278,8 @@ impl LogDir {
         read_topic_id_or(&*self.disk, &self.path.join(identity.dir_name()), promised)
     }
 
-    /// An unused name for a stray with this topic id. The first candidate may exist already if the same bit of an id
-    /// was corrupted twice.
+    /// Returns an unused name for a stray directory with this topic id. The first candidate may be taken if the topic
+    /// id was corrupted in the same way before.
     fn free_stray_name(&self, identity: &LogIdentity, mut id: Uuid) -> Result<String, DiskError> {
         loop {
             let name = stray_name(&identity.topic, identity.partition, id);

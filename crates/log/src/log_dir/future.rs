@@ -15,7 +15,8 @@ use headwater_types::{EndOffset, Offset, Uuid};
 use std::path::Path;
 use std::sync::Arc;
 
-/// A copy of a log that is not a replica yet.
+/// The log of a future replica: a copy that is built in another log directory, and has not replaced the current log
+/// yet.
 #[derive(Debug)]
 pub struct FutureLog {
     log: Log,
@@ -50,8 +51,8 @@ impl LogDir {
             let _held = self.name_locks.lock(&name);
             self.move_other_topic_aside(identity, &final_folder)?;
             if self.has_dir(&name)? {
-                // The directory belongs to the same partition or has no topic id. The real replica is elsewhere, but
-                // keep these files as a stray.
+                // An existing directory has this partition's name, and the same topic id or none. The current replica
+                // is in another log directory, so rename this one as a stray instead of deleting it.
                 self.reset_recovery_point(identity)?;
                 let aside = self.path.join(stray_name(topic, *partition, unique));
                 self.rename_durably(&final_folder, &aside)?;

@@ -42,7 +42,7 @@ pub struct LogDirSummary {
     pub partitions: usize,
     /// Whether it has files that only Headwater writes.
     pub has_own_files: bool,
-    /// Its metadata log.
+    /// The state of the metadata log in this directory.
     pub metadata: MetadataLog,
 }
 

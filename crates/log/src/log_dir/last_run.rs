@@ -20,9 +20,10 @@ impl LogDir {
         Ok(read_whole(&*self.disk, &self.path.join(FILE), SMALL_FILE_BYTES_MAX)?.is_some())
     }
 
-    /// Records a broker incarnation that is about to register. `known` is the incarnation id and the epoch of the last
-    /// registration, if it lists this log directory. If that incarnation did not use the directory, it is a stale copy:
-    /// it is marked as a replacement (see `is_replacement`) and the result is true.
+    /// Records the incarnation id with which the broker is about to register. `known` holds the incarnation id and
+    /// broker epoch of the last registration, if that registration lists this log directory. Returns true if the
+    /// directory is a stale copy, which the `known` incarnation never used. The directory is then marked as a
+    /// replacement (see `is_replacement`).
     ///
     /// # Errors
     /// A file cannot be read or written.

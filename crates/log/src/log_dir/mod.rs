@@ -91,14 +91,13 @@ impl From<LockError> for LogDirError {
 #[derive(Clone, Debug)]
 #[doc(alias = "FolderOptions")]
 pub struct LogDirOptions {
-    /// This node.
+    /// This node's id.
     pub node: BrokerId,
     /// The cluster id, if it is already known.
     pub cluster_id: Option<String>,
     /// The id to assign if the directory has none yet.
     pub new_directory_id: DirectoryId,
-    /// Bytes of each of the journal's two files; [`LogDirOptions::JOURNAL_BYTES`] in the ordinary
-    /// case.
+    /// The size of each of the journal's two files. The default is [`LogDirOptions::JOURNAL_BYTES`].
     pub journal_bytes: u64,
 }
 
@@ -143,7 +142,7 @@ pub struct PartitionCheckpoint {
     pub log_start: Offset,
     /// The high watermark.
     pub high_watermark: EndOffset,
-    /// Everything before it was compacted: [`Log::cleaned_to`].
+    /// The offset before which the log has been compacted: see [`Log::cleaned_to`].
     pub cleaned_to: Offset,
 }
 
@@ -176,7 +175,7 @@ pub struct LogDir {
     pending_deletes: Mutex<BTreeSet<(TopicId, PartitionIndex)>>,
     /// When each deleted partition's directory was first seen.
     deleted_seen_ms: Mutex<BTreeMap<String, i64>>,
-    /// Bounds the total size of its logs' tail caches.
+    /// Limits the total size of the tail caches of all logs in this log directory.
     tail_budget: Arc<TailBudget>,
     journal: Arc<Journal>,
     replayed: ReplaySummary,
@@ -355,7 +354,7 @@ impl LogDir {
         self.state.lock().checkpoints.get(topic, partition)
     }
 
-    /// Opens (or makes ready to create) the log of a partition. May take long after a crash.
+    /// Opens a partition's log, or prepares to create it if it does not exist. May take long after a crash.
     ///
     /// If another topic's directory has the name, it is moved aside first, because the caller knows that its own topic
     /// owns the name now. That directory is marked as deleted if its topic is known to be deleted
@@ -478,7 +477,8 @@ impl LogDir {
         Ok(self.journal.record_removal(identity)?)
     }
 
-    /// A group commit: one task that performs all of `plans`. Return each plan to its log with the task's result.
+    /// Builds a group commit: one disk task that performs all of `plans`. Afterwards the caller must pass each plan
+    /// back to its log, with the task's result.
     pub fn commit_task<'a>(&self, plans: impl IntoIterator<Item = &'a SyncPlan>) -> DiskTask {
         DiskTask::Commit(Commit::cheapest(&self.journal, plans.into_iter().cloned().collect()))
     }
@@ -489,8 +489,8 @@ impl LogDir {
         DiskTask::Commit(Commit::closing(&self.journal, plans.into_iter().cloned().collect()))
     }
 
-    /// Lets the journal close the files that were not written since the last call, if there are many of them. May be
-    /// slow.
+    /// If the journal holds too many idle files open, syncs them so that they can be closed. A file is idle if it was
+    /// not written since the last call. May be slow.
     ///
     /// # Errors
     /// A sync failed, which takes the log directory offline.

@@ -1,5 +1,5 @@
-//! Locks on the names of partition directories. A thread that changes what a name refers to holds its lock, even while
-//! it waits for the disk. Other names are not blocked.
+//! Locks on the names of partition directories. A thread holds a name's lock while it changes which directory has that
+//! name, including during disk I/O. Other names are not blocked.
 
 use parking_lot::{Condvar, Mutex};
 use std::collections::BTreeSet;

@@ -49,12 +49,14 @@ pub(crate) fn deleted_name(topic: &str, partition: PartitionIndex, unique: Uuid)
     suffixed_name(topic, partition, unique, DELETE)
 }
 
-/// The new name of a directory when another topic needs its name, and its own topic is not known to be deleted.
+/// The name under which a partition directory is kept as a stray. That happens when a different topic needs the
+/// original name, and the directory's topic is not known to be deleted.
 pub(crate) fn stray_name(topic: &str, partition: PartitionIndex, unique: Uuid) -> String {
     suffixed_name(topic, partition, unique, STRAY)
 }
 
-/// Whether a name in the log directory shows that this topic id's partition was deleted or moved aside.
+/// Whether `names`, a log directory's listing, has this partition under a deleted, stray or damaged name for this topic
+/// id.
 pub(crate) fn was_retired(
     names: &BTreeSet<String>,
     topic: &str,
@@ -96,7 +98,7 @@ pub(crate) fn truncated_at_ms(name: &str) -> Option<i64> {
     Some((u128::from_str_radix(id, 16).ok()? >> 64) as i64)
 }
 
-/// The name of a copy of a partition that is not a replica yet.
+/// The directory name of a future replica, which is created by a move between log directories.
 pub(crate) fn future_name(topic: &str, partition: PartitionIndex, unique: Uuid) -> String {
     suffixed_name(topic, partition, unique, FUTURE)
 }

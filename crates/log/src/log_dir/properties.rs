@@ -3,13 +3,13 @@
 use headwater_types::{BrokerId, DirectoryId};
 use std::collections::BTreeMap;
 
-/// The parsed file.
+/// The contents of `meta.properties`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MetaProperties {
     pub node: BrokerId,
     pub cluster_id: Option<String>,
     pub directory_id: Option<DirectoryId>,
-    /// The directory replaces a lost one, and the cluster does not know yet that the records are gone.
+    /// Whether this directory replaces a lost one whose data loss has not been reported to the controller yet.
     pub is_replacement: bool,
 }
 

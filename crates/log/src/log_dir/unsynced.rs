@@ -1,5 +1,5 @@
-//! `.headwater-unsynced`: the ids of the topics whose committed records this log directory may lose in a crash, one per
-//! line. Any other line means all topics.
+//! `.headwater-unsynced` lists the topics whose committed records this log directory may lose in a crash, one topic id
+//! per line. A line that is not a topic id, such as `all`, stands for all topics.
 
 use super::LogDir;
 use crate::disk::{Disk, DiskError, read_whole, write_whole_durably};
@@ -32,7 +32,7 @@ impl LogDir {
         self.unsynced_at_open.as_ref()
     }
 
-    /// Durably lists the topics whose records may be committed before this log directory has synced them.
+    /// Durably writes the list of topics whose records may be committed before this log directory has synced them.
     ///
     /// # Errors
     /// The file cannot be written. After a crash it then holds the old list or the new one.

@@ -86,7 +86,7 @@ fn start_and_stop_without_logs(world: &mut World) {
     opened.log_dir.close_clean(&[], 7).unwrap();
 }
 
-/// Kills the process or cuts the power, at any moment since the last crash.
+/// Rewinds the disk to a random point since the last crash, and simulates a process kill or a power cut there.
 fn crash(world: &mut World, is_shown: bool) {
     let trace = world.disk.take_trace();
     let undone_max = world.random.within(0, trace.steps().len());

@@ -22,7 +22,7 @@ use std::sync::Arc;
 pub struct SearchLimits {
     /// If a trace step has at most this many combinations of lost and kept effects, all are tried.
     pub whole_max: usize,
-    /// The number of random combinations to try if a step has more than `whole_max`.
+    /// How many random combinations to try if a step has more than `whole_max` combinations.
     pub sampled: usize,
     /// If at most this many disk effects are unsynced, every subset of them is tried.
     pub in_flight_max: u32,
@@ -250,7 +250,7 @@ fn outcome_key(found: &FoundLogDir) -> u64 {
 pub fn fates_of(effect: &PendingEffect) -> Vec<Fate> {
     let mut fates = vec![Fate::Lost, Fate::Kept];
     if let PendingEffect::Write { position, bytes, .. } = effect {
-        // Only the file's new length reaches the disk.
+        // Add the outcome in which the file's new length reaches the disk, but none of the data.
         fates.push(Fate::Sectors(0));
         let first = 512 - position % 512;
         let boundaries: Vec<usize> =

@@ -10,7 +10,7 @@ use headwater_log::{Fate, LogIdentity, MemoryDisk, TraceStep};
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// The size and the failures of a test run.
+/// The result of a test run: how many disk operations and syncs it had, and which checks failed.
 #[derive(Debug, Default)]
 pub struct Outcome {
     /// The number of file operations in the workload when no sync fails.

@@ -88,7 +88,7 @@ struct View {
     lookups: Vec<Option<i64>>,
     noticed: bool,
     reader_notices: bool,
-    /// All batches, keyed by a hash of the bytes that their checksum covers.
+    /// The base offset of each batch, keyed by a hash of the bytes that its checksum covers.
     bodies: BTreeMap<u64, i64>,
 }
 

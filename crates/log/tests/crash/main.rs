@@ -156,7 +156,7 @@ fn flips(seed: u64, count: u64) -> bool {
     outcome.failures() == 0
 }
 
-/// Samples all checks repeatedly until one fails. Returns true if none failed.
+/// Runs checks with successive seeds until one fails or `limit` has passed. Returns true if none failed.
 fn run_until_failure(limit: Duration, only: Option<&str>) -> bool {
     let began = Instant::now();
     // Allow running only the chains of consecutive crashes. No other check enables the fault injection that reaches
@@ -224,7 +224,7 @@ fn crashes(options: &Options) -> bool {
     report(&chosen, &tallies, began.elapsed())
 }
 
-/// How long to test a workload.
+/// How much to test a workload: for a duration, or for a number of runs.
 #[derive(Clone, Copy)]
 enum Amount {
     /// Starts new runs until this time has passed.

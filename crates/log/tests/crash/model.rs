@@ -28,7 +28,7 @@ pub struct LogModel {
     pub start_max: i64,
     /// The log may hold these batches instead, because compacted segments are about to be swapped in.
     pub or_batches: Option<Vec<StoredBatch>>,
-    /// The log may instead be empty, with its start offset in one of these ranges.
+    /// Another allowed outcome: the log is empty, and its start offset is in one of these ranges.
     pub or_empty_at: Vec<(i64, i64)>,
 }
 
@@ -66,7 +66,7 @@ pub struct Model {
     pub logs: BTreeMap<LogIdentity, Rc<LogModel>>,
     /// Logs whose deletion was acknowledged.
     pub deleted: BTreeSet<LogIdentity>,
-    /// Logs of unknown topics, which must still be kept.
+    /// Logs whose topic is unknown to the broker. Their data must not be deleted.
     pub strays: BTreeSet<LogIdentity>,
 }
 

@@ -45,7 +45,7 @@ pub fn last_offset(bytes: &[u8]) -> i64 {
     i64::from_be_bytes(number(bytes, 0)) + i64::from(i32::from_be_bytes(number(bytes, 23)))
 }
 
-/// The leader's epoch.
+/// Reads the leader epoch from a batch's header.
 pub fn leader_epoch(bytes: &[u8]) -> i32 {
     i32::from_be_bytes(number(bytes, 12))
 }

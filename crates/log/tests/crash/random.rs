@@ -2,7 +2,7 @@
 
 use headwater_types::SplitMix64;
 
-/// A stream of numbers.
+/// A seeded pseudo-random number generator.
 #[derive(Clone, Debug)]
 pub struct Random(SplitMix64);
 

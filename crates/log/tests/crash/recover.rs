@@ -154,8 +154,8 @@ fn read_from(log: &Log, from: Offset) -> Result<Vec<u8>, String> {
     Ok(bytes)
 }
 
-/// Checks the producers and the open and aborted transactions against the batches. If batches may have been removed,
-/// the log may have additional state.
+/// Checks the log's producer and transaction state against the state derived from its batches. After retention or
+/// compaction, the log may also know producers and transactions whose batches are gone.
 fn check_producers(log: &Log, expected: &Producers) -> Result<(), String> {
     let whole = log.log_start() == Offset(0) && !log.config().cleanup_compact;
     let found = log.active_producers();

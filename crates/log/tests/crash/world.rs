@@ -29,7 +29,7 @@ pub struct Run {
     pub config: Arc<LogConfig>,
 }
 
-/// A log directory in use.
+/// The crash test's state: a log directory on a simulated disk, its open logs, and a model of their expected contents.
 pub struct World {
     pub disk: MemoryDisk,
     pub log_dir: Option<LogDir>,
@@ -42,11 +42,11 @@ pub struct World {
     pub now_ms: i64,
     /// Per log and producer: the epoch, the next sequence number, and whether a transaction is open.
     producers: BTreeMap<(LogIdentity, i64), (i16, i32, bool)>,
-    /// Operations are allowed to fail, and the run continues without their effects.
+    /// Whether operations may fail. The run then continues as if a failed operation had no effect.
     pub failing: bool,
     /// An operation has returned an error.
     ended: bool,
-    /// The number of the sync that fails.
+    /// The zero-based index of the disk sync that is made to fail.
     pub fails_at: Option<u64>,
     uniques: u8,
     stamps: i64,
@@ -221,8 +221,7 @@ impl World {
         self.log_dir = None;
     }
 
-    /// Restores the expected state with index `mark`, with `disk` as the disk at that point. Starts a new recording
-    /// there.
+    /// Rewinds the model to `marks[mark]`, switches to `disk`, and starts a new recording of disk operations.
     pub fn rewind(&mut self, disk: MemoryDisk, mark: usize) {
         self.kill();
         while self.disk.take_submitted().is_some() {}
@@ -488,8 +487,8 @@ impl World {
         self.acknowledge();
     }
 
-    /// Swaps the compacted segments into a log. It holds the old batches before the swap and the new ones after it.
-    /// Returns whether there is more to do.
+    /// Swaps the compacted segments into a log. After a crash during the swap, the model accepts either the old or the
+    /// new batches. Returns whether there is more to do.
     fn swap_cleaned(
         &mut self,
         identity: &LogIdentity,
@@ -566,8 +565,8 @@ impl World {
             model.or_empty_at.push((model.start_min, model.start_max));
         }
         if end < start {
-            // A truncation below the log start also removes already deleted records, newest first, so they are no
-            // longer guaranteed to be on disk.
+            // Truncating below the log start offset also erases the logically deleted records, newest first. So stop
+            // expecting them to be on disk.
             model.durable = model.durable.min(model.start_min);
         }
         self.record_relaxed();
@@ -660,7 +659,7 @@ impl World {
         self.allow_clean_stop();
         let closed = self.log_dir().close_clean(&logs, 7);
         if self.check(closed) {
-            // A clean shutdown guarantees all records, regardless of the log's durable end.
+            // After a clean shutdown, every record must survive, whatever durable end the log has reported.
             for (identity, log) in &self.logs {
                 self.model.log_mut(identity).durable = log.log_end().0;
             }
@@ -669,7 +668,7 @@ impl World {
         }
     }
 
-    /// From here on, the next startup may detect a clean shutdown.
+    /// Tells the model that, from now on, the next startup may legitimately find a clean shutdown.
     pub fn allow_clean_stop(&mut self) {
         self.model.is_running = false;
         self.record_relaxed();

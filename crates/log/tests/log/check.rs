@@ -78,7 +78,7 @@ fn files(disk: &MemoryDisk, ending: &str) -> Vec<PathBuf> {
     entries.filter(|e| e.name.ends_with(ending)).map(|e| partition_dir().join(e.name)).collect()
 }
 
-/// Position, first and last offset of each batch of a segment.
+/// The position, size, first offset and last offset of each batch in a segment.
 fn batches(disk: &MemoryDisk, path: &Path) -> Vec<(usize, usize, i64, i64)> {
     let rows = headwater_log::dump::LogDump::open(disk, path).unwrap();
     rows.map(|row| match row.unwrap() {

@@ -79,7 +79,7 @@ fn finish(
     }
 }
 
-/// Makes everything durable and part of a closed segment.
+/// Rolls the active segment and syncs the log, so that all records are eligible for compaction.
 pub fn close(log: &mut Log, disk: &dyn Disk) {
     log.roll(NOW).unwrap();
     sync(log, disk);
@@ -249,8 +249,8 @@ fn aborted_records_are_removed_at_once_and_markers_after_their_delete_horizon() 
     };
     assert_eq!(markers(&log), [None, None], "their batches were there until now");
 
-    // A leader can keep expired markers for a lagging follower. If they are removed, the leader needs to learn the
-    // offset of the last removed marker.
+    // With `keep_markers`, expired transaction markers stay, as a lagging follower needs. Without it they are removed,
+    // and the offset of the last one is reported.
     let late = NOW + RETENTION_MS as i64;
     for (now_ms, keeps, expected) in [(NOW, false, 2), (late, true, 2), (late, false, 0)] {
         put(&mut log, &[("d", Some("1"))], BatchOptions::default());

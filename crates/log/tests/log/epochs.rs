@@ -137,7 +137,7 @@ fn make_stale(disk: &MemoryDisk) {
     file.sync().unwrap();
 }
 
-/// Opens a log whose records are durable, and scans all of them.
+/// Opens a fully synced log with a recovery point of 0, so that recovery scans all of its records.
 fn recover(disk: &MemoryDisk, known: Checkpointed) -> Log {
     let known =
         Checkpointed { recovery_point: EndOffset(0), known_end: known.recovery_point, ..known };

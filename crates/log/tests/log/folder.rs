@@ -195,7 +195,7 @@ fn checkpoints_of_partitions_that_are_gone_are_dropped() {
         (known, Some("/data/.headwater-topics"), "0\n0\n"),
         (empty, None, "0\n0\n"),
         (known, Some(deleted.as_str()), "0\n0\n"),
-        // The entry stays, because its records were durable and never deleted.
+        // The checkpoint entry is kept, because the log had durable records and was never deleted.
         (known, None, "0\n2\nghost 3 7\n#crc32=18321434 0 0\n"),
     ] {
         let disk = memory_disk();
@@ -329,7 +329,7 @@ fn a_repair_restarts_a_log_whose_directory_is_missing() {
             let point = PartitionCheckpoint { recovery_point: mended.end, ..Default::default() };
             log_dir.write_checkpoints(&[(identity(), point)]).unwrap();
             drop(log_dir);
-            // A consumer can resume at its committed offset.
+            // The repaired log starts at the old end offset, so a consumer that committed that offset can resume.
             let log_dir = open(&disk.crash(|_| Fate::Kept), options()).unwrap();
             let mut log = log_dir.open_log(identity(), Arc::new(small()), T0).unwrap();
             assert_eq!(log.damage(), None, "{known_to:?}");
@@ -385,7 +385,7 @@ fn a_partially_created_partition_directory_is_not_damage_after_a_clean_stop() {
     let log_dir = open(&disk, options()).unwrap();
     disk.create_folder(Path::new("/data/orders-3")).unwrap();
     disk.open(path, OpenMode::Create).unwrap();
-    // The log was not opened between the crash and the shutdown.
+    // The empty file simulates a crash during partition creation. Now shut down cleanly without having opened that log.
     log_dir.close_clean(&[], 7).unwrap();
     drop(log_dir);
     let log_dir = open(&disk, options()).unwrap();
@@ -418,8 +418,8 @@ fn a_new_log_directory_may_contain_file_system_and_git_entries() {
         (".snapshot", true),
         ("lost+found", true),
         ("photos", false),
-        // These names are rejected. Only a broker writes them, so the directory is not new and has lost its
-        // `meta.properties`.
+        // Only a broker creates the following files. A directory with one of them is rejected, because it is not new
+        // but has lost its `meta.properties`.
         (".kafka_cleanshutdown", false),
         (".headwater-journal-0", false),
         ("orders-0", false),
@@ -495,7 +495,7 @@ fn a_log_without_a_directory_is_new_if_no_records_are_expected() {
         // The log never held a record.
         let never = other("never", 6);
         open_new(&disk_with_two_logs(known_to), never);
-        // Another topic has the name by now.
+        // The topic was recreated with the same name and a new id.
         let renewed = LogIdentity { topic_id: Uuid([8; 16]), ..identity() };
         open_new(&lose_dir(&disk_with_two_logs(known_to)), renewed);
         // The log was deleted or moved to another log directory, and now returns.

@@ -125,7 +125,7 @@ fn a_follower_resumes_inside_a_placeholder_for_compacted_batches() {
     assert_eq!(read_all(&log, Offset(0)), expected);
 }
 
-/// The leader's log start offset is in the middle of a batch.
+/// The leader's log start offset may be in the middle of a batch. An empty follower must still accept that whole batch.
 #[test]
 fn an_empty_log_begins_with_the_batch_that_holds_its_start() {
     for had_files in [false, true] {

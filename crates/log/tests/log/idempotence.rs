@@ -4,7 +4,7 @@ use crate::common::*;
 use headwater_log::*;
 use headwater_types::*;
 
-/// The offset, whether it was a duplicate, or the error's code.
+/// Appends a batch. Returns its first offset and whether it was a duplicate, or else the error code.
 fn outcome(log: &mut Log, spec: &Spec) -> Result<(i64, bool), ErrorCode> {
     append(log, spec)
         .map(|appended| (appended.first.0, appended.duplicate))

@@ -126,7 +126,8 @@ impl World {
                 let to = self.pick(at);
                 self.log.truncate_to(EndOffset(to), T0).unwrap();
                 self.batches.retain(|batch| batch.last < to);
-                // Truncating below the log start offset leaves the log empty.
+                // Cap the model's offsets at the log's actual end. The log is empty if it was truncated below its start
+                // offset.
                 self.durable = self.durable.min(self.log.log_end().0);
                 self.recovery_point = self.recovery_point.min(self.log.log_end().0);
             }

@@ -1,4 +1,4 @@
-//! Damage makes only the damaged batch unavailable.
+//! Tests that a corrupt batch is unavailable while the rest of the log is still served.
 
 use crate::common::*;
 use headwater_log::*;

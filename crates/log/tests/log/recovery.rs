@@ -1,4 +1,4 @@
-//! Torn tails, damaged indexes, damage below the recovery point.
+//! Tests of log recovery: torn writes at the tail, corrupt indexes, and corruption below the recovery point.
 
 use crate::common::*;
 use headwater_log::*;
@@ -205,7 +205,8 @@ fn a_clean_stop_does_not_vouch_for_a_log_that_it_did_not_close() {
     append(&mut log, &records(1, 60)).unwrap();
     append(&mut log, &records(1, 60)).unwrap();
     drop(log);
-    // The file length reached the disk, but the last record did not. The log was not opened before the next shutdown.
+    // Simulate a torn write: the file has its new length, but the last record is incomplete. The broker then restarts
+    // and stops cleanly without opening this log.
     let path = file(0, "log");
     let mut bytes = content(&disk, &path);
     let last = bytes.len() - 40;
@@ -276,7 +277,7 @@ fn a_gap_between_segments_is_data_loss_unless_compaction_can_explain_it() {
 
 #[test]
 fn a_damaged_batch_below_the_recovery_point_opens_no_transaction() {
-    /// The last byte of a batch's producer id.
+    /// The position of the producer id's last byte within a batch.
     const PRODUCER_ID: u64 = 50;
     let (disk, mut log) = new_log(LogConfig::default());
     let batches = [transactional(4, 0, 0, 1).placed(0, 0), marker(4, 0, 1, 0).placed(1, 0)];

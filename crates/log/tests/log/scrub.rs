@@ -135,7 +135,7 @@ fn an_empty_log_has_nothing_to_scrub() {
 fn an_index_entry_that_points_inside_a_batch_is_found_before_a_read_uses_it() {
     let (disk, mut log) = filled();
     let known = log.close_clean().unwrap();
-    // Make the second entry point into the middle of a batch.
+    // Corrupt the second index entry, so that its position falls inside a batch.
     flip(&disk, &partition_dir().join("00000000000000000000.index"), 15, 3);
     let log = open_on(&disk, small(), OpenKind::AfterCleanStop(known)).unwrap();
     assert_eq!(scrub(&log, 500).2, None);

@@ -321,8 +321,8 @@ fn a_flipped_bit_anywhere_is_detected() {
         let log = open_on(&disk, config(), kind).unwrap();
         let limit = ReadLimit { max_bytes: 1, at_least_one: true, upper: log.log_end() };
         let read = log.read(Offset(hit.last), limit);
-        // After a crash, the last segment's epochs are taken from its batches. So a raised epoch at its end is not
-        // detected, because no lower epoch follows.
+        // Bytes 12..16 hold the leader epoch. Crash recovery takes the last segment's epochs from its batches, so it
+        // cannot detect a corrupted, higher epoch unless a lower one follows.
         let is_last = hit.segment == *fixture.segments().last().unwrap();
         if is_last && (12..16).contains(&left) && done % 2 == 1 && read.is_ok() {
             assert_eq!(log.damage(), None);
@@ -501,7 +501,7 @@ fn an_index_file_is_not_trusted_after_it_was_rebuilt_in_memory() {
     let known = log.close_clean().unwrap();
     let path = partition_dir().join("00000000000000000000.index");
     let mut index = content(&disk, &path);
-    // Make the second entry point into the middle of a batch.
+    // Corrupt the second index entry, so that it points into the middle of a batch.
     index[15] ^= 8;
     overwrite(&disk, &path, &index);
     let mut log = open_on(&disk, config, OpenKind::AfterCleanStop(known)).unwrap();

@@ -8,7 +8,7 @@ use headwater_types::{BrokerId, DirectoryId, TopicId, Uuid};
 pub struct RegisterBroker {
     /// Its node id.
     pub broker: BrokerId,
-    /// The cluster id, if its log directories have one.
+    /// The cluster id stored in the broker's log directories, if any.
     pub cluster_id: Option<String>,
     /// A random id that the broker process generates at startup.
     pub incarnation_id: Uuid,
@@ -20,7 +20,7 @@ pub struct RegisterBroker {
     pub rack: Option<String>,
     /// The ids of its log directories.
     pub log_dirs: Vec<DirectoryId>,
-    /// Whether it starts fenced, as a broker of a larger cluster does until it has caught up. A
+    /// Whether the broker starts fenced. In a multi-node cluster it does, and stays fenced until it has caught up. A
     /// single node may start unfenced.
     pub fenced: bool,
 }
@@ -49,13 +49,13 @@ pub enum BrokerStateChange {
     ControlledShutdown = 2,
 }
 
-/// Reports that a broker has started with log directories that lack records. Replicas that may lack committed records
-/// are neither in sync nor eligible as leaders until they have caught up.
+/// Reports that a broker has started with log directories that may have lost records. Replicas that may lack committed
+/// records are neither in sync nor eligible as leaders until they have caught up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoseDirectories {
     /// The broker.
     pub broker: BrokerId,
-    /// Its epoch.
+    /// The broker's current broker epoch.
     pub broker_epoch: i64,
     /// Empty log directories that may have replaced lost ones under the same ids.
     pub directories: Vec<DirectoryId>,
@@ -73,7 +73,7 @@ pub struct LoseDirectories {
 pub struct AllocateProducerIds {
     /// The requesting broker.
     pub broker: BrokerId,
-    /// Its epoch.
+    /// The requesting broker's epoch.
     pub broker_epoch: i64,
 }
 
@@ -91,7 +91,7 @@ pub struct UpdateFeatures {
 pub struct FeatureUpdate {
     /// The feature's name.
     pub name: String,
-    /// The level; 0 removes it from the finalised features.
+    /// The new feature level. Level 0 removes the feature from the finalised features.
     pub level: i16,
     /// The direction in which the level may change.
     pub upgrade_type: UpgradeType,

@@ -5,7 +5,7 @@
 pub struct AlterConfigs {
     /// The resources in request order, which the reply keeps. Every operation is treated as [`ConfigOp::Set`].
     pub resources: Vec<ResourceChanges>,
-    /// Checks everything and changes nothing.
+    /// If true, the changes are validated but not applied.
     pub validate_only: bool,
 }
 
@@ -14,7 +14,7 @@ pub struct AlterConfigs {
 pub struct IncrementalAlterConfigs {
     /// The resources in request order, which the reply keeps.
     pub resources: Vec<ResourceChanges>,
-    /// Checks everything and changes nothing.
+    /// If true, the changes are validated but not applied.
     pub validate_only: bool,
 }
 
@@ -46,7 +46,7 @@ pub enum ConfigOp {
     Set = 0,
     /// Goes back to the default.
     Delete = 1,
-    /// Adds the values that a list does not contain yet.
+    /// Appends values to a list config, skipping those that it already contains.
     Append = 2,
     /// Removes values from a list.
     Subtract = 3,

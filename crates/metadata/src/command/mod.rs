@@ -48,18 +48,19 @@ pub enum Command {
     RegisterBrokerAfter {
         /// The broker's new registration.
         registration: RegisterBroker,
-        /// The broker's epoch in the sender's metadata, or -1.
+        /// The epoch of the registration being replaced, according to the sender's metadata. -1 if there is none.
         replaced_epoch: i64,
     },
     /// Removes a broker's registration.
     UnregisterBroker(BrokerId),
     /// Removes a broker from its leaderships and ISRs, regardless of its incarnation.
     FenceBroker(BrokerId),
-    /// Lets a broker lead again, whichever incarnation of it is registered.
+    /// Unfences a broker, regardless of its incarnation, so that it can lead again.
     UnfenceBroker(BrokerId),
     /// Hands a broker's leaderships over before it stops, whichever incarnation of it is registered.
     ControlledShutdown(BrokerId),
-    /// Fences, unfences or shuts down a specific incarnation.
+    /// Fences or unfences a broker, or starts its controlled shutdown. It applies only to the incarnation with the
+    /// given broker epoch.
     ChangeBrokerState(ChangeBrokerState),
     /// Reports that a broker's log directories have lost records.
     LoseDirectories(LoseDirectories),
@@ -98,7 +99,7 @@ pub enum Command {
 /// Sets the cluster id.
 #[derive(Clone, PartialEq, Eq)]
 pub struct InitializeCluster {
-    /// The id that the cluster gets unless it has one.
+    /// The new cluster id. It is ignored if the cluster already has one.
     pub cluster_id: String,
     /// Features with the levels at which they start.
     pub features: Vec<(String, i16)>,
@@ -111,14 +112,14 @@ pub enum CommandReply {
     Done,
     /// The cluster id: the existing one, or else the one in the command.
     ClusterInitialized {
-        /// The id.
+        /// The cluster id in effect.
         cluster_id: String,
     },
     /// The state of the quorum.
     Quorum(QuorumProgress),
     /// The broker is registered.
     BrokerRegistered {
-        /// The epoch of its incarnation.
+        /// The broker epoch of the registered incarnation.
         epoch: i64,
     },
     /// One result per topic, in the command's order.

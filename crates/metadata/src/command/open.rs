@@ -32,7 +32,7 @@ pub enum OpenReply {
 /// The reply to a command, or the reason why the whole command was rejected.
 pub type OpenOutcome = Result<OpenReply, CommandError>;
 
-/// An extension or its reply that this version cannot decode. A newer version may have written it.
+/// An extension command or reply that this version cannot decode. A newer version may have written it.
 #[derive(Clone, PartialEq)]
 pub struct UnreadableExtension {
     pub(crate) bytes: Vec<u8>,

@@ -7,7 +7,7 @@ use headwater_types::{BrokerId, DirectoryId, LeaderEpoch, PartitionIndex, TopicP
 pub struct AlterPartition {
     /// The leader.
     pub broker: BrokerId,
-    /// Its epoch.
+    /// The leader's broker epoch.
     pub broker_epoch: i64,
     /// The partitions.
     pub partitions: Vec<PartitionAlteration>,
@@ -33,9 +33,9 @@ pub struct PartitionAlteration {
 pub struct AlteredPartition {
     /// The leader.
     pub leader: Option<BrokerId>,
-    /// Its epoch.
+    /// The leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The in-sync set.
+    /// The ISR.
     pub isr: Vec<BrokerId>,
     /// The partition epoch.
     pub partition_epoch: i32,
@@ -48,7 +48,7 @@ pub struct AlteredPartition {
 pub struct AssignReplicasToDirs {
     /// The reporting broker.
     pub broker: BrokerId,
-    /// Its epoch.
+    /// The reporting broker's epoch.
     pub broker_epoch: i64,
     /// The replicas.
     pub replicas: Vec<ReplicaDirectory>,
@@ -68,7 +68,7 @@ pub struct ReplicaDirectory {
 pub struct ReassignPartitions {
     /// The partitions.
     pub partitions: Vec<Reassignment>,
-    /// Whether a partition may get another number of replicas (KIP-860).
+    /// Whether a reassignment may change a partition's replication factor (KIP-860).
     pub allow_replication_factor_change: bool,
 }
 
@@ -96,7 +96,7 @@ pub struct ElectLeaders {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
 pub enum ElectionType {
-    /// The first replica, if it is in sync.
+    /// Elect the preferred (first) replica, if it is in the ISR.
     Preferred = 0,
     /// Any live replica, if there is no leader; acknowledged records may be lost.
     Unclean = 1,

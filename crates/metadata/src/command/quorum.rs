@@ -18,11 +18,11 @@ pub struct QuorumProgress {
     pub leader: BrokerId,
     /// The leader's epoch (its Raft term).
     pub epoch: LeaderEpoch,
-    /// The end of the committed entries.
+    /// The offset just after the last committed entry.
     pub high_watermark: EndOffset,
     /// The voters by node id.
     pub voters: Vec<MemberProgress>,
-    /// The members without a vote by node id.
+    /// The non-voting members, ordered by node id.
     pub observers: Vec<MemberProgress>,
 }
 

@@ -18,7 +18,7 @@ pub struct CreateTopics {
 pub struct NewTopic {
     /// Its name.
     pub name: String,
-    /// How many partitions; -1 for the default, or with `assignments`.
+    /// The partition count. It is -1 to use the default, or if `assignments` is given.
     pub partitions: i32,
     /// The replication factor; -1 for the default, or with `assignments`.
     pub replication_factor: i16,
@@ -40,7 +40,7 @@ impl Default for NewTopic {
     }
 }
 
-/// A topic that was created, or would have been.
+/// A topic that was created, or that passed validation with `validate_only`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CreatedTopic {
     /// Its id.
@@ -72,11 +72,11 @@ pub enum TopicRef {
 /// The result for one topic of [`DeleteTopics`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeletedTopic {
-    /// Its id where known, else [`TopicId::ZERO`].
+    /// The topic id, or [`TopicId::ZERO`] if it is unknown.
     pub id: TopicId,
-    /// Its name where known.
+    /// The topic's name, if known.
     pub name: Option<Arc<str>>,
-    /// Whether it was deleted.
+    /// `Ok` if the topic was deleted, or else the error.
     pub outcome: Result<(), CommandError>,
 }
 
@@ -111,8 +111,8 @@ pub struct AdoptTopic {
     pub broker: BrokerId,
     /// The partitions by index, without gaps.
     pub partitions: Vec<AdoptedPartition>,
-    /// The largest producer id in its logs. Ids that another cluster assigned must not be assigned again, because the
-    /// logs still have state for those producers.
+    /// The highest producer id in the adopted logs. Ids that another cluster assigned must not be assigned again,
+    /// because the logs still have state for those producers.
     pub last_producer: Option<ProducerId>,
     /// The topic configs.
     pub configs: Vec<(String, Option<String>)>,

@@ -121,7 +121,8 @@ pub fn decode_outcome(bytes: &[u8]) -> Result<Result<CommandReply, CommandError>
     })
 }
 
-// Print a wrapped extension in decoded form, because its base64 text may hold a secret.
+// Decode a wrapped extension before printing it. The decoded form hides secrets, whereas the raw base64 text would
+// reveal them.
 impl fmt::Debug for InitializeCluster {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(bytes) = unpack(&self.cluster_id) {

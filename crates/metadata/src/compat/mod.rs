@@ -1,4 +1,5 @@
-//! Released types and functions that the broker no longer uses. They only convert to and from the internal ones.
+//! Types and functions from earlier releases, kept for API compatibility. The broker no longer uses them; they only
+//! convert to and from the internal ones.
 
 pub(crate) mod commands;
 pub(crate) mod decide;

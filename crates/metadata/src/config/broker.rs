@@ -104,7 +104,7 @@ typed_config! {
         log_initial_task_delay_ms: u64 = "log.initial.task.delay.ms";
         /// The paths of the cordoned log directories, as written in the config.
         cordoned_log_dirs: Vec<String> = "cordoned.log.dirs", list;
-        /// `None` for no limit.
+        /// The throttle for moves between log directories, or `None` for no limit.
         replica_alter_log_dirs_bytes_per_second: Option<u64> = "replica.alter.log.dirs.io.max.bytes.per.second",
             if_set;
         num_recovery_threads_per_data_dir: usize = "num.recovery.threads.per.data.dir";
@@ -128,7 +128,7 @@ typed_config! {
         /// The initial registration timeout, or `None` if it is not set explicitly.
         initial_broker_registration_timeout_set_ms: Option<u64> = "initial.broker.registration.timeout.ms", if_set;
         controlled_shutdown_enable: bool = "controlled.shutdown.enable";
-        /// In bytes a second; `None` for no limit.
+        /// The leader's replication throttle in bytes per second, or `None` for no limit.
         leader_replication_throttled_rate: Option<u64> = "leader.replication.throttled.rate", if_set;
         /// In bytes a second; `None` for no limit.
         follower_replication_throttled_rate: Option<u64> = "follower.replication.throttled.rate", if_set;
@@ -145,7 +145,7 @@ typed_config! {
         replica_socket_timeout_ms: u64 = "replica.socket.timeout.ms";
         /// The replica socket timeout, or `None` if it is not set explicitly.
         replica_socket_timeout_set_ms: Option<u64> = "replica.socket.timeout.ms", if_set;
-        /// `None` if it is not set.
+        /// The connection setup timeout, or `None` if it is not set explicitly.
         socket_connection_setup_timeout_set_ms: Option<u64> = "socket.connection.setup.timeout.ms", if_set;
         /// `None` uses the OS default.
         replica_socket_receive_buffer_bytes: Option<usize> = "replica.socket.receive.buffer.bytes", socket_buffer;

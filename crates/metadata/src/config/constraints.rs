@@ -40,7 +40,7 @@ impl Relation {
     }
 }
 
-/// The settings that have their own `min` and `max` settings, by group type.
+/// For each group type, the settings whose value must lie between `group.TYPE.min.NAME` and `group.TYPE.max.NAME`.
 const BOUNDED: &[(&str, &[&str])] = &[
     ("consumer", &["heartbeat.interval.ms", "session.timeout.ms", "assignment.interval.ms"]),
     (
@@ -84,7 +84,8 @@ struct ConstraintChecker<'a> {
 }
 
 impl ConstraintChecker<'_> {
-    /// Records a violation by the settings `names`: an error if one of them has an effect, otherwise a warning.
+    /// Records a constraint violation by the settings `names`. It is an error if Headwater implements any of them, and
+    /// otherwise a warning.
     fn refuse(&mut self, names: &[&str], text: impl std::fmt::Display) {
         let has_effect = |name: &&str| {
             ConfigTable::get().broker(name).is_some_and(|spec| spec.status == Status::Works)
@@ -215,8 +216,8 @@ impl ConstraintChecker<'_> {
         }
     }
 
-    /// Requires a minimum dedupe buffer, because with a small one the cleaner rereads a log for every few keys. A
-    /// program that embeds a broker, such as a simulation, may set less on purpose.
+    /// Enforces a minimum dedupe buffer size, because a small buffer forces many passes over a log. A program that
+    /// embeds a broker, such as a simulation, may set less on purpose.
     fn check_cleaners(&mut self) {
         let (memory, threads) = ("log.cleaner.dedupe.buffer.size", "log.cleaner.threads");
         let by_program = self.merged.text(memory).is_some()

@@ -23,14 +23,14 @@ pub enum ConfigSource {
     StaticBroker,
     /// The default.
     Default,
-    /// The client-metrics subscription itself.
+    /// A value set on the client-metrics subscription.
     ClientMetrics,
     /// The group's own override.
     Group,
 }
 
 impl ConfigSource {
-    /// The number in DescribeConfigs responses.
+    /// This config source's code in DescribeConfigs responses.
     pub const fn code(self) -> i8 {
         match self {
             ConfigSource::Topic => 1,
@@ -47,11 +47,11 @@ impl ConfigSource {
 /// A setting that can supply a config's value. Synonyms are listed in order of precedence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Synonym {
-    /// The name it is set under.
+    /// The name under which the setting is configured.
     pub name: String,
-    /// Its text; `None` where it is sensitive.
+    /// The setting's value; `None` if it is sensitive.
     pub value: Option<String>,
-    /// Its layer.
+    /// The config source that supplies this value.
     pub source: ConfigSource,
 }
 
@@ -64,7 +64,7 @@ pub struct DescribedConfig {
     pub value: Option<String>,
     /// Where the value comes from.
     pub source: ConfigSource,
-    /// Whether it cannot be altered while the broker runs.
+    /// Whether the config is read-only: it cannot be altered while the broker runs.
     pub read_only: bool,
     /// Whether the value is hidden.
     pub sensitive: bool,
@@ -76,7 +76,7 @@ pub struct DescribedConfig {
     pub documentation: Option<&'static str>,
 }
 
-/// Every config of a topic with these overrides.
+/// Describes every config of a topic, given its `overrides`. Internal configs are included only if they are overridden.
 pub fn describe_topic(layers: Layers<'_>, overrides: &Overrides) -> Vec<DescribedConfig> {
     let shown = |spec: &&ConfigSpec| !spec.internal || overrides.contains_key(spec.name);
     let specs = ConfigTable::get().topics().filter(shown);

@@ -11,10 +11,10 @@ use headwater_security::sasl::{SCRAM_ITERATIONS, ScramCredential, ScramHash};
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-/// The maximum size of one argument, which keeps its record within the record size limit.
+/// The maximum length of one user's definition, so that the user's metadata record stays within the record size limit.
 const TEXT_BYTES_MAX: usize = 8192;
 
-/// Begins the file, and names the version of its format. An encoded [`Extension::AlterScram`] follows.
+/// The file's first line, which includes the format version. An encoded [`Extension::AlterScram`] follows.
 const FILE_HEADER: &[u8] = b"headwater first users 1\n";
 
 const EXPECTED: &str =
@@ -85,7 +85,7 @@ impl FromStr for FirstUser {
 }
 
 impl FirstUser {
-    /// The file in a log directory in which `headwater log format` stores the keys.
+    /// The file in a log directory in which `headwater log format` stores the initial users' SCRAM credentials.
     pub const FILE: &str = "first-users";
 
     /// Derives the user's SCRAM keys. `random` is the salt, unless the `--add-scram` argument specifies one.

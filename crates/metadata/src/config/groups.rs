@@ -38,7 +38,8 @@ pub(super) fn check_group(layers: Layers<'_>, overrides: &Overrides) -> Result<(
     Ok(())
 }
 
-/// Rejects a name that can never be a dead letter topic, because it would stall the group.
+/// Rejects a name that can never be a dead letter topic. Such a name would stall the group, because no dead letter
+/// could be written.
 ///
 /// The required name prefix and the dead letter topic's configs may change later, so the brokers check them and this
 /// function does not.

@@ -1,4 +1,4 @@
-//! Finds and reads the JAAS file that the options of a Java process name.
+//! Finds and reads the JAAS file that is named in the JVM options, such as `KAFKA_OPTS`.
 
 use super::external::ExternalSources;
 use super::server::ServerConfig;

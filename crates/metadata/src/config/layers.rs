@@ -23,7 +23,7 @@ pub struct Layers<'a> {
     pub server: &'a ServerConfig,
     /// The dynamic defaults for all brokers. Kafka stores them on the broker resource with an empty name.
     pub cluster_default: &'a Overrides,
-    /// The dynamic configs of this broker's own resource.
+    /// The dynamic per-broker configs of this broker.
     pub broker: &'a Overrides,
 }
 
@@ -66,7 +66,7 @@ impl<'a> Layers<'a> {
             .or_else(|| default_value(spec))
     }
 
-    /// The value in force of a whole-number broker config.
+    /// The effective value of an integer broker config.
     pub fn int(&self, name: &str) -> Option<i64> {
         as_int(self.value(name)?)
     }

@@ -130,8 +130,8 @@ pub(super) fn check(merged: &MergedSettings) -> Vec<LintWarning> {
     lints
 }
 
-/// Matches paths like `C:\data` and `D:/data`. In a properties file, backslashes are dropped or turn into control
-/// characters.
+/// Matches paths like `C:\data` and `D:/data`. It also matches any path with a control character, because a properties
+/// file drops backslashes or turns them into control characters, as in `\temp`.
 fn is_windows_path(dir: &str) -> bool {
     let mut characters = dir.chars();
     let drive = characters.next().is_some_and(|c| c.is_ascii_alphabetic());

@@ -108,7 +108,8 @@ impl ServerConfig {
         own.chain(of_controllers).map(|name| self.listener_settings(&name)).collect()
     }
 
-    /// A listener's protocol. A broker-only node has no controller listener, so it looks that protocol up in the map.
+    /// A listener's security protocol. Falls back to `listener.security.protocol.map` for a listener that this node
+    /// lacks, such as the controller listener on a broker-only node.
     fn protocol_of(&self, name: &str) -> SecurityProtocol {
         let mut own = self.listeners.iter().chain(&self.controller_listeners);
         let mapped = || {

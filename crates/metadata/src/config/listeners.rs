@@ -62,12 +62,12 @@ impl SecurityProtocol {
 /// An address that a broker listens on or advertises to clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listener {
-    /// Its name, in capitals.
+    /// The listener's name, in upper case.
     pub name: String,
     /// Its security protocol.
     pub security_protocol: SecurityProtocol,
-    /// A host name or address, IPv6 without brackets; empty means all interfaces (where it is
-    /// listened on) or this machine's own name (where it is advertised).
+    /// A host name or IP address, without brackets around IPv6. An empty host means all interfaces in `listeners`, and
+    /// this machine's host name in `advertised.listeners`.
     pub host: String,
     /// The port; 0 takes a free one.
     pub port: u16,
@@ -94,7 +94,7 @@ pub enum ListenerError {
         /// `listeners` or `advertised.listeners`.
         config: &'static str,
     },
-    /// An empty part between commas.
+    /// The comma-separated list has an empty entry.
     #[error("Configuration '{config}' values must not be empty.")]
     EmptyPart {
         /// `listeners` or `advertised.listeners`.
@@ -127,7 +127,7 @@ pub enum ListenerError {
         /// The invalid list entry.
         text: String,
     },
-    /// A name that the protocol map lacks.
+    /// A listener name is missing from `listener.security.protocol.map`.
     #[error(
         "{config}: No security protocol defined for listener {name} (add {name}:PLAINTEXT to \
          listener.security.protocol.map)"
@@ -201,7 +201,7 @@ pub enum ListenerError {
     NotListenedOn {
         /// The names that are advertised.
         found: String,
-        /// The names that are listened on.
+        /// The listener names that `listeners` defines.
         valid: String,
     },
     /// The inter-broker listener is not advertised.

@@ -24,7 +24,7 @@ impl ConfigProblem {
         ConfigProblem { code: ErrorCode::InvalidRequest, message: message.into() }
     }
 
-    /// `INVALID_CONFIG` for a value that does not fit its config.
+    /// An `INVALID_CONFIG` error that says why `value` is not valid for the config `name`.
     pub fn invalid_value(name: &str, value: impl fmt::Display, why: &str) -> ConfigProblem {
         ConfigProblem::invalid(format!("Invalid value {value} for configuration {name}: {why}"))
     }

@@ -1,7 +1,7 @@
 //! Security and policy settings that Headwater cannot honour.
 //!
-//! Ignoring one of them would remove a protection that the user configured, so the broker refuses to start. The broker
-//! checks key stores and login modules when it reads them.
+//! Ignoring one of them would remove a protection that the user configured, so the broker refuses to start. Key stores
+//! and login modules are not checked here, but when the broker reads them.
 
 use super::lints::LintWarning;
 use super::listener_settings::{CLIENT_AUTH, find_spec, strip_listener};
@@ -25,7 +25,7 @@ const PROTECTIONS: &[(&str, &str)] = &[
     ("client.quota.callback.class", "only the quotas of kafka-configs would apply"),
 ];
 
-/// Settings that select a Java plugin, which a secured node cannot honour. Each row has the setting, the values that
+/// Security settings that select a Java plugin, which Headwater cannot run. Each row has the setting, the values that
 /// are accepted because they change nothing, and the suggested fix.
 const JAVA_PLUGINS: &[(&str, &[&str], &str)] = &[
     (
@@ -46,7 +46,7 @@ const JAVA_PLUGINS: &[(&str, &[&str], &str)] = &[
 
 const USE_STORES: &str = "use stores of the type JKS, PKCS12 or PEM";
 
-/// Rejects an unsupported protection setting, unless its value is empty.
+/// Rejects a security setting that this broker does not support, unless its value is empty.
 pub(super) fn check(setting: &Setting) -> Result<(), ServerConfigError> {
     match unsupported_reason(&setting.name, &setting.value) {
         Some(why) => {

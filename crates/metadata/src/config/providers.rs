@@ -28,8 +28,8 @@ pub(super) fn resolve(
 }
 
 impl ServerConfig {
-    /// Replaces the references in a client's settings with this broker's providers, which read their files again. It also
-    /// returns the secrets among the values.
+    /// Resolves the references in a client's settings, using this broker's config providers, which reread their files.
+    /// Returns the resolved settings, and the secrets among their values.
     ///
     /// # Errors
     /// A reference has no value, or its provider is not listed.

@@ -85,7 +85,8 @@ impl ServerConfig {
         self.roles.len() == 1 || (names_quorum && !self.controller_listeners.is_empty())
     }
 
-    /// Whether the settings name a controller that may be another node.
+    /// Whether this node uses the quorum network and is configured with a voter or bootstrap controller that it does
+    /// not recognize as itself.
     pub fn names_other_controllers(&self) -> bool {
         let is_other = |address| !self.is_own_controller(address);
         let has_others =
@@ -284,7 +285,7 @@ fn parse_address(text: &str) -> Option<VoterAddress> {
     (!host.is_empty()).then(|| VoterAddress { host: host.to_owned(), port })
 }
 
-/// Other nodes must be able to connect to the address.
+/// Rejects an address that other nodes could not connect to: a malformed host, a wildcard address or port 0.
 fn check_reachable(address: &VoterAddress) -> Result<(), String> {
     let VoterAddress { host, port } = address;
     let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '%' | '.' | '_' | ':');

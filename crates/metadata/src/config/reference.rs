@@ -1,4 +1,4 @@
-//! The reference page, written from the table.
+//! Generates the configuration reference page from the config table.
 
 use super::spec::{Check, ConfigSpec, DefaultValue, Status, UpdateMode};
 use super::table::{BROKER_AREAS, ConfigTable};

@@ -26,7 +26,7 @@ pub(super) const CLEANER_BYTES_MIN: i64 = 1 << 20;
 pub enum BrokerScope {
     /// A single broker.
     OneBroker,
-    /// The default of all brokers: the resource without a name.
+    /// The cluster-wide default, which is addressed by an empty resource name.
     ClusterDefault,
 }
 
@@ -36,8 +36,8 @@ impl BrokerScope {
     }
 }
 
-/// The table's rules, plus the bounds that come from static broker settings. By default, the bounds are those of Apache
-/// Kafka.
+/// Validates configs against the config table, and against the bounds that static broker settings impose. The default
+/// bounds are those of Apache Kafka.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TableRules {
     server: ServerConfig,
@@ -85,8 +85,8 @@ impl ConfigRules for TableRules {
     }
 }
 
-/// The table entry that decides whether an alteration may treat a config as a list. Kafka has no types for group and
-/// client-metrics configs here.
+/// The config's spec, whose type decides whether APPEND and SUBTRACT are allowed. As in Kafka, group and client-metrics
+/// configs have no type for this purpose.
 fn spec_for_alter(resource: &ConfigResource, name: &str) -> Option<&'static ConfigSpec> {
     match resource.kind {
         ConfigResourceKind::Topic => ConfigTable::get().topic(name),
@@ -101,7 +101,8 @@ impl TableRules {
         Self { server }
     }
 
-    /// Requires a minimum dedupe buffer, because with a small one the cleaner rereads a log for every few keys.
+    /// Enforces a minimum dedupe buffer size per cleaner thread, because with a small buffer the cleaner rereads a log
+    /// for every few keys.
     fn check_cleaners(&self, overrides: &Overrides) -> Result<(), ConfigProblem> {
         let both = ["log.cleaner.dedupe.buffer.size", "log.cleaner.threads"];
         if !both.iter().any(|name| overrides.contains_key(*name)) {
@@ -248,7 +249,7 @@ pub(super) const PER_IP_OVERRIDES: &str = "max.connections.per.ip.overrides";
 pub(super) const NO_CONNECTIONS_ALLOWED: &str = "max.connections.per.ip can be set to zero only if \
                                              max.connections.per.ip.overrides property is set.";
 
-/// Checks `host:count,host:count`.
+/// Checks that `text` is a comma-separated list of `host:count` pairs.
 pub(super) fn check_counts(text: &str) -> Result<(), ConfigProblem> {
     for pair in text.split(',').map(str::trim).filter(|pair| !pair.is_empty()) {
         let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '%' | '.' | '_' | ':');
@@ -266,7 +267,8 @@ pub(super) fn check_counts(text: &str) -> Result<(), ConfigProblem> {
     Ok(())
 }
 
-/// Checks one dynamic broker value. A name that the table lacks passes: plugins have their own.
+/// Validates the value of one dynamic broker config. An unknown name is accepted, because plugins define their own
+/// configs.
 fn validate_broker_value(name: &str, text: &str) -> Result<(), ConfigProblem> {
     // Kafka answers INVALID_REQUEST here, not INVALID_CONFIG.
     let as_request = |problem: ConfigProblem| ConfigProblem::request(problem.message);
@@ -289,8 +291,8 @@ fn validate_broker_value(name: &str, text: &str) -> Result<(), ConfigProblem> {
     }
 }
 
-/// Rejects a new security setting that would have no effect. A setting that an earlier release stored does not block
-/// other changes.
+/// Rejects a dynamic security setting that would have no effect. Unchanged values are not checked, so one that an
+/// earlier release stored does not block other changes.
 fn check_protections(wanted: &Overrides, existing: &Overrides) -> Result<(), ConfigProblem> {
     let mut changed = wanted.iter().filter(|(name, value)| existing.get(*name) != Some(*value));
     match changed.find_map(|(name, value)| protections::needs_restart(name, value)) {

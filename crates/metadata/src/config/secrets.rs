@@ -5,8 +5,8 @@ use super::listener_settings::find_spec;
 use super::spec::ConfigSpec;
 use std::fmt;
 
-/// The text of a broker's setting as a log or a dump may show it. An unknown setting may be a misspelt password, so
-/// its text is hidden too.
+/// Returns a broker setting's value for logs and dumps, or a placeholder if it is sensitive. The value of an unknown
+/// setting is hidden too, because it may be a password under a misspelt name.
 #[doc(hidden)]
 pub fn printable<'a>(name: &str, text: &'a str) -> &'a str {
     if find_spec(name).is_none_or(ConfigSpec::sensitive) { "[hidden]" } else { text }

@@ -73,7 +73,7 @@ pub struct ServerConfig {
     pub first_credentials: Vec<crate::extension::ScramChange>,
     /// `node.id`, or its older name `broker.id`.
     pub node_id: BrokerId,
-    /// `process.roles`; both where it is not given.
+    /// `process.roles`. Defaults to both broker and controller.
     pub roles: BTreeSet<Role>,
     /// The listeners for clients and other brokers; empty only on a node without the broker role.
     pub listeners: Vec<Listener>,
@@ -109,7 +109,7 @@ pub struct ServerConfig {
     pub metrics_remote_changes: bool,
     /// `worker.threads`; `None` means one per CPU core.
     pub worker_threads: Option<usize>,
-    /// Warnings about settings that do not prevent startup.
+    /// Problems with the settings that are not serious enough to prevent startup.
     pub warnings: Vec<Warning>,
     /// Valid settings that probably do not do what the user intended.
     pub doubts: Vec<LintWarning>,
@@ -124,7 +124,7 @@ pub enum ServerConfigError {
     /// A value is invalid for its config.
     #[error("{place}: {problem}")]
     Value {
-        /// Where it was given.
+        /// Where the invalid value was set.
         place: SourceLocation,
         /// The validation error.
         problem: ConfigProblem,
@@ -185,7 +185,7 @@ pub struct ServerConfigBuilder {
 }
 
 impl ServerConfigBuilder {
-    /// Sets a default of the embedding program, which every other source overrides. A default for
+    /// Sets a default for a program that embeds the broker. Every other source overrides it. A default for
     /// `advertised.listeners` applies only if the user does not set `listeners`, and one for `log.dirs` only if the
     /// user does not set `log.dir`.
     pub fn preset(mut self, name: &str, value: &str) -> ServerConfigBuilder {
@@ -194,7 +194,7 @@ impl ServerConfigBuilder {
         self
     }
 
-    /// Takes a configuration file: TOML where its name ends in `.toml`, properties otherwise.
+    /// Adds a configuration file. It is parsed as TOML if its name ends in `.toml`, and as properties otherwise.
     ///
     /// # Errors
     /// The text is not of that format.
@@ -209,7 +209,7 @@ impl ServerConfigBuilder {
     /// Takes the text of a Java properties file.
     ///
     /// # Errors
-    /// It has a malformed escape.
+    /// The text has a malformed escape sequence.
     pub fn properties(
         mut self,
         name: &str,
@@ -219,10 +219,10 @@ impl ServerConfigBuilder {
         Ok(self)
     }
 
-    /// Takes a TOML text; keys may be dotted or nested in tables.
+    /// Reads settings from TOML text. Keys may be dotted or nested in tables.
     ///
     /// # Errors
-    /// It is not TOML, or holds values that no config can have.
+    /// The text is not valid TOML, or holds a value that no config can have.
     pub fn toml(
         mut self,
         name: &str,
@@ -232,8 +232,8 @@ impl ServerConfigBuilder {
         Ok(self)
     }
 
-    /// Takes the settings among environment variables: `HEADWATER_LOG_DIRS` is `log.dirs`. One
-    /// underscore is a dot, two are an underscore, three are a hyphen. `KAFKA_OPTS` may name a JAAS file.
+    /// Reads settings from environment variables: `HEADWATER_LOG_DIRS` sets `log.dirs`. In a name, `_` stands for a
+    /// dot, `__` for an underscore and `___` for a hyphen. `KAFKA_OPTS` may name a JAAS file.
     pub fn environment(
         mut self,
         variables: impl IntoIterator<Item = (String, String)>,
@@ -245,9 +245,8 @@ impl ServerConfigBuilder {
         self
     }
 
-    /// Takes the settings among environment variables as Apache Kafka's container images do:
-    /// `KAFKA_LOG_DIRS` is `log.dirs`, and `CLUSTER_ID` is the id of a new cluster. Those with
-    /// `HEADWATER_` win over them.
+    /// Reads settings from environment variables, as Apache Kafka's container images do: `KAFKA_LOG_DIRS` sets
+    /// `log.dirs`, and `CLUSTER_ID` sets the id of a new cluster. `HEADWATER_` variables take precedence.
     pub fn kafka_environment(
         mut self,
         variables: impl IntoIterator<Item = (String, String)>,
@@ -258,8 +257,8 @@ impl ServerConfigBuilder {
         self
     }
 
-    /// Lets the settings refer to files: those of `config.providers`, the JAAS file, and the password files of
-    /// Kafka's images. The usual argument is `|path| std::fs::read(path)`.
+    /// Sets the function that reads the files that settings refer to: those of `config.providers`, the JAAS file, and
+    /// the password files of Kafka's container images. The usual argument is `|path| std::fs::read(path)`.
     pub fn files(mut self, read: fn(&str) -> std::io::Result<Vec<u8>>) -> ServerConfigBuilder {
         self.external.files = Some(read);
         self
@@ -268,7 +267,7 @@ impl ServerConfigBuilder {
     /// Takes one `KEY=VALUE` of the command line.
     ///
     /// # Errors
-    /// It has no `=`, or nothing before it.
+    /// `text` has no `=`, or its key is empty.
     pub fn assignment(mut self, text: &str) -> Result<ServerConfigBuilder, ServerConfigError> {
         self.assignments.push(from_assignment(text)?);
         Ok(self)
@@ -300,14 +299,14 @@ impl ServerConfigBuilder {
         sources.into_iter().flatten().map(|setting| setting.name.as_str()).collect()
     }
 
-    /// Lists the settings of the program's other parts. Their provider references are resolved, but they are not
-    /// validated and cause no warnings.
+    /// Declares the settings that belong to other parts of the program. Their config provider references are resolved,
+    /// but they are not validated and cause no warnings.
     #[doc(hidden)]
     pub fn unchecked(self, unchecked: Vec<String>) -> ServerConfigBuilder {
         ServerConfigBuilder { unchecked, ..self }
     }
 
-    /// Checks everything.
+    /// Validates all settings and builds the config.
     ///
     /// # Errors
     /// The first invalid setting, with its source location.
@@ -315,7 +314,7 @@ impl ServerConfigBuilder {
         self.build_or_errors().map_err(|errors| errors.first)
     }
 
-    /// Validates all settings, and continues after an error.
+    /// Validates all settings and builds the config. Collects all errors instead of stopping at the first.
     ///
     /// # Errors
     /// Every invalid setting, with its source location.
@@ -347,7 +346,8 @@ impl ServerConfigBuilder {
         let images = ContainerVariables::take(&mut settings, &self.external);
         let mut config =
             MergedSettings::new(settings.clone()).resolve(self.strict).map_err(|mut errors| {
-                // Also report the listeners that overrode those in the file, because they may have caused these errors.
+                // Also report any TLS or SASL listener in the config file that another source has overridden, because
+                // that may have caused these errors.
                 let causes =
                     replaced.iter().map(ToString::to_string).map(ServerConfigError::Demand);
                 errors.others.extend(causes);
@@ -369,9 +369,9 @@ impl ServerConfigBuilder {
     }
 }
 
-/// Pairs of an embedding program's default and the user setting that cancels it. The default advertised address is
-/// useless once its listener is replaced. A default `log.dirs` would override the user's `log.dir`. The default for
-/// `metrics.remote.changes` is meant only for the program's own metrics listener.
+/// Pairs of config names: an embedding program's default for the first is dropped if the user sets the second. A
+/// default advertised address is useless once its listener is replaced. A default `log.dirs` would override the user's
+/// `log.dir`. The default for `metrics.remote.changes` is meant only for the program's own metrics listener.
 const REPLACED_TOGETHER: &[(&str, &str)] = &[
     ("advertised.listeners", "listeners"),
     ("log.dirs", "log.dir"),

@@ -4,10 +4,10 @@ use super::broker::BrokerConfig;
 use crate::image::{ConfigResource, ConfigResourceKind, Configs, Image};
 use std::str::FromStr;
 
-/// `share.auto.offset.reset`: where a share group begins in a partition that is new to it.
+/// `share.auto.offset.reset`: where a share group starts reading a partition for which it has no start offset yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ShareStart {
-    /// At the end.
+    /// At the log end offset.
     Latest,
     /// At the first record.
     Earliest,

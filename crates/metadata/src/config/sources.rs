@@ -15,7 +15,7 @@ pub enum SourceLocation {
     File {
         /// The file's name as the user gave it.
         file: String,
-        /// Counted from 1.
+        /// The line number, starting at 1.
         line: Option<usize>,
     },
     /// An environment variable.
@@ -70,7 +70,7 @@ pub enum SourceError {
     /// `\u` without four hexadecimal digits.
     #[error("{place}: malformed \\uxxxx encoding (write \\\\ for a backslash)")]
     Escape {
-        /// The location of the escape.
+        /// The location of the malformed escape sequence.
         place: SourceLocation,
     },
     /// Not TOML.
@@ -86,7 +86,7 @@ pub enum SourceError {
         "{file}: {name} holds {what}; expected a text, a number, true, false, or a list of them"
     )]
     TomlValue {
-        /// The file.
+        /// The TOML file that contains the value.
         file: String,
         /// The setting's name.
         name: String,
@@ -96,7 +96,7 @@ pub enum SourceError {
     /// `--set` without `=`.
     #[error("--set {text}: expected KEY=VALUE, e.g. --set log.dirs=/var/lib/headwater")]
     NoEquals {
-        /// The argument.
+        /// The malformed argument of `--set`.
         text: String,
     },
 }
@@ -210,8 +210,8 @@ const ENVIRONMENT_RESERVED: &[&str] = &[
     "HEADWATER_UPDATE_DOCS",
 ];
 
-/// Picks the settings out of the environment: `HEADWATER_LOG_DIRS` is `log.dirs`. One underscore
-/// is a dot, two are an underscore, three are a hyphen.
+/// Reads settings from environment variables: `HEADWATER_LOG_DIRS` sets `log.dirs`. In a variable's name, `_` stands
+/// for a dot, `__` for an underscore and `___` for a hyphen.
 pub(super) fn from_environment(
     variables: impl IntoIterator<Item = (String, String)>,
 ) -> Vec<Setting> {
@@ -246,7 +246,8 @@ pub(super) fn from_kafka_environment(variables: &[(String, String)]) -> Vec<Sett
                 return Some(of(variable, "cluster.id".to_owned(), value));
             }
             let name = match variable.strip_prefix(BITNAMI_PREFIX) {
-                // Bitnami's image keeps the underscore in the names of these two listeners.
+                // Underscores normally become dots, but Bitnami's image keeps them in the listener names `sasl_ssl` and
+                // `sasl_plaintext`.
                 Some(rest) => name_of_variable(rest)
                     .replace("name.sasl.ssl.", "name.sasl_ssl.")
                     .replace("name.sasl.plaintext.", "name.sasl_plaintext."),

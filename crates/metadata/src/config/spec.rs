@@ -22,16 +22,16 @@ pub enum ConfigType {
     Long,
     /// A floating-point number.
     Double,
-    /// Texts separated by commas.
+    /// A comma-separated list of strings.
     List,
     /// The name of a Java class; kept as text, never loaded.
     Class,
-    /// A text that is never shown.
+    /// A sensitive string, which is hidden from DescribeConfigs and logs.
     Password,
 }
 
 impl ConfigType {
-    /// The number in DescribeConfigs responses.
+    /// This config type's code in DescribeConfigs responses.
     pub const fn code(self) -> i8 {
         match self {
             ConfigType::Boolean => 1,
@@ -65,11 +65,11 @@ impl ConfigType {
 /// A config's default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DefaultValue {
-    /// No default, and Kafka requires a value in the file. Headwater never requires one: see the config's doc.
+    /// No default. Kafka requires the config to be set, but Headwater does not: see the config's description.
     Required,
     /// No default.
     Null,
-    /// This text.
+    /// The default value, as text.
     Text(&'static str),
 }
 
@@ -88,13 +88,13 @@ pub enum Check {
     Ratio(f64, f64),
     /// One of these texts.
     OneOf(&'static [&'static str]),
-    /// One of these texts, upper or lower case.
+    /// One of these strings, ignoring case.
     OneOfAnyCase(&'static [&'static str]),
-    /// A list of some of these texts.
+    /// A possibly empty list whose elements must be among these values.
     SomeOf(&'static [&'static str]),
     /// A list of one or more of these texts.
     AtLeastOneOf(&'static [&'static str]),
-    /// A list with at least one part.
+    /// A list with at least one element.
     NonEmptyList,
     /// A text with at least one character.
     NonEmpty,
@@ -104,36 +104,36 @@ pub enum Check {
     ShareOffsetReset,
 }
 
-/// How much a config matters, in Kafka's judgement.
+/// A config's importance level, as in Kafka's documentation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Importance {
     /// Should be reviewed before running in production.
     High,
-    /// Worth knowing.
+    /// May need tuning in some deployments.
     Medium,
-    /// Seldom touched.
+    /// Rarely needs to be changed.
     Low,
 }
 
 /// Whether a broker config can change while brokers run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UpdateMode {
-    /// Only from file, environment or command line.
+    /// Cannot change. It is set at startup from the file, the environment or the command line.
     ReadOnly,
-    /// While running, for one broker.
+    /// Can be updated at runtime for a single broker.
     PerBroker,
-    /// While running, for one broker or for all at once.
+    /// Can be updated dynamically, either for one broker or as a cluster-wide default.
     ClusterWide,
 }
 
 /// How far Headwater honours a config.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Status {
-    /// It takes effect.
+    /// The config is implemented and takes effect.
     Works,
-    /// Accepted, checked, stored and reported. It will take effect once its feature is implemented.
+    /// The config is accepted, validated, stored and described, but has no effect until its feature is implemented.
     Later,
-    /// Accepted, checked and reported. It controls a feature that Headwater does not have.
+    /// The config is accepted, validated and described, but has no effect, because Headwater lacks its feature.
     Inapplicable,
 }
 
@@ -148,15 +148,15 @@ pub struct ConfigSpec {
     pub default: DefaultValue,
     /// The constraint on its value.
     pub check: Check,
-    /// How much it matters.
+    /// The config's importance level, as in Kafka's documentation.
     pub importance: Importance,
     /// Whether it can change while brokers run; topic and group configs always can.
     pub update: UpdateMode,
-    /// How far Headwater honours it.
+    /// To what extent Headwater supports this config.
     pub status: Status,
-    /// DescribeConfigs shows it only if it is set.
+    /// Whether the config is internal. DescribeConfigs lists an internal config only if it is set.
     pub internal: bool,
-    /// Headwater's own: Kafka does not know it.
+    /// Whether the config is specific to Headwater, and unknown to Kafka.
     pub own: bool,
     /// A one-line description.
     pub doc: &'static str,
@@ -191,7 +191,7 @@ impl ConfigSpec {
         matches!(self.kind, ConfigType::Password)
     }
 
-    /// Checks a text against type and range.
+    /// Parses a config value, and checks its type and range.
     ///
     /// # Errors
     /// The value is invalid. The error has Kafka's message for the sender.
@@ -360,7 +360,7 @@ impl Value {
     }
 }
 
-/// Splits a list as Kafka does: commas with white space around them, nothing for an empty text.
+/// Splits a comma-separated list and trims each item, as Kafka does. A blank text gives an empty list.
 pub(super) fn split_list(text: &str) -> Vec<String> {
     let trimmed = text.trim();
     if trimmed.is_empty() {

@@ -6,7 +6,7 @@ use super::spec::Value;
 use super::topic::TopicConfig;
 use crate::decide::INTERNAL_TOPICS;
 
-/// A local retention limit with this value equals the topic's total retention limit.
+/// The value of a local retention limit that means "the same as the topic's total retention limit".
 const SAME_AS_TOTAL: i64 = -2;
 
 pub(crate) const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
@@ -85,7 +85,7 @@ mod tests {
 
     const ON: &str = "remote.storage.enable=true";
 
-    /// The error message, or an empty string.
+    /// Validates a topic's `wanted` configs. Returns the error message, or an empty string if they are valid.
     fn answer(url: &str, topic: &str, wanted: &str, existing: &str) -> String {
         let parse = |text: &str| -> Overrides {
             let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));

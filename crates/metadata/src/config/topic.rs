@@ -30,7 +30,7 @@ pub enum CompressionType {
     Uncompressed,
     /// gzip.
     Gzip,
-    /// snappy.
+    /// Snappy compression.
     Snappy,
     /// lz4.
     Lz4,
@@ -41,14 +41,14 @@ pub enum CompressionType {
 /// `message.timestamp.type`: whose clock stamps records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TimestampType {
-    /// The producer's.
+    /// The producer sets the timestamp.
     #[default]
     CreateTime,
-    /// The broker's.
+    /// The broker sets the timestamp when it appends the record.
     LogAppendTime,
 }
 
-/// `durability`: when acks=all counts as done.
+/// The `durability` config, which decides when a write with `acks=all` is acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Durability {
     /// Once every in-sync replica has the records on stable storage.
@@ -61,7 +61,7 @@ pub enum Durability {
 /// `record.validation`: how thoroughly produced batches are checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RecordValidation {
-    /// Lengths, CRC and the header's own consistency.
+    /// Checks only the lengths, the CRC and the consistency of the batch header.
     Header,
     /// The header checks plus every record, as in Apache Kafka.
     #[default]
@@ -75,9 +75,9 @@ pub enum SubjectNameStrategy {
     /// `TOPIC-key` or `TOPIC-value`.
     #[default]
     TopicName,
-    /// The full name of the record.
+    /// The subject is the fully qualified name of the schema's record type.
     RecordName,
-    /// `TOPIC-` and the full name of the record.
+    /// The topic name, a hyphen, and the fully qualified record name.
     TopicRecordName,
 }
 
@@ -103,7 +103,7 @@ typed_config! {
     #[derive(Clone, Debug, PartialEq)]
     #[non_exhaustive]
     pub struct TopicConfig from Finder<'_> {
-        /// With neither policy, data is kept forever.
+        /// If it includes neither `delete` nor `compact`, data is kept forever.
         cleanup_policy: CleanupPolicy = "cleanup.policy", cleanup_policy;
         compression_type: CompressionType = "compression.type", compression_type;
         /// -1 is the codec's own default.
@@ -130,9 +130,9 @@ typed_config! {
         max_compaction_lag_ms: i64 = "max.compaction.lag.ms";
         /// The largest batch, as stored, with its 12 bytes of log overhead.
         max_message_bytes: i32 = "max.message.bytes";
-        /// How far ahead of the broker's clock a record may be.
+        /// How far a record's timestamp may be ahead of the broker's clock.
         message_timestamp_after_max_ms: i64 = "message.timestamp.after.max.ms";
-        /// How far behind the broker's clock a record may be.
+        /// How far a record's timestamp may be behind the broker's clock.
         message_timestamp_before_max_ms: i64 = "message.timestamp.before.max.ms";
         message_timestamp_type: TimestampType = "message.timestamp.type", message_timestamp_type;
         /// 0 to 1.
@@ -143,11 +143,11 @@ typed_config! {
         remote_log_copy_disable: bool = "remote.log.copy.disable";
         remote_log_delete_on_disable: bool = "remote.log.delete.on.disable";
         remote_storage_enable: bool = "remote.storage.enable";
-        /// -1 keeps everything.
+        /// The size limit for retention, or -1 for no limit.
         retention_bytes: i64 = "retention.bytes";
-        /// -1 keeps everything.
+        /// The retention time, or -1 for no time limit.
         retention_ms: i64 = "retention.ms";
-        /// `internal.segment.bytes` replaces it if that is set.
+        /// `internal.segment.bytes`, if set, overrides `segment.bytes`.
         segment_bytes: i32 = "segment.bytes", segment_bytes;
         segment_index_bytes: i32 = "segment.index.bytes";
         segment_jitter_ms: i64 = "segment.jitter.ms";
@@ -253,7 +253,7 @@ impl Source for Finder<'_> {
 pub(super) fn inherited(layers: Layers<'_>, topic_config: &str) -> Option<Value> {
     let names = broker_names(topic_config);
     names.iter().find_map(|broker| match layers.value(broker.name)? {
-        // A negative time means "never" in each of the units.
+        // A negative time means "never" in any unit, so map it to -1 instead of scaling it.
         Value::Int(n) if broker.factor > 1 && n < 0 => Some(Value::Int(-1)),
         Value::Int(n) => Some(Value::Int(n.saturating_mul(broker.factor))),
         other => Some(other),

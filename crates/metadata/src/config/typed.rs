@@ -40,7 +40,8 @@ pub(super) trait Source {
     /// The value of a config, its default included.
     fn find(&self, name: &str) -> Option<Value>;
 
-    /// The value converted to `T`. A wrong name or type is a bug, which any test that resolves the struct finds.
+    /// The value converted to `T`. A wrong name or type is a bug, and fails a debug assertion in any test that resolves
+    /// the config struct.
     fn get<T: Typed>(&self, name: &str) -> T {
         let value = self.find(name).and_then(T::from_value);
         debug_assert!(value.is_some(), "the table lacks {name}, or a default of the expected type");

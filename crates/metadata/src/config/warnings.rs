@@ -15,7 +15,7 @@ pub enum Warning {
     Unknown {
         /// The name.
         name: String,
-        /// Where it was given.
+        /// Where the unknown config was set.
         place: SourceLocation,
         /// The name that was probably meant.
         nearest: Option<&'static str>,
@@ -47,7 +47,7 @@ pub enum Warning {
     ControllerListener {
         /// The listener.
         listener: String,
-        /// Where it was given.
+        /// Where the setting was specified.
         place: SourceLocation,
     },
 }

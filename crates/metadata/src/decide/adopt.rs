@@ -63,8 +63,8 @@ pub(super) fn adopt(
             ..PartitionImage::default()
         })
         .collect();
-    // The adopted logs contain another cluster's producer ids. They must not be assigned again, because a new producer
-    // with such an id would permanently be out of order against the old producer's last sequence.
+    // The adopted logs contain another cluster's producer ids. Never assign those again: a new producer would inherit
+    // the old producer's last sequence number, and its batches would always be rejected as out of order.
     let next = command.last_producer.map_or(Some(0), |last| last.0.checked_add(1));
     let Some(next) = next else {
         let text = "No producer id is left behind those of its logs.".to_owned();

@@ -63,8 +63,8 @@ pub(super) fn register(
     Ok(CommandReply::BrokerRegistered { epoch })
 }
 
-/// Rejects a registration if another incarnation of the broker is registered with an epoch other than `replaced_epoch`,
-/// the one that the sender last saw.
+/// Rejects a stale registration. If another incarnation of the broker is registered, its epoch must equal
+/// `replaced_epoch`, the epoch that the sender last saw.
 pub(super) fn check_replaced(
     image: &Image,
     command: &RegisterBroker,

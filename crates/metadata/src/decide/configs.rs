@@ -78,7 +78,7 @@ const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 /// A resource's configs after the change.
 struct PlannedConfigs {
     configs: Configs,
-    /// The names that the command mentions or removes.
+    /// The names of the configs that the command lists, or removes by omitting them.
     touched: Vec<Arc<str>>,
 }
 
@@ -161,7 +161,7 @@ fn emit_changes(
     Ok(())
 }
 
-/// Rejects duplicate keys and null values, regardless of the config.
+/// Runs the checks that apply to every config: no duplicate keys, and no null value except in a deletion.
 fn check_changes(changes: &ResourceChanges) -> Result<(), CommandError> {
     let invalid = |text: String| Err(CommandError::new(ErrorCode::InvalidRequest, text));
     let mut names = BTreeSet::new();

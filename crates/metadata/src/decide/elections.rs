@@ -21,12 +21,12 @@ pub(super) fn elect(
         }
         None => all_partitions(out.image()),
     };
-    // The record limit is not needed, because each partition emits at most one record.
+    // Lift the limit on metadata records per command. The count is still bounded: at most one record per partition.
     out.lift_limit();
     let mut results = Vec::new();
     for partition in partitions {
         let outcome = match plan(out.image(), partition, command.election, context) {
-            // As in Kafka, the response to an election of all partitions omits those that need none.
+            // As in Kafka, if the request covers all partitions, the response omits those that need no election.
             Err(error) if all && error.code == ErrorCode::ElectionNotNeeded => continue,
             Err(error) => Err(error),
             Ok(new) => {
@@ -84,8 +84,9 @@ fn plan(
     })
 }
 
-/// If a running broker lacks the log directory with a partition's only copy, restarts the replica empty in another
-/// directory. `unclean.leader.election.enable` never does this, because the disk may only be unmounted.
+/// If an active broker has lost the log directory that held a partition's only copy, recreates the replica empty in
+/// another directory. An automatic election under `unclean.leader.election.enable` never does this, because the disk
+/// may merely be unmounted.
 fn recreate_missing_replica(transition: &mut Transition<'_>) {
     let (image, partition) = (transition.image, transition.old);
     let mut brokers = partition.replicas.iter().filter_map(|&id| image.broker(id));

@@ -12,7 +12,8 @@ use crate::image::{BrokerImage, PartitionImage};
 use headwater_types::{BrokerId, DirectoryId};
 use std::collections::BTreeSet;
 
-/// Handles a broker's startup. Its replicas in missing log directories restart empty, unless they are the only copies.
+/// Handles a broker's startup. A replica whose log directory is missing starts over with an empty log, unless it is the
+/// partition's only copy.
 pub(super) fn handle_broker_start(
     out: &mut Emitter,
     broker: &BrokerImage,

@@ -88,7 +88,7 @@ pub struct Policy {
 }
 
 impl Policy {
-    /// Kafka's defaults, and no rules for configs: for tests.
+    /// A policy for tests, with Kafka's defaults and no config validation.
     pub fn free() -> Self {
         Self {
             num_partitions: 1,
@@ -120,7 +120,7 @@ pub trait ConfigRules: Send + Sync {
     /// A config's default, as text.
     fn default_value(&self, resource: &ConfigResource, name: &str) -> Option<String>;
 
-    /// The value of a broker config in the settings with which this node was started, if it is there.
+    /// The value of a broker config in this node's startup settings, or `None` if it was not set there.
     fn set_at_start(&self, _name: &str) -> Option<String> {
         None
     }
@@ -222,7 +222,7 @@ impl Emitter {
         self.records_max.saturating_sub(self.records.len())
     }
 
-    /// Removes the record limit. Only the cluster's size then bounds the number of records.
+    /// Removes the limit on how many metadata records this command may emit. Only the cluster's size then bounds them.
     fn lift_limit(&mut self) {
         self.records_max = usize::MAX;
     }

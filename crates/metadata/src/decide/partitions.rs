@@ -102,7 +102,8 @@ fn check_alteration(
     if proposal.leader_recovering && (proposal.new_isr.len() > 1 || !partition.leader_recovering) {
         return Err(ErrorCode::InvalidRequest);
     }
-    // KIP-903: a broker incarnation that the leader has not seen must not join the ISR.
+    // KIP-903: each proposed ISR member must have its current broker epoch. Otherwise it has restarted since the leader
+    // saw its fetch, and may have lost records. An epoch of -1 skips this check.
     let eligible = |id: BrokerId, epoch: i64| {
         let known = image.broker(id).filter(|known| epoch == -1 || epoch == known.epoch);
         known.is_some_and(|known| partition.is_online_on(known))
@@ -151,14 +152,15 @@ fn plan_directory(
     let mut transition = Transition::new(image, state, ElectionRules::of(image, topic, context));
     transition.set_directory(broker, replica.directory);
     if replica.directory == DirectoryId::LOST && before != DirectoryId::LOST {
-        // The broker wants to discard a damaged log, so another replica must be known to have all records.
+        // The broker wants to discard a damaged log. Allow that only if another online replica is in the ISR or ELR,
+        // and so has all committed records.
         let can_lead =
             |id: BrokerId| image.broker(id).is_some_and(|one| partition.is_online_on(one));
         if !partition.isr.iter().chain(&partition.elr).any(|&id| id != broker && can_lead(id)) {
             return Err(ErrorCode::NotEnoughReplicas);
         }
         transition.lose_log(broker);
-        // A new leader epoch makes the leader discard this replica's reported progress.
+        // Bump the leader epoch, so that the leader forgets how far this replica had fetched.
         transition.restart_leader = true;
     } else {
         let was_offline = before != replica.directory && !before.is_zero() && !is_online(before);

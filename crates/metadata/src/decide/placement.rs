@@ -24,11 +24,11 @@ struct Candidate {
     id: BrokerId,
     rack: Option<Arc<str>>,
     is_active: bool,
-    /// The number of its replicas, both newly placed and existing.
+    /// The number of replicas on this broker, both existing and newly placed.
     replicas: usize,
-    /// The number of partitions for which the placer made it the preferred leader.
+    /// The number of partitions for which the placer made this broker the preferred leader.
     leaders: usize,
-    /// The number of follower replicas placed on it, by preferred leader.
+    /// The number of follower replicas placed on this broker, by the preferred leader of their partitions.
     followers_by_leader: BTreeMap<BrokerId, usize>,
     /// The number of replicas on this broker that are second in the replica list, by preferred leader. The second
     /// replica takes over if the leader stops.
@@ -53,7 +53,7 @@ pub struct Placer {
 }
 
 impl Placer {
-    /// Chooses among these active brokers, each with its rack.
+    /// Creates a placer for these active brokers, each given with its rack.
     pub fn among<'r>(brokers: impl IntoIterator<Item = (BrokerId, Option<&'r str>)>) -> Self {
         let candidate = |(id, rack): (BrokerId, Option<&str>)| Candidate {
             id,
@@ -76,7 +76,8 @@ impl Placer {
         }
         let start = usize::from(u16::from_be_bytes([seed[0], seed[1]])).checked_rem(brokers.len());
         brokers.rotate_left(start.unwrap_or(0));
-        // Shuffle the brokers, because otherwise all small topics with the same leader would have the same followers.
+        // Shuffle all brokers but the first. Otherwise all small topics with the same leader would have the same
+        // followers.
         let mut random = u128::from_le_bytes(seed);
         for index in 1..brokers.len() {
             random = random.wrapping_mul(SHUFFLE_MULTIPLIER);
@@ -86,7 +87,7 @@ impl Placer {
         Self { brokers }
     }
 
-    /// Chooses among the active brokers of an image.
+    /// Creates a placer that uses only the image's active brokers.
     pub(super) fn of_active(image: &Image) -> Self {
         let mut placer = Self::new(image, [0; 16]);
         placer.brokers.retain(|broker| broker.is_active);
@@ -131,8 +132,8 @@ impl Placer {
         replicas
     }
 
-    /// Chooses the second replica, which takes over if the leader stops. It is the follower that is second in the
-    /// fewest of this leader's partitions.
+    /// Chooses the second replica, which takes over if the leader stops. To spread that load, it picks the follower
+    /// that has been chosen least often for this leader.
     fn choose_successor(&mut self, replicas: &mut [BrokerId]) {
         let Some((leader, followers)) = replicas.split_first_mut() else { return };
         let placed = self
@@ -147,7 +148,7 @@ impl Placer {
         }
     }
 
-    /// Counts replicas that exist already, so that their brokers get fewer new ones.
+    /// Adds existing replicas to their brokers' load, so that those brokers get fewer new replicas.
     pub fn count(&mut self, replicas: &[BrokerId]) {
         for broker in self.brokers.iter_mut().filter(|one| replicas.contains(&one.id)) {
             broker.replicas += 1;
@@ -200,8 +201,9 @@ impl Placer {
     }
 }
 
-/// Whether all of a broker's log directories are cordoned. It only counts the paths, because the broker alone knows its
-/// directories and has validated the config. A cordon in the broker's static config is not visible here.
+/// Whether all of a broker's log directories are cordoned. The controller does not know the broker's paths, so it
+/// compares the count of cordoned paths with the count of log directories. The broker has already validated the paths.
+/// A cordon in the broker's static config is not visible here.
 fn is_cordoned(image: &Image, broker: &BrokerImage) -> bool {
     let configs = image.configs(&ConfigResource::broker(broker.id));
     let Some(log_dirs) = configs.and_then(|configs| configs.get(CORDONED)) else { return false };

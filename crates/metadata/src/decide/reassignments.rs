@@ -127,8 +127,8 @@ fn is_electable(partition: &PartitionImage, replica: &BrokerId) -> bool {
     isr.contains(replica) || elr.contains(replica) || last_known_elr.contains(replica)
 }
 
-/// Adds replicas to internal topics that were created while the cluster had too few brokers. If `newcomer` already has
-/// a replica of a topic, it has only restarted, so the topic keeps the operator's assignment.
+/// Adds replicas to internal topics that were created while the cluster had too few brokers. Skips a topic that already
+/// has a replica on `newcomer`, so that a mere restart does not override the operator's assignment.
 pub(super) fn grow_internal_topics(
     out: &mut Emitter,
     newcomer: BrokerId,

@@ -373,8 +373,8 @@ fn a_replica_that_was_in_sync_loses_its_rank_with_its_disk() {
     cluster.assert_state("1,2,3 leader 2 isr 2");
 }
 
-/// Former ISR members are stored in `last_known_elr` as negative ids. Release 0.1.1 would elect any real id in that
-/// list, even if unclean elections are disabled.
+/// In the metadata record, former ISR members are stored in `last_known_elr` as negative ids, because release 0.1.1
+/// would elect any real id in that list even with unclean elections disabled.
 #[test]
 fn formerly_in_sync_replicas_are_stored_as_negative_ids() {
     let mut cluster = Cluster::with(&[1, 2, 3]);

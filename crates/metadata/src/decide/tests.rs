@@ -38,7 +38,7 @@ pub(crate) struct TestCluster {
 }
 
 impl TestCluster {
-    /// Decides a command and moves on to the image after it.
+    /// Runs a command and applies its records to the test cluster's image.
     pub(crate) fn run(&mut self, command: Command) -> Result<CommandReply, CommandError> {
         self.run_under(command, &Policy::free())
     }
@@ -300,7 +300,7 @@ fn topics_are_deleted_by_name_or_id() {
     assert_eq!(cluster.image.partition_count(), 2);
 }
 
-/// Rules in which `cleanup.policy` is a list with a default, and `bad` is no config.
+/// Config rules for tests: `cleanup.policy` is a list with a default, and `bad` is rejected as unknown.
 struct SomeRules;
 
 impl ConfigRules for SomeRules {
@@ -709,7 +709,7 @@ fn another_broker_leads_the_partitions_of_a_failed_log_directory() {
     assert_eq!((failed.leader, &failed.isr), (Some(BrokerId(1)), &vec![BrokerId(1)]));
     let whole = state(&cluster, "whole");
     assert_eq!((whole.leader, whole.isr.len()), (Some(BrokerId(2)), 2));
-    // The leader may have just had a fetch from the failed replica, and tries to add it to the ISR.
+    // The leader tries to add the failed replica back to the ISR, as it might after a recent fetch from that replica.
     let request = PartitionAlteration {
         partition: place(&cluster, "failed"),
         leader_epoch: failed.leader_epoch,

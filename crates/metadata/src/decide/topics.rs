@@ -27,7 +27,8 @@ pub(super) fn create(
     check_item_count(command.topics.len())?;
     check_partition_count(out.image(), command, context)?;
     let duplicates = duplicates(command.topics.iter().map(|topic| topic.name.as_str()));
-    // Check names against the image from before the request. As in Kafka, two new names may collide with each other.
+    // Check names only against the topics that existed before this request. As in Kafka, one request can thus create
+    // two colliding names, such as `a.b` and `a_b`.
     let before = out.image().clone();
     let mut placer = Placer::new(&before, (context.ids)());
     let mut results: Vec<ItemResult<CreatedTopic>> = Vec::with_capacity(command.topics.len());
@@ -365,8 +366,9 @@ pub(super) fn new_partition(image: &Image, replicas: Vec<BrokerId>) -> Option<Pa
     })
 }
 
-/// Adds a new partition's inactive replicas to the ELR if its ISR is below `min.insync.replicas`. That is safe, because
-/// such a partition commits nothing. Without them, it would stay leaderless forever if its first leader lost its disk.
+/// Adds a new partition's inactive replicas to the ELR if its ISR is below `min.insync.replicas`. They cannot miss
+/// committed records, because such a partition commits none. With an empty ELR, the partition would stay leaderless
+/// forever if its first leader lost its disk.
 pub(super) fn make_absent_eligible(partitions: &mut [PartitionImage], rules: ElectionRules) {
     for new in
         partitions.iter_mut().filter(|new| new.isr.len() < new.min_in_sync(rules.min_in_sync))

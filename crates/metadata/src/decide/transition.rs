@@ -21,7 +21,7 @@ pub(super) struct Transition<'a> {
     pub(super) image: &'a Image,
     /// The state before the change.
     pub(super) old: &'a PartitionImage,
-    /// The formerly in-sync replicas before the change.
+    /// The value of `PartitionState::former_isr` before the change.
     old_former_isr: &'a [BrokerId],
     /// The new state, as it is being built. [`Transition::finish`] decides the leader, the eligible replicas and the
     /// epochs.
@@ -57,7 +57,7 @@ impl<'a> Transition<'a> {
         }
     }
 
-    /// A replica leaves the in-sync set and keeps its records.
+    /// Removes a replica from the ISR, for cases in which it has lost no records.
     pub(super) fn leave_isr(&mut self, broker: BrokerId) {
         self.new.isr.retain(|&id| id != broker);
     }
@@ -97,7 +97,7 @@ impl<'a> Transition<'a> {
         self.new.removing_replicas.clear();
     }
 
-    /// The new state; `None` if nothing changes.
+    /// Returns the partition's new state, or `None` if nothing changed.
     pub(super) fn finish(mut self) -> Option<PartitionState> {
         self.complete_reassignment();
         self.new.elr = self.eligible();
@@ -179,7 +179,7 @@ impl<'a> Transition<'a> {
         }
     }
 
-    /// A leader that has all committed records.
+    /// Picks a leader that has all committed records: from the ISR, or from the ELR if the ISR is empty.
     fn clean_leader(&self) -> Option<BrokerId> {
         let new = &self.new;
         let complete = if new.isr.is_empty() { &new.elr } else { &new.isr };
@@ -188,17 +188,18 @@ impl<'a> Transition<'a> {
         ranked.copied().find(|id| complete.contains(id) && self.can_lead(*id))
     }
 
-    /// A leader that may lack committed records.
+    /// Chooses a leader in an unclean election, if one is allowed. That leader may lack committed records.
     fn unclean_leader(&self) -> Option<BrokerId> {
         let new = &self.new;
         let mut ranked = Vec::new();
-        // If no replica is known to be complete, the last leader is the best candidate (KIP-966).
+        // Try the last known leader first. If both the ISR and the ELR are empty, it may be elected even with unclean
+        // elections disabled (KIP-966).
         if self.rules.unclean || new.isr.is_empty() && new.elr.is_empty() {
             ranked.extend(new.last_known_leader());
         }
         if self.rules.unclean {
             ranked.extend(self.former_isr());
-            // Rank the replicas that a reassignment adds last, because they may have copied few records.
+            // Replicas that a reassignment is adding come last, because they may have copied few records so far.
             ranked.extend(new.original_replicas());
             ranked.extend(&new.adding_replicas);
         }

@@ -25,7 +25,7 @@ pub enum MirrorState {
     Paused = 1,
     /// Records are still copied. Mirroring stops once the topic has caught up with the source.
     Stopping = 2,
-    /// The topic accepts writes. This is final.
+    /// Mirroring has ended for good, and the local topic accepts writes.
     Stopped = 3,
     /// The topic is about to be replaced by a new copy. Only a topic can have this state, never a whole mirror.
     Recovering = 4,
@@ -102,12 +102,13 @@ pub struct MirrorTopic {
     /// The name of the mirror; empty once the mirror is deleted.
     pub mirror: String,
     pub source_cluster_id: String,
-    /// Zero if the source has no topic ids.
+    /// The topic's id in the source cluster, or zero if the source has no topic ids.
     pub source_id: TopicId,
     pub state: MirrorState,
     /// The reasons why partitions are not copied any more.
     pub failures: BTreeMap<PartitionIndex, String>,
-    /// The first leader epoch of local writes, in all partitions. [`LeaderEpoch::NONE`] until mirroring stops.
+    /// The leader epoch from which all of the topic's partitions accept local writes. [`LeaderEpoch::NONE`] until
+    /// mirroring stops.
     pub stop_epoch: LeaderEpoch,
     /// The sum of the source's end offsets when mirroring stopped, or -1.
     pub end_sum: i64,
@@ -135,14 +136,15 @@ impl MirrorTopic {
 /// A topic as the source has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SourceTopic {
-    /// The topic, without assignments. Its configs and replication factor apply only to a new copy.
+    /// The topic's definition, without replica assignments. Its configs and replication factor are used only if the
+    /// mirror topic has to be created.
     pub topic: NewTopic,
     pub source_id: TopicId,
-    /// The minimum leader epoch of the copy's partitions.
+    /// The minimum leader epoch for the partitions of the local mirror topic.
     pub epoch: LeaderEpoch,
 }
 
-/// A change of one mirror. Each is safe to repeat. The reply has items only for `AddTopics`.
+/// A change to one mirror. Every change is idempotent. Only the reply to `AddTopics` has per-item results.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MirrorChange {
     Create {
@@ -175,7 +177,8 @@ pub enum MirrorChange {
         is_forced: bool,
         is_whole: bool,
     },
-    /// Notes which ACLs and quotas the mirror has copied, so that it deletes no others. The caller chooses the keys.
+    /// Records which ACLs and quotas the mirror has copied, so that it only ever deletes those. The caller chooses the
+    /// keys that identify them.
     Mark {
         keys: Vec<String>,
         is_set: bool,

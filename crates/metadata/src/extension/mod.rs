@@ -27,7 +27,7 @@ use headwater_types::{TopicId, Uuid};
 
 /// A stored metadata record, with any extension unwrapped from its config record. New records are added to [`Record`].
 pub(crate) enum OpenKind<'a> {
-    /// A record that does not wrap an extension. A `Config` variant here is a real config.
+    /// An ordinary record. If it is a `Config` record, it sets a config and does not wrap an extension.
     Plain(&'a Kind),
     Extension(Record),
 }
@@ -38,9 +38,9 @@ pub(crate) enum OpenKind<'a> {
 pub enum Extension {
     /// Returns [`Reply::Items`]. Creating an existing ACL is not an error.
     CreateAcls(Vec<Acl>),
-    /// Returns [`Reply::Acls`].
+    /// Deletes the ACLs that match the filters. Returns [`Reply::Acls`].
     DeleteAcls(Vec<AclFilter>),
-    /// Returns [`Reply::Items`].
+    /// Sets or deletes SCRAM credentials. Returns [`Reply::Items`].
     AlterScram(Vec<ScramChange>),
     /// Returns [`Reply::Items`].
     AlterQuotas { changes: Vec<QuotaChange>, validate_only: bool },
@@ -58,14 +58,14 @@ pub enum Extension {
     ExpireToken { id: String, by: String, period_ms: i64 },
     /// Returns an empty [`Reply::Items`].
     RemoveExpiredTokens,
-    /// Returns [`Reply::Items`].
+    /// Changes the named mirror. Returns [`Reply::Items`].
     Mirror { name: String, change: MirrorChange },
     /// Returns [`Reply::Items`] with one item.
     Tier(TierChange),
 }
 
 impl Extension {
-    /// The level of `headwater.version` from which a controller can read it.
+    /// The minimum `headwater.version` at which a controller can read this command.
     pub fn level(&self) -> i16 {
         match self {
             Self::CreateAcls(_)
@@ -139,7 +139,7 @@ pub(crate) enum Record {
 }
 
 impl Record {
-    /// The level of `headwater.version` from which the log may hold it.
+    /// The minimum level of `headwater.version` at which this record may be written to the metadata log.
     pub fn level(&self) -> i16 {
         match self {
             Self::Acl(_)
@@ -167,7 +167,7 @@ impl Record {
 pub struct ScramChange {
     pub user: String,
     pub hash: ScramHash,
-    /// `None` deletes it.
+    /// The new credential, or `None` to delete the existing one.
     pub credential: Option<ScramCredential>,
 }
 
@@ -179,7 +179,7 @@ pub struct DelegationToken {
     pub requester: String,
     pub renewers: Vec<String>,
     pub issued_ms: i64,
-    /// At most `max_ms`.
+    /// When the token expires. It is never later than `max_ms`.
     pub expiry_ms: i64,
     /// The latest expiry time that a renewal can set.
     pub max_ms: i64,

@@ -8,15 +8,15 @@ use std::sync::Arc;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum QuotaKey {
-    /// Bytes of Produce requests a second.
+    /// The rate of Produce requests, in bytes per second.
     Produce,
-    /// Bytes of Fetch responses a second.
+    /// The rate of Fetch responses, in bytes per second.
     Fetch,
-    /// Percent of one thread's time.
+    /// Request handling time, as a percentage of one thread.
     Request,
     /// Partitions created or deleted a second.
     Mutation,
-    /// New connections a second.
+    /// New connections per second.
     Connection,
 }
 
@@ -71,7 +71,7 @@ impl Quotas {
         self.0.is_empty()
     }
 
-    /// Whether both share the same map, which means that no quota has changed between them.
+    /// Whether `self` and `other` point to the same map. If so, no quota has changed between them.
     pub fn is_same(&self, other: &Self) -> bool {
         self.0.ptr_eq(&other.0)
     }
@@ -85,8 +85,8 @@ impl Quotas {
         self.0.get(entity)?.get(&key).copied()
     }
 
-    /// The quota of a client by Kafka's precedence, and the entity for which it is set. `client` has a user and a
-    /// client id, or an address.
+    /// Finds the quota that applies to a client under Kafka's precedence rules, and the entity that it is set on.
+    /// `client` has either a user and a client id, or an IP address.
     pub fn find(&self, client: &QuotaEntity, key: QuotaKey) -> Option<(f64, QuotaEntity)> {
         let choices = |name: &Option<Arc<str>>| {
             let set = name.clone().map(|name| [Some(name), Some(Arc::default())]);

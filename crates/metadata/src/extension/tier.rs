@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 #[non_exhaustive]
 pub struct TierTopic {
     pub topic_id: TopicId,
-    /// Identifies its directory in the remote store. A new one is generated each time tiering is enabled.
+    /// Identifies the topic's directory in the remote store. A new id is generated each time tiering is enabled.
     pub tier_id: Uuid,
     /// The partitions that have uploaded a segment. Their manifests must exist.
     pub uploaded: BTreeSet<i32>,

@@ -29,7 +29,7 @@ pub enum ApplyError {
     OutOfRange {
         /// The record's kind.
         record: &'static str,
-        /// The field.
+        /// The name of the field that is out of range.
         field: &'static str,
         /// The field's value.
         value: i64,
@@ -40,7 +40,7 @@ pub enum ApplyError {
         /// The topic's id.
         topic: TopicId,
     },
-    /// A topic's partitions would get a gap.
+    /// The record's partition index would leave a gap in the topic's partition numbering.
     #[error("a record for partition {partition} of topic {topic}, which has {count}")]
     PartitionGap {
         /// The topic's id.
@@ -90,12 +90,12 @@ impl ImageBuilder {
         Self { image: image.clone(), changes: Changes::default() }
     }
 
-    /// The image so far. It still has the position of the starting image.
+    /// The image with the records applied so far. Its metadata log position is not updated until `finish`.
     pub fn image(&self) -> &Image {
         &self.image
     }
 
-    /// The finished image.
+    /// Returns the finished image, at this position in the metadata log.
     pub fn finish(mut self, position: Position) -> Image {
         self.image.position = position;
         self.image
@@ -126,8 +126,8 @@ impl ImageBuilder {
                 }
                 self.image.extensions.apply(record);
             }
-            // The metadata is from a newer version. Skip the unreadable record, because the controller then rejects the
-            // image and reports its `headwater.version`. An error here would look like corruption.
+            // The record is from a newer version, so skip it. This is safe, because the controller then rejects the
+            // whole image for its unsupported `headwater.version`. An error here would look like corruption instead.
             Err(_) if self.image.feature_level(version::FEATURE) > version::SUPPORTED.max_level => {
             }
             Err(_) => return Err(ApplyError::UnknownKind),
@@ -234,7 +234,7 @@ impl ImageBuilder {
             self.image.partition_count.saturating_sub(topic.partition_count());
     }
 
-    /// Changes the set of names that collide with `name`.
+    /// Applies `change` to the set of topic names that equal `name` when `.` and `_` are treated as the same character.
     fn update_colliding_names(
         &mut self,
         name: &str,

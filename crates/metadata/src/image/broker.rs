@@ -6,7 +6,7 @@ use headwater_types::{BrokerId, DirectoryId, Uuid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// How a listener is secured, with Kafka's numbers.
+/// A listener's security protocol. The discriminants are Kafka's protocol ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(i16)]
 pub enum SecurityProtocol {
@@ -21,7 +21,7 @@ pub enum SecurityProtocol {
 }
 
 impl SecurityProtocol {
-    /// Kafka's number.
+    /// Kafka's numeric id for this protocol.
     pub const fn code(self) -> i16 {
         self as i16
     }
@@ -66,7 +66,7 @@ impl Endpoint {
         }
     }
 
-    /// Reads an endpoint. Errors name `record` as the kind of record that holds it.
+    /// Converts an endpoint record. `record` is the name of the enclosing record type, for error messages.
     pub(super) fn from_record(
         endpoint: &EndpointRecord,
         record: &'static str,
@@ -116,9 +116,9 @@ pub struct BrokerImage {
     pub rack: Option<Arc<str>>,
     /// The ids of its log directories.
     pub log_dirs: Vec<DirectoryId>,
-    /// A fenced broker leads nothing and joins no in-sync set.
+    /// Whether the broker is fenced. A fenced broker cannot lead a partition or join an ISR.
     pub fenced: bool,
-    /// It has asked to hand over its leaderships and stop.
+    /// Whether the broker has requested a controlled shutdown.
     pub in_controlled_shutdown: bool,
 }
 

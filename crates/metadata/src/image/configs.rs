@@ -34,7 +34,7 @@ impl fmt::Debug for ByResource {
 pub enum ConfigResourceKind {
     /// A topic, by name.
     Topic = 2,
-    /// A broker by its node id in decimal, or all of them by the empty name.
+    /// A broker, named by its node id in decimal. An empty name means the default for all brokers.
     Broker = 4,
     /// A subscription to client metrics, by name.
     ClientMetrics = 16,
@@ -43,7 +43,7 @@ pub enum ConfigResourceKind {
 }
 
 impl ConfigResourceKind {
-    /// Kafka's number of the kind.
+    /// Kafka's numeric code for this resource type.
     pub const fn code(self) -> i8 {
         self as i8
     }
@@ -80,7 +80,7 @@ impl ConfigResource {
         Self { kind: ConfigResourceKind::Broker, name: id.to_string().into() }
     }
 
-    /// The default of all brokers.
+    /// The config resource for the cluster-wide broker defaults.
     pub fn all_brokers() -> Self {
         Self { kind: ConfigResourceKind::Broker, name: "".into() }
     }

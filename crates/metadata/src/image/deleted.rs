@@ -35,7 +35,7 @@ impl DeletedTopics {
         }
     }
 
-    /// Forgets a deletion when the topic exists again, because an operator has adopted its directories.
+    /// Forgets that a topic was deleted. Used when an operator brings the topic back by adopting its directories.
     pub fn remove(&mut self, id: TopicId) {
         if self.ids.remove_mut(&id) {
             self.oldest_first = self.oldest_first().filter(|other| *other != id).collect();

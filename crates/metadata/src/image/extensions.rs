@@ -94,7 +94,7 @@ impl Image {
         self.extensions.users.get(user)?.get(&hash)
     }
 
-    /// Sorted by name.
+    /// The users that have SCRAM credentials, sorted by name.
     pub fn scram_users(&self) -> impl ExactSizeIterator<Item = &str> {
         self.extensions.users.keys().map(String::as_str)
     }
@@ -108,7 +108,7 @@ impl Image {
         self.extensions.tokens.get(id)
     }
 
-    /// Sorted by id. Tokens may have expired.
+    /// All delegation tokens, sorted by id. Some may have expired.
     pub fn delegation_tokens(&self) -> impl ExactSizeIterator<Item = &DelegationToken> {
         self.extensions.tokens.values()
     }

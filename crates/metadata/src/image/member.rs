@@ -11,13 +11,13 @@ pub struct MemberImage {
     pub node: BrokerId,
     /// The Raft id of its metadata directory.
     pub raft_id: u64,
-    /// The `directory.id` by which operators refer to that directory.
+    /// The `directory.id` of the member's metadata directory, which operators use to identify it.
     pub directory: DirectoryId,
     /// Where other nodes reach its controller.
     pub endpoint: Option<Endpoint>,
     /// Whether `process.roles` has `broker`.
     pub is_broker: bool,
-    /// Whether it is meant to vote.
+    /// Whether this member should be a voter.
     pub vote: Vote,
     /// The highest level of `headwater.version` that it supports.
     pub version_max: i16,
@@ -27,14 +27,14 @@ pub struct MemberImage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i32)]
 pub enum Vote {
-    /// It does not have the controller role.
+    /// The member never votes, because it lacks the controller role.
     Never = 0,
-    /// It observes until an operator adds it to the voters.
+    /// The member is an observer until an operator promotes it to voter.
     OnRequest = 1,
     /// The member is a voter, or becomes one once it has caught up with the metadata log.
     Wanted = 2,
-    /// An operator has removed it from the voters. It does not become a voter again automatically, whatever its own
-    /// settings say.
+    /// An operator has removed this member from the voters. It is never promoted again automatically, regardless of its
+    /// own settings.
     Removed = 3,
 }
 
@@ -52,7 +52,7 @@ impl MemberImage {
         }
     }
 
-    /// Reads a record.
+    /// Builds a quorum member from its metadata record.
     ///
     /// # Errors
     /// A number is out of range.

@@ -8,8 +8,8 @@ use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Mirrors {
     pub all: RedBlackTreeMapSync<String, Mirror>,
-    /// By topic name. A deleted topic's entry stays as long as its mirror exists, so that the mirror does not copy the
-    /// topic again.
+    /// The mirrored topics by name. A deleted topic's entry stays as long as its mirror exists, so that the mirror does
+    /// not copy the topic again.
     pub topics: RedBlackTreeMapSync<String, MirrorTopic>,
     /// The keys of the ACLs and quotas that each mirror has copied. No set is empty.
     marks: RedBlackTreeMapSync<String, RedBlackTreeSetSync<String>>,
@@ -60,7 +60,7 @@ impl Image {
         self.extensions.mirrors.all.get(name)
     }
 
-    /// Sorted by name.
+    /// All mirrors, sorted by name.
     pub fn mirrors(&self) -> impl ExactSizeIterator<Item = &Mirror> {
         self.extensions.mirrors.all.values()
     }
@@ -80,12 +80,12 @@ impl Image {
         self.extensions.mirrors.topics.get(name)
     }
 
-    /// All entries by name, also those of deleted topics.
+    /// The entries of all mirrored topics, including deleted ones, sorted by name.
     pub fn mirror_entries(&self) -> impl Iterator<Item = &MirrorTopic> {
         self.extensions.mirrors.topics.values()
     }
 
-    /// A mirror's topics that exist, by name.
+    /// A mirror's topics that still exist in this cluster, ordered by name.
     pub fn topics_of_mirror<'a>(
         &'a self,
         mirror: &'a str,

@@ -30,12 +30,12 @@ use rpds::RedBlackTreeMapSync;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// How far into the metadata log an image reaches.
+/// The metadata log position up to which an image has applied records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
     /// The offset after the last applied entry; 0 for an empty image.
     pub end: EndOffset,
-    /// The epoch of that entry.
+    /// The leader epoch of the last applied entry.
     pub epoch: LeaderEpoch,
 }
 
@@ -63,7 +63,7 @@ pub struct Image {
     normalized_names: RedBlackTreeMapSync<Arc<str>, Arc<BTreeSet<Arc<str>>>>,
     /// The configs of all resources except topics, whose configs are in [`TopicImage::configs`].
     configs: configs::ByResource,
-    /// The total over all topics.
+    /// The total number of partitions of all topics.
     partition_count: usize,
     next_producer_id: i64,
     last_broker_epoch: i64,
@@ -71,7 +71,7 @@ pub struct Image {
 }
 
 impl Image {
-    /// How far into the metadata log this reaches.
+    /// The metadata log position up to which this image has applied records.
     pub fn position(&self) -> Position {
         self.position
     }
@@ -142,12 +142,12 @@ impl Image {
         self.topic_ids.get(name).copied()
     }
 
-    /// All topics by id.
+    /// All topics, ordered by id.
     pub fn topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.topics.values()
     }
 
-    /// All topics by name.
+    /// All topics, sorted by name.
     pub fn topics_by_name(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.topic_ids.values().filter_map(|id| self.topics.get(id))
     }
@@ -213,7 +213,7 @@ pub(crate) fn has_collision_chars(name: &str) -> bool {
     name.contains(['.', '_'])
 }
 
-/// The name with `.` and `_` made the same.
+/// Replaces `.` with `_`, so that colliding topic names compare equal.
 pub(crate) fn normalize_name(name: &str) -> String {
     name.replace('.', "_")
 }

@@ -14,7 +14,7 @@ use headwater_types::{BrokerId, DirectoryId, LeaderEpoch, PartitionIndex, TopicI
 /// A record replaces the whole state, so build the record for an existing partition from this type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PartitionState {
-    /// The public part.
+    /// The part of the state that the crate's public API exposes.
     pub image: PartitionImage,
     /// The replicas that have left the ISR and the ELR and still have their logs. The last one to leave comes first,
     /// because it has the most committed records. An unclean election tries them in this order.

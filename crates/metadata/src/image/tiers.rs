@@ -33,7 +33,7 @@ impl Image {
         self.extensions.tiers.topics.values()
     }
 
-    /// Sorted by tier id.
+    /// The pending deletions of tiered storage data, sorted by tier id.
     pub fn tier_deletions(&self) -> impl Iterator<Item = &TierDeletion> {
         self.extensions.tiers.deletions.values()
     }

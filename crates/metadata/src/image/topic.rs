@@ -5,11 +5,11 @@ use headwater_types::{BrokerId, DirectoryId, LeaderEpoch, PartitionIndex, TopicI
 use rpds::VectorSync;
 use std::sync::Arc;
 
-/// Stands for `min.insync.replicas` if neither the topic nor the brokers set it.
+/// The sentinel value of `min.insync.replicas` when neither the topic nor the brokers set it.
 pub const MIN_IN_SYNC_UNSET: u8 = 0;
 
-/// The default `min.insync.replicas` for a number of replicas. With three replicas, a partition can lose one and still
-/// never acknowledges a record that only one disk holds.
+/// The default `min.insync.replicas` for a replication factor. With three replicas, a value of 2 tolerates one failure
+/// and still puts every acknowledged record on two disks.
 pub const fn default_min_in_sync(replicas: usize) -> usize {
     if replicas >= 3 { 2 } else { 1 }
 }
@@ -23,7 +23,7 @@ pub struct TopicImage {
     pub name: Arc<str>,
     /// Its config overrides.
     pub configs: Arc<Configs>,
-    /// By index, without gaps.
+    /// The topic's partitions. The position in the vector is the partition index.
     pub(super) partitions: VectorSync<PartitionState>,
 }
 
@@ -62,7 +62,7 @@ impl TopicImage {
     }
 }
 
-/// A partition.
+/// A partition's metadata: its replicas, ISR, leader and epochs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionImage {
     /// The assigned replicas, with the preferred leader first.
@@ -72,7 +72,7 @@ pub struct PartitionImage {
     pub directories: Vec<DirectoryId>,
     /// The in-sync replicas, a subset of `replicas`.
     pub isr: Vec<BrokerId>,
-    /// The eligible leader replicas (KIP-966), a subset of `replicas` without those of `isr`.
+    /// The eligible leader replicas (KIP-966): replicas outside the ISR that are still safe to elect.
     pub elr: Vec<BrokerId>,
     /// The last leader, if `isr` is empty.
     pub last_known_elr: Vec<BrokerId>,
@@ -105,9 +105,9 @@ impl PartitionImage {
         broker.is_active() && has_folder
     }
 
-    /// How many replicas must be in sync for a write with acks=all. `configured` is `min.insync.replicas` or
-    /// [`MIN_IN_SYNC_UNSET`]. The result is never above the number of replicas. Replicas that a reassignment adds do
-    /// not count, because producers would wait until the log is copied.
+    /// The minimum ISR size for a write with acks=all. `configured` is `min.insync.replicas` or [`MIN_IN_SYNC_UNSET`].
+    /// The result is capped at the replica count. That count excludes replicas being added by a reassignment, so that
+    /// producers need not wait for them to catch up.
     pub fn min_in_sync(&self, configured: usize) -> usize {
         let replicas = self.replicas.len().saturating_sub(self.adding_replicas.len());
         if configured == usize::from(MIN_IN_SYNC_UNSET) {
@@ -122,7 +122,7 @@ impl PartitionImage {
             && self.isr.iter().chain(&self.elr).all(|&id| id == broker)
     }
 
-    /// The last leader of a partition that has none, unless that replica has lost its log.
+    /// The last leader of a leaderless partition, unless that replica has lost its log.
     #[doc(hidden)]
     pub fn last_known_leader(&self) -> Option<BrokerId> {
         self.last_known_elr.first().copied()
@@ -143,7 +143,7 @@ impl PartitionImage {
         self.replicas.iter().copied().filter(|id| !self.removing_replicas.contains(id)).collect()
     }
 
-    /// Whether its leader is the one that the assignment prefers.
+    /// Whether the partition is led by its preferred replica, the first in its assignment.
     pub fn has_preferred_leader(&self) -> bool {
         self.leader.is_some() && self.leader == self.replicas.first().copied()
     }

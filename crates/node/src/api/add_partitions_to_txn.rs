@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 
 /// First version that only brokers send.
 const BROKERS_ONLY_FROM: i16 = 4;
-/// First version of both APIs that knows PRODUCER_FENCED.
+/// First version of AddPartitionsToTxn and AddOffsetsToTxn that supports PRODUCER_FENCED.
 const FENCED_FROM: i16 = 2;
 
 pub(super) fn handle(
@@ -112,8 +112,8 @@ fn handle_broker_request(
     })
 }
 
-/// The partitions of a request. If one is unauthorized or unknown, none is added, and `Err` holds the results for the
-/// response.
+/// Validates and returns the request's partitions. If any is unauthorized or unknown, none is added to the transaction,
+/// and `Err` holds the per-partition results for the response.
 fn check(
     call: &Call<'_>,
     topics: &[AddPartitionsToTxnTopic],
@@ -163,7 +163,7 @@ fn results(
     topics.iter().map(result).collect()
 }
 
-/// AddOffsetsToTxn adds the group's partition of the offsets topic.
+/// Handles AddOffsetsToTxn, which adds the group's `__consumer_offsets` partition to the transaction.
 pub(super) fn add_offsets(
     call: &mut Call<'_>,
     request: AddOffsetsToTxnRequest,

@@ -17,14 +17,14 @@ pub(super) const VERSIONS: (i16, i16) =
 
 /// First version in which a client must send its software name and version (KIP-511).
 const NAMES_SOFTWARE_FROM: i16 = 3;
-/// First version whose clients cope with features that start at level 0 (KAFKA-17011).
+/// The first ApiVersions version whose clients accept a feature with a minimum level of 0 (KAFKA-17011).
 const LEVEL_ZERO_FROM: i16 = 4;
 /// Only clients whose software name begins with this are offered the Mirror API, because kafka-python's
 /// `api_versions()` fails on an unknown API key.
 const OWN_SOFTWARE: &str = "headwater";
 
-/// A version that this broker does not know is answered in the layout of version 0, with an error
-/// and the versions of this one API, so that the client can ask again (KIP-511).
+/// Handles ApiVersions of any version. An unsupported version gets a version 0 response with an error and the supported
+/// versions of ApiVersions itself, so that the client can retry (KIP-511).
 pub(super) fn handle_any_version(
     call: &mut Call<'_>,
     reader: &mut Reader,

@@ -175,7 +175,7 @@ fn check_is_this_broker(call: &Call<'_>, name: &str) -> Result<(), Refusal> {
     Err((ErrorCode::InvalidRequest, Some(Str::from(text))))
 }
 
-/// Only this broker's log directories can be cordoned.
+/// Checks that every log directory to be cordoned is one of this broker's.
 fn check_cordoned_log_dirs(call: &Call<'_>, changes: &[ConfigChange]) -> Result<(), Refusal> {
     let named = changes
         .iter()

@@ -1,6 +1,7 @@
 //! The four APIs of delegation tokens (KIP-48, KIP-373).
 //!
-//! The metadata holds no token's secret. A broker computes it from the token's id and `delegation.token.secret.key`.
+//! A token's secret is never stored in the metadata. Brokers derive it from the token's id and
+//! `delegation.token.secret.key`.
 
 use super::support::{controller_deadline, extension_outcome};
 use crate::call::{AwaitCommand, Call, HandlerResult};

@@ -23,7 +23,8 @@ use std::sync::Arc;
 /// The maximum number of configs in one response, enough for 10,000 topics. The limit is needed because each topic
 /// takes a few bytes in the request, but kilobytes in the response.
 const RESPONSE_CONFIGS_MAX: usize = 400_000;
-/// The maximum number of resources in one response. Resources with an error do not count toward the config limit.
+/// The maximum number of resources in one response. This also bounds the resources with an error, which do not count
+/// toward `RESPONSE_CONFIGS_MAX`.
 const RESPONSE_RESOURCES_MAX: usize = 100_000;
 
 pub(super) fn handle(
@@ -162,7 +163,8 @@ fn broker_configs(
     Err((ErrorCode::InvalidRequest, Some(Str::from(text))))
 }
 
-/// Always an empty list for this broker, because it has no named loggers.
+/// Describes a BROKER_LOGGER resource. The list is always empty, because Headwater has no named loggers. Fails unless
+/// `name` is this broker's id.
 fn loggers_of(call: &Call<'_>, name: &str) -> Result<Vec<DescribedConfig>, Refusal> {
     let me = call.node.me().0;
     let text = match name.parse::<i32>() {

@@ -87,8 +87,8 @@ impl<'a> LogDirReplicas<'a> {
         Self { log_dir, topics: BTreeMap::new() }
     }
 
-    /// Adds a partition, unless it is offline, because Kafka does not list those. `now` is set if the response can
-    /// include the compaction progress.
+    /// Adds a partition. Offline partitions are skipped, as in Kafka. `now` is `Some` if the response can include the
+    /// compaction progress.
     fn add(&mut self, partition: &Partition, now: Option<Now>) {
         let Ok(size) = partition.size_bytes() else { return };
         let mut entry = entry(partition, size);

@@ -19,7 +19,7 @@ use headwater_types::{DirectoryId, ErrorCode};
 const METADATA_PARTITION: i32 = 0;
 /// First version that reports the voters' directory ids and endpoints (KIP-853).
 const NAMES_DIRECTORIES_FROM: i16 = 2;
-/// The maximum number of unknown topics in a response, and of partitions for each.
+/// An error response lists at most this many unknown topics, and this many partitions per topic.
 const UNKNOWN_LISTED_MAX: usize = 100;
 /// How long this broker waits for the quorum leader's response.
 const LEADER_WAIT_MS: i64 = 5_000;

@@ -36,7 +36,7 @@ pub(super) fn handle(
     let mut page =
         Page { topics: Vec::new(), capacity: capacity.min(requested).max(1), next: None };
     if request.cursor.as_ref().is_some_and(is_misplaced) {
-        // Kafka reports this error on every topic.
+        // As in Kafka, report the invalid cursor as an error on each topic.
         request.topics.truncate(capacity.max(1));
         return HandlerResult::Now(request.refused(ErrorCode::InvalidRequest, None));
     }
@@ -110,8 +110,8 @@ impl Page {
         complete
     }
 
-    /// Adds a topic with only an error, and returns false when the page is full. It counts as one partition, so that a
-    /// page of errors is bounded too.
+    /// Adds an error entry for a topic, or returns false if the page is full. The entry counts as one partition, so
+    /// that a page of errors is bounded too.
     fn add_error(&mut self, call: &Call<'_>, name: &Str, error: ErrorCode) -> bool {
         if self.is_full_before(name) {
             return false;

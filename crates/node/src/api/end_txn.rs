@@ -8,7 +8,7 @@ use headwater_protocol::messages::end_txn::{EndTxnRequest, EndTxnResponse};
 use headwater_transaction::{Change, Producer, Protocol};
 use headwater_types::ErrorCode;
 
-/// First version that knows PRODUCER_FENCED.
+/// The first request version that supports the PRODUCER_FENCED error.
 const FENCED_FROM: i16 = 2;
 /// First version in which ending a transaction bumps the producer epoch (KIP-890).
 const TRANSACTION_V2_FROM: i16 = 5;

@@ -16,7 +16,7 @@ use headwater_types::{ErrorCode, TopicId};
 
 /// First version with several keys in one request (KIP-699).
 const BATCHED_FROM: i16 = 4;
-/// First version that knows share coordinators (KIP-932).
+/// The first request version that supports share coordinators (KIP-932).
 const SHARE_FROM: i16 = 6;
 /// Kafka's coordinator key types.
 const GROUP: i8 = 0;

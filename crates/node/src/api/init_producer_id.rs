@@ -70,8 +70,8 @@ fn respond(
     })
 }
 
-/// Sends the transaction coordinator a request that may need a new producer id. The coordinator cannot wait for an id,
-/// so if it has none, this waits for the next block of ids from the controller and retries.
+/// Sends the transaction coordinator a request that may need a new producer id. The coordinator cannot wait for one. If
+/// no ids are left, this function waits for the next block from the controller and retries.
 pub(super) fn change_with_id_block<T: 'static>(
     call: &mut Call<'_>,
     id: Str,
@@ -104,7 +104,8 @@ fn with_id<T: 'static>(
     }
 }
 
-/// A sender that may write to any topic may do so idempotently (KIP-679).
+/// Whether the sender may produce idempotently: it has IdempotentWrite on the cluster, or Write on at least one topic
+/// (KIP-679).
 fn may_be_idempotent(call: &Call<'_>) -> bool {
     call.has_cluster_permission(Operation::IdempotentWrite) || call.may_write_some_topic()
 }

@@ -11,7 +11,8 @@ use std::collections::BTreeSet;
 pub(super) struct LeaderHints(BTreeSet<BrokerId>);
 
 impl LeaderHints {
-    /// The leader of a partition and its epoch; -1 each where the metadata has none.
+    /// Returns a partition's leader id and leader epoch, or -1 for each that is unknown. Also adds the leader to the
+    /// hints.
     pub fn leader_of(&mut self, topic: Option<&TopicImage>, partition: i32) -> (i32, i32) {
         let Some(image) = topic.and_then(|topic| topic.partition(PartitionIndex(partition))) else {
             return (-1, -1);
@@ -32,7 +33,8 @@ impl LeaderHints {
     }
 }
 
-/// Collects [`LeaderHints::endpoints`] for a response. Each API has its own type `NodeEndpoint` with the same fields.
+/// Converts [`LeaderHints::endpoints`] to a response's `NodeEndpoint` list. It is a macro because each API has its own
+/// `NodeEndpoint` type with the same fields.
 macro_rules! node_endpoints {
     ($endpoint:ident, $hints:ident, $call:ident) => {
         $hints

@@ -8,7 +8,7 @@ use headwater_protocol::messages::leave_group::{
     LeaveGroupRequest, LeaveGroupResponse, MemberIdentity,
 };
 
-/// First version that names any number of members (KIP-345).
+/// The first version in which one request can list several members (KIP-345).
 const BATCHED_FROM: i16 = 3;
 
 pub(super) fn handle(

@@ -36,9 +36,9 @@ const CONSUMER: i32 = -1;
 enum Isolation {
     /// A consumer that reads committed transactions only.
     LastStable,
-    /// Any other consumer.
+    /// A consumer with `isolation.level=read_uncommitted`.
     HighWatermark,
-    /// A replica, or a tool that compares replicas.
+    /// The log end offset, for a replica or a tool that compares replicas.
     LogEnd,
 }
 
@@ -79,7 +79,7 @@ impl OffsetSpec {
     }
 }
 
-/// An offset with its timestamp and epoch; -1 each where there is none.
+/// An offset with its timestamp and leader epoch. Each field is -1 if it has no value.
 struct TimestampAndOffset {
     offset: i64,
     timestamp: i64,
@@ -263,8 +263,8 @@ fn look_up(
         Isolation::HighWatermark => view.offsets.high_watermark,
         Isolation::LogEnd => view.offsets.log_end,
     };
-    // On a mirrored partition, report the log's latest epoch. Given this broker's higher leader epoch, a consumer would
-    // treat the source cluster's next batches as older than its position.
+    // On a mirrored partition, report the log's latest epoch. This broker's own leader epoch is higher, and would make
+    // a consumer treat the source cluster's next batches as older than its position.
     let epoch = match view.is_read_only {
         true => view.log.latest_epoch().unwrap_or(LeaderEpoch::NONE),
         false => view.epoch,

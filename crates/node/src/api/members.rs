@@ -25,7 +25,8 @@ pub(super) fn unregister_broker(
     })
 }
 
-/// The request's listeners are ignored, because the new voter reported its endpoint when it joined as an observer.
+/// Handles AddRaftVoter. The request's listeners are ignored, because the new voter already reported its endpoint when
+/// it joined as an observer.
 pub(super) fn add_voter(
     call: &mut Call<'_>,
     request: AddRaftVoterRequest,

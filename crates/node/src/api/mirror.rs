@@ -29,7 +29,8 @@ use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, LeaderEpoch, PartitionIndex, Ticket, TopicPartition};
 use std::collections::BTreeSet;
 
-/// The maximum length of a finding or an error in a response, because they may quote the source cluster.
+/// The maximum length of a finding or an error in a response. The limit is needed because they may quote text from the
+/// source cluster.
 const TEXT_CHARS_MAX: usize = 2_000;
 
 type ActionResult = Result<HandlerResult<MirrorResponse>, CommandError>;
@@ -258,8 +259,8 @@ fn describe_mirror(call: &Call<'_>, mirror: &Mirror) -> DescribedMirror {
     }
 }
 
-/// The mirroring progress of a partition that this broker leads. It opens no log, because only an open log has
-/// progress.
+/// The mirroring progress of a partition that this broker leads. A closed log has no progress to report, so this never
+/// opens one.
 fn led_partition(
     call: &Call<'_>,
     entry: &MirrorTopic,

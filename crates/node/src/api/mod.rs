@@ -84,7 +84,7 @@ pub(crate) struct Api {
     /// advertised from version 0 only because librdkafka before 2.11.1 derives features from the range, and stops
     /// compressing if it does not begin at 0.
     pub served_from: i16,
-    /// Decodes, handles and encodes.
+    /// Decodes a request, handles it, and encodes the response.
     pub handler: fn(&mut Call<'_>, &mut Reader) -> Result<Step, DecodeError>,
 }
 

@@ -30,7 +30,7 @@ pub(super) fn handle(
     let partition = call.group_partition(&request.group_id);
     send_to_shards(call, [(partition, Api::OffsetDelete(request))].into(), move |_, responses| {
         let mut response = responses.into_iter().find_map(response_of!(OffsetDelete))?;
-        // A group-level error covers the whole request, so add topic errors only without one.
+        // Add the per-topic errors only if there is no group-level error, which would cover the whole request.
         if response.error_code == ErrorCode::None.code() {
             response.topics.extend(refused);
         }

@@ -119,8 +119,8 @@ fn end_offset_for(view: &LogView<'_>, requested: LeaderEpoch) -> (LeaderEpoch, E
         return UNKNOWN;
     }
     match view.log.latest_epoch() {
-        // On a mirrored partition, a consumer may know a newer epoch from the source cluster, where that epoch may have
-        // no records. Report the log end offset as its end.
+        // On a mirrored partition, a consumer may have learned a newer epoch from the source cluster that has no
+        // records yet. Answer that this epoch ends at the log end offset.
         latest if view.is_read_only && Some(requested) > latest => {
             (requested, view.offsets.log_end)
         }

@@ -8,11 +8,11 @@ use crate::partition::Partition;
 use crate::waiting::{Condition, wait_for};
 use std::sync::Arc;
 
-/// The longest wait, in ms. After it the request is handled anyway, and partitions that are not open yet get a
-/// retriable error. Clients wait 30 s or more for a response.
+/// How long a request may wait for its partitions' logs to open, in ms. It is then handled anyway, and unopened
+/// partitions get a retriable error. This is well below the clients' request timeout of 30 s or more.
 pub(super) const OPEN_WAIT_MAX_MS: i64 = 15_000;
 
-/// Handles a request once none of these partitions needs to be opened any more.
+/// Calls `handle` once the logs of these partitions have finished opening, or after `OPEN_WAIT_MAX_MS`.
 pub(super) fn when_open<T: 'static>(
     call: &mut Call<'_>,
     unopened: Vec<Arc<Partition>>,

@@ -19,8 +19,7 @@ pub(super) const OWN_SYNC_WAIT_MAX_MS: i64 = 5_000;
 /// A partition, and its log end offset at the time of the request.
 type Lagging = (Arc<Partition>, EndOffset);
 
-/// Handles a request once everything that was written to `lagging` by now is committed, or once
-/// `wait_ms` have passed.
+/// Calls `handle` once each partition in `lagging` is committed up to its given offset, or after `wait_ms`.
 pub(super) fn after_own_sync<T: 'static>(
     call: &mut Call<'_>,
     lagging: Vec<Lagging>,

@@ -1,4 +1,5 @@
-//! SaslHandshake and SaslAuthenticate. [`Login`] decides; this file encodes the responses and delays the rejections.
+//! SaslHandshake and SaslAuthenticate. [`Login`] runs the authentication; this module encodes the responses and delays
+//! those that report a failure.
 
 use crate::call::{Call, Step};
 use crate::node::Node;

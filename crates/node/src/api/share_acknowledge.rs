@@ -138,7 +138,8 @@ pub(super) fn leader_hint(
     hints.leader_of(call.view.image.topic(id.topic).map(|topic| &**topic), id.partition.0)
 }
 
-/// The acknowledgements in a request. Those of a partition that is named twice are joined.
+/// The acknowledgements in a request, by partition. If the request lists a partition twice, its acknowledgements are
+/// concatenated.
 pub(super) type AcksByPartition<'r> = BTreeMap<TopicPartition, Vec<Ack<'r>>>;
 
 /// The acknowledgements of a request, after they were applied.
@@ -151,7 +152,8 @@ pub(super) struct Acknowledgements {
 }
 
 impl Acknowledgements {
-    /// Applies the acknowledgements. If the request closes its session, the member's other locks are released.
+    /// Applies the acknowledgements. If the request closes the share session, also releases the records that the member
+    /// still holds.
     pub fn apply(
         call: &mut Call<'_>,
         step: &SessionStep,

@@ -25,7 +25,7 @@ use headwater_types::{ErrorCode, Ticket, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Longest that a fetch may wait, in ms.
+/// The upper limit for a fetch's `max_wait_ms`.
 const WAIT_MAX_MS: i64 = 86_400_000;
 /// The ShareFetch acquire mode in which `MaxRecords` is a strict limit (KIP-1206). In mode 0, it is rounded up to whole
 /// batches.
@@ -102,7 +102,7 @@ fn begin(
         .step_session(&session, sessions_max)
         .map_err(|error| (error, None))?;
     // Each partition's `Slot` must wait for a share state write (`required_write`) before it acquires records. Create
-    // the slots before applying the acknowledgements, so that the writes for those count and no extra write is needed.
+    // the slots first, so that the write that stores the acknowledgements also ends this wait, which saves a write.
     let added: BTreeSet<_> = step.added.iter().collect();
     let wanted = step.partitions.iter().filter(|_| !step.is_final);
     let slots = wanted.map(|id| Slot::new(call, &step.group, *id, added.contains(id))).collect();
@@ -181,7 +181,8 @@ impl FetchParams {
 }
 
 impl Fetch {
-    /// Advances the fetch as far as possible. After `None`, the fetch is woken when it may be able to continue.
+    /// Advances the fetch as far as possible. Returns `None` if the fetch must wait; it is then woken when it may be
+    /// able to continue.
     fn advance(&mut self, call: &mut Call<'_>) -> Option<ShareFetchResponse> {
         let may_acquire = self.params.records_max > 0
             && self.params.bytes_max > 0
@@ -274,7 +275,8 @@ impl Fetch {
                 UnknownTopicId | UnknownTopicOrPartition | TopicAuthorizationFailed
             )
         };
-        // `UnknownServerError` means that the broker has no room for the partition. A quick retry would not help.
+        // `UnknownServerError` means that the broker has reached its limit of share partitions. Keep waiting, because a
+        // quick retry would not help.
         let can_wait =
             |slot: &Slot| matches!(slot.error, ErrorCode::None | ErrorCode::UnknownServerError);
         !self.slots.iter().any(can_wait)

@@ -27,11 +27,12 @@ pub(super) const CLUSTER_NOT_ALLOWED: Str = Str::from_static("Cluster authorizat
 /// An error code and its message, as sent on the wire.
 pub(super) type Refusal = (ErrorCode, Option<Str>);
 
-/// The maximum number of items in a response. A request with more is rejected as a whole, and the response lists only
-/// this many. Only an attacker sends such a request, so the response's memory must not grow with it.
+/// The maximum number of items in a response. A request with more is rejected as a whole, and its response is cut off
+/// at this many. No legitimate client sends one, and the cap keeps an attacker from forcing a huge response.
 pub(super) const RESPONSE_ITEMS_MAX: usize = limits::ITEMS_PER_COMMAND_MAX;
 
-/// Rejects a request that would become one controller command, if it has too many items or no time left.
+/// Rejects a request before it reaches the controller, if it has too many items for one command or its timeout is not
+/// positive.
 pub(super) fn early_refusal(items: usize, timeout_ms: i32) -> Option<Refusal> {
     if let Some(refusal) = refusal_of_size(items) {
         return Some(refusal);
@@ -49,7 +50,7 @@ pub(super) fn refusal_of_size(items: usize) -> Option<Refusal> {
     })
 }
 
-/// An error of the controller, as it goes on the wire.
+/// Converts a controller error to the error code and message for a response.
 pub(super) fn refusal_of(error: CommandError) -> Refusal {
     (error.code, error.message.map(Str::from))
 }
@@ -103,8 +104,8 @@ pub(super) fn controller_deadline(call: &Call<'_>) -> Option<u64> {
 }
 
 impl Call<'_> {
-    /// The named partitions that this broker hosts and whose logs are not open yet. If the request needs a permission
-    /// on each topic, no log is opened for a sender without it.
+    /// Returns the partitions in `named` that this broker hosts but has not opened yet. Skips topics on which the
+    /// sender lacks the `needed` permission.
     pub(super) fn unopened<'n>(
         &self,
         needed: Option<Operation>,
@@ -132,7 +133,7 @@ impl Call<'_> {
     }
 }
 
-/// Maps a transaction coordinator's error for the client. One that predates PRODUCER_FENCED (KIP-588) gets
+/// Maps a transaction coordinator's error for the client. A client that predates PRODUCER_FENCED (KIP-588) gets
 /// INVALID_PRODUCER_EPOCH instead.
 pub(super) fn coordinator_error(error: Option<ErrorCode>, is_older: bool) -> ErrorCode {
     match error {

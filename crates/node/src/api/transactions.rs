@@ -36,8 +36,8 @@ pub(super) fn list(
         unknown_state_filters: Filter::unknown_states(&request),
         ..Default::default()
     };
-    // Brokers need only CLUSTER_ACTION to filter by producer id. A partition leader does that to find the transactional
-    // ids of the producers that block its partitions.
+    // A sender with CLUSTER_ACTION that filters by producer id needs no DESCRIBE permission on the transactional ids.
+    // Partition leaders rely on this to identify the producers whose open transactions block their partitions.
     let is_broker = !request.producer_id_filters.is_empty()
         && call.has_cluster_permission(Operation::ClusterAction);
     let hosted = call.node.transactions.coordinator.all();

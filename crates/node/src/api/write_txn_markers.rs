@@ -21,7 +21,8 @@ use headwater_transaction::Protocol;
 use headwater_types::{ErrorCode, ProducerEpoch, ProducerId};
 use std::sync::Arc;
 
-/// How long the markers may take to be committed, in ms. Then the coordinator writes them again.
+/// How long to wait for the transaction markers to be committed, in ms. After a timeout, the coordinator sends them
+/// again.
 const COMMIT_WAIT_MS: i64 = 5_000;
 
 /// The maximum number of markers in one request. Each costs an append, and the worker serves no other request

@@ -26,7 +26,7 @@ const _: () = assert!(SESSION_PARTITIONS_MAX <= CACHED_PARTITIONS_MAX);
 pub const FINAL_EPOCH: i32 = -1;
 /// The epoch that requests a new session.
 pub const INITIAL_EPOCH: i32 = 0;
-/// The id of "no session".
+/// The session id of a fetch that has no session.
 pub const NO_SESSION: i32 = 0;
 
 /// How a fetch names a partition: by topic id from version 13 on, by name before.
@@ -36,7 +36,7 @@ pub struct FetchKey {
     pub topic_id: TopicId,
     /// Empty if the request uses topic ids.
     pub topic_name: ByteString,
-    /// The partition's number.
+    /// The partition index.
     pub partition: i32,
 }
 
@@ -128,9 +128,10 @@ impl Session {
 pub struct SessionRequest<'a> {
     /// The sender.
     pub principal: &'a str,
-    /// The session, or 0.
+    /// The fetch session id, or 0 if there is no session.
     pub id: i32,
-    /// The session epoch: -1, 0, or the successor of the last one.
+    /// The session epoch: -1 for a fetch without a session, 0 to create a session, and otherwise the previous epoch
+    /// plus one.
     pub epoch: i32,
     /// Whether the request names topics by id.
     pub by_id: bool,
@@ -241,8 +242,9 @@ impl FetchSessions {
         }
     }
 
-    /// Whether an incremental response must include a partition: it has records, an error or hint (`must`), or changed
-    /// offsets. Remembers the reported offsets, and moves a partition with records to the end of the order.
+    /// Returns whether an incremental response must include a partition, because it has records, changed offsets, or an
+    /// error or hint (`must`). Also remembers the reported offsets, and moves a partition with records to the end of
+    /// the session's fetch order.
     pub fn update_partition(
         &self,
         id: i32,

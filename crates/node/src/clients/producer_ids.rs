@@ -1,4 +1,4 @@
-//! Producer ids: handed out from a block that the controller has set aside for this broker.
+//! Allocates producer ids from a block that the controller has reserved for this broker.
 
 use headwater_types::{ProducerId, Ticket};
 use parking_lot::Mutex;
@@ -27,7 +27,8 @@ pub(crate) enum Allocation {
     Id(ProducerId),
     /// The block is used up, and the caller is the one to ask the controller for another.
     RequestBlock,
-    /// The block is used up, and another was requested. The ticket is woken when it arrives.
+    /// The block of ids is used up, and the next one is already requested. The caller's request is woken when that
+    /// block arrives.
     Wait,
 }
 
@@ -55,7 +56,7 @@ impl ProducerIds {
         id.map(ProducerId)
     }
 
-    /// Whether a coordinator has rejected a request for lack of an id, and no block has arrived since.
+    /// Whether a coordinator has run out of producer ids for a request, and no new id block has arrived since.
     pub fn needs_block(&self) -> bool {
         self.state.lock().needs_block
     }

@@ -1,7 +1,7 @@
 //! The producers whose batch this broker has just rejected for a transient reason, such as a leader change.
 //!
-//! If the problem clears while further batches are in flight, those get the error of the rejected batch. Apache Kafka
-//! does not do that, which causes two problems:
+//! The producer's other in-flight batches get the same error as the rejected one, even if the problem has cleared by
+//! then. Apache Kafka does not do this, which causes two problems:
 //!
 //! - Kafka responds to the later batches with OUT_OF_ORDER_SEQUENCE_NUMBER. librdkafka then bumps its epoch and resends
 //!   the unacknowledged batches of all partitions as new ones, so records are stored twice.
@@ -16,12 +16,12 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// How many later batches may get the same error as a rejected batch, given that an idempotent producer has at most
-/// five in flight. After that, a sequence gap is treated as real.
+/// The maximum number of later batches that get a rejected batch's error. An idempotent producer has at most five
+/// batches in flight, so after four a sequence gap is treated as real.
 const LATER_BATCHES_MAX: u8 = 4;
 
-/// How long after a rejection the broker attributes a sequence gap to it, in ms. A request may wait 15 s for a log to
-/// be opened.
+/// How long after rejecting a batch the broker attributes a sequence gap to that rejection, in ms. It exceeds the 15 s
+/// that a request may wait for a log to be opened.
 const KEPT_MS: u64 = 20_000;
 
 /// The maximum number of remembered rejections. Further rejections are not recorded, so the sequence gaps that they
@@ -41,8 +41,9 @@ struct Refusal {
     error: ErrorCode,
     at_ms: u64,
     later_batches_left: u8,
-    /// The lowest sequence among the rejected batches that may be their producer's first in the log. These are batches
-    /// with sequence 0, and transactional batches, which can fail verification while the log accepts other batches.
+    /// The lowest base sequence of a rejected batch that might have been the producer's first in this log. A batch
+    /// qualifies if its sequence is 0, or if it is transactional, because that can fail verification while the log
+    /// accepts other batches.
     first_sequence: Option<i32>,
 }
 

@@ -49,7 +49,7 @@ impl RequestCounts {
         }
     }
 
-    /// The API's name, the version and the number of requests. Zero counts are omitted.
+    /// Yields `(API name, version, request count)` for each version that has received requests.
     pub fn by_version(&self) -> impl Iterator<Item = (&'static str, usize, u64)> {
         api::TABLE.iter().zip(&self.0).flat_map(|(api, counts)| {
             let versions = counts.versions.iter().enumerate();
@@ -59,7 +59,7 @@ impl RequestCounts {
         })
     }
 
-    /// The API's name, the error's name and its count in responses. Zero counts are omitted.
+    /// Yields `(API name, error name, count)` for each error code that has appeared in responses.
     pub fn by_error(&self) -> impl Iterator<Item = (&'static str, &'static str, u64)> {
         api::TABLE.iter().zip(&self.0).flat_map(|(api, counts)| {
             let errors = ErrorCode::ALL.iter().zip(&counts.errors);
@@ -69,7 +69,7 @@ impl RequestCounts {
         })
     }
 
-    /// The API's name, and how many requests came.
+    /// The name and the request count of each API.
     pub fn by_api(&self) -> impl Iterator<Item = (&'static str, u64)> {
         api::TABLE.iter().zip(&self.0).map(|(api, counts)| {
             let all = counts.versions.iter().map(|count| count.load(Ordering::Relaxed)).sum();

@@ -11,16 +11,16 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// The minimum length of the time window in which a connection is evaluated.
+/// The minimum period over which a connection's waits for disk syncs are measured, in ms.
 const WINDOW_MS: u64 = 5_000;
-/// A producer is reported only if it sent at least this many requests in a window. Fewer, longer waits indicate a
-/// failure rather than a producer problem.
+/// A producer is reported only if it sent at least this many requests in a window. A few very long waits suggest an
+/// outage, not a producer that is limited by fsyncs.
 const REQUESTS_MIN: u32 = 50;
 /// A producer is reported only if it spent at least this percentage of a time window waiting for disk syncs.
 const WAITED_PERCENT_MIN: u64 = 50;
 /// How long a producer stays reported after the last time window that it mostly spent waiting for disk syncs.
 const REPORTED_MS: u64 = 60_000;
-/// The maximum number of producers that a broker reports.
+/// The maximum number of producers that a broker reports as slowed down by disk syncs.
 const REPORTED_MAX: usize = 20;
 
 /// Measures how long a connection's Produce requests wait for disk syncs while no other request is in flight.
@@ -43,12 +43,14 @@ pub(crate) struct WaitWindow {
 }
 
 impl SyncWaits {
-    /// Records a new request. `bytes` is set if it waits for a sync, and no other request is in flight.
+    /// Records a new request. Pass its size in `bytes` only if it waits for an fsync and is the connection's only
+    /// request in flight.
     pub fn begin(&mut self, bytes: Option<usize>, now: Now) {
         self.waiting = bytes.map(|bytes| (now.monotonic_ms, bytes));
     }
 
-    /// Records a response. Returns the window that ends with it, if the producer spent most of that window waiting.
+    /// Records a response. If this completes a measurement window that the producer mostly spent waiting for disk
+    /// syncs, returns that window.
     pub fn end(&mut self, now: Now) -> Option<WaitWindow> {
         let (since_ms, bytes) = self.waiting.take()?;
         let window =

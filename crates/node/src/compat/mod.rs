@@ -1,8 +1,8 @@
 //! Public types from earlier releases, which cannot gain variants, and their conversions from and to the node's
 //! internal types.
 //!
-//! The node and our shells do not use these types. If they cannot express a request to another broker, it becomes a
-//! [`Timer::FailRequest`](crate::Timer::FailRequest), so its sender gets an error.
+//! The node and Headwater's own shells do not use these types. A request to another broker that these types cannot
+//! express becomes a [`Timer::FailRequest`](crate::Timer::FailRequest), so its sender gets an error.
 
 mod effect;
 mod names;

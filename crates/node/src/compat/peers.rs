@@ -60,7 +60,7 @@ pub struct Ask {
     pub broker: BrokerId,
     /// The connection to use.
     pub connection: PeerConnection,
-    /// Matches the response to this request.
+    /// The request's number, which is used to match its response.
     pub number: u64,
     /// The timeout for the response, in ms.
     pub timeout_ms: u64,

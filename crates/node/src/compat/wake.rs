@@ -18,7 +18,7 @@ pub enum Wake {
     Deadline,
     /// The controller has answered its command.
     Command(Result<CommandReply, CommandError>),
-    /// A job that it had handed to the I/O threads is done.
+    /// A job that the request handed to the I/O threads is done.
     Job(JobOutcome),
     /// The group coordinator of an offsets topic partition has responded.
     Group(Box<(i32, headwater_group::Response)>),

@@ -64,7 +64,7 @@ enum State<K: CoordinatorKind> {
     Failed,
     /// Loaded and serving requests.
     Active(Box<Shard<K>>),
-    /// Another broker now leads the partition, or it is out of service.
+    /// The partition is out of service, or another broker now leads it.
     Unloaded,
     /// Out of service, because the log is damaged or has a record that cannot be decoded.
     Unreadable,
@@ -127,12 +127,12 @@ impl<K: CoordinatorKind> HostedMachine<K> {
         Self { partition, epoch, events, mailbox, inner: Mutex::new(inner) }
     }
 
-    /// Whether this machine belongs to `partition` in leader epoch `epoch`.
+    /// Whether this state machine belongs to `partition` in leader epoch `epoch`.
     pub fn belongs_to(&self, partition: &Arc<Partition>, epoch: LeaderEpoch) -> bool {
         Arc::ptr_eq(&self.partition, partition) && self.epoch == epoch
     }
 
-    /// The number of its partition.
+    /// The index of the internal topic partition that this coordinator serves.
     pub fn index(&self) -> i32 {
         self.partition.id().partition.0
     }
@@ -142,7 +142,7 @@ impl<K: CoordinatorKind> HostedMachine<K> {
         self.epoch
     }
 
-    /// The partition that holds its records.
+    /// The internal topic partition that stores this coordinator's records.
     pub fn partition(&self) -> &Partition {
         &self.partition
     }
@@ -180,7 +180,8 @@ impl<K: CoordinatorKind> HostedMachine<K> {
         out: &mut Outbox,
     ) -> Option<K::Response> {
         let mut inner = self.inner.lock();
-        // Leave `Failed` in place while the request is handled, so that the state machine is reloaded if it panics.
+        // Set the state to `Failed` while the request is handled, so that a panic causes the state machine to be
+        // reloaded.
         let mut shard = match std::mem::replace(&mut inner.state, State::Failed) {
             State::Active(shard) => shard,
             State::Unloaded => {
@@ -215,7 +216,7 @@ impl<K: CoordinatorKind> HostedMachine<K> {
         own
     }
 
-    /// Begins the verification of a transaction that is to write to this partition.
+    /// Begins to verify a producer's transaction before it writes to this partition.
     ///
     /// # Errors
     /// Returns the error code to send to the coordinator's client.
@@ -316,7 +317,7 @@ impl<K: CoordinatorKind> HostedMachine<K> {
         self.poll_active(inner, shard, step);
     }
 
-    /// Does a loaded machine's background work.
+    /// Polls a loaded coordinator: completes committed writes, delivers notifications, and runs due timers.
     fn poll_active(&self, inner: &mut Inner<K>, mut shard: Box<Shard<K>>, step: &mut Step<'_, K>) {
         let Ok(mut replies) = self.complete_committed(&mut shard, step) else {
             // This broker no longer serves the partition, so the pending records will not be committed. Unload the
@@ -336,7 +337,7 @@ impl<K: CoordinatorKind> HostedMachine<K> {
         self.send(replies, step.out);
     }
 
-    /// Whether the machine has an expired timer that was not handled yet.
+    /// Whether the coordinator has an expired timer that has not been handled yet.
     pub fn is_due(&self, now: Now) -> bool {
         match &self.inner.lock().state {
             State::Active(shard) => {
@@ -346,7 +347,7 @@ impl<K: CoordinatorKind> HostedMachine<K> {
         }
     }
 
-    /// Queues notifications for the machine.
+    /// Queues notifications for the coordinator's state machine.
     pub fn notify(&self, news: &[K::News], out: &mut Outbox) {
         let mut inner = self.inner.lock();
         // Skip notifications that are already queued.
@@ -358,7 +359,7 @@ impl<K: CoordinatorKind> HostedMachine<K> {
         }
     }
 
-    /// Calls `look` with the machine, if it is loaded.
+    /// Calls `look` with the coordinator's state machine, if it is loaded.
     pub fn with_machine(&self, look: impl FnOnce(&K)) {
         if let State::Active(shard) = &self.inner.lock().state {
             look(shard.machine());

@@ -26,21 +26,21 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A state machine that a node can host, and its hooks into the node.
+/// A coordinator's state machine, with the settings and callbacks that a node needs to host it.
 pub(crate) trait CoordinatorKind:
     Machine<Record: Send, Response: Send, Event: Send, News: Clone + PartialEq + Send>
     + Default
     + Send
     + 'static
 {
-    /// The topic that holds its records.
+    /// The internal topic that stores this coordinator's records.
     const TOPIC: &'static str;
 
     /// If set, deferred responses are queued for [`Coordinator::take_responses`] and this timer is scheduled. Otherwise
     /// they go to parked requests.
     const RESPONSE_TIMER: Option<Timer> = None;
 
-    /// Whether a record that cannot be decoded is skipped. Otherwise its partition is not loaded.
+    /// If true, a record that cannot be decoded is skipped. If false, such a record keeps its partition from loading.
     const SKIPS_UNREADABLE: bool = true;
 
     /// The error for a partition that is not loaded because its log cannot be read.
@@ -52,7 +52,7 @@ pub(crate) trait CoordinatorKind:
     /// Wraps a response for delivery to a parked request.
     fn wake(partition: i32, response: Self::Response) -> Wake;
 
-    /// The cluster as the machine sees it now, on behalf of a request's sender if there is one.
+    /// The state machine's current view of the cluster, on behalf of the request's sender if there is one.
     fn cluster_view(node: &Node, sender: Option<&RequestContext>) -> Arc<Self::World>;
 
     /// The compression codec for the batches that this coordinator writes.
@@ -85,7 +85,7 @@ impl<K: CoordinatorKind> Coordinator<K> {
         std::mem::take(&mut *self.mailbox.lock())
     }
 
-    /// The machine of a partition.
+    /// The coordinator state machine for a partition of the internal topic.
     ///
     /// # Errors
     /// This broker does not lead the partition.
@@ -93,20 +93,20 @@ impl<K: CoordinatorKind> Coordinator<K> {
         self.hosted.load().get(&partition).map(Arc::clone).ok_or(ErrorCode::NotCoordinator)
     }
 
-    /// The machines of all partitions that this broker leads.
+    /// The coordinator state machines of all partitions that this broker leads.
     pub fn all(&self) -> Vec<Arc<HostedMachine<K>>> {
         self.hosted.load().values().map(Arc::clone).collect()
     }
 
     /// Does the work that is due for one partition.
     pub fn poll(&self, node: &Node, partition: i32, now: Now, out: &mut Outbox) {
-        // Another broker may lead the partition by now.
+        // The partition is absent if its leadership has moved to another broker.
         if let Some(hosted) = self.hosted.load().get(&partition) {
             hosted.poll(node, now, out);
         }
     }
 
-    /// The partitions whose machines have expired timers.
+    /// The partitions whose coordinator state machines have an expired timer.
     pub fn due_partitions(&self, now: Now) -> Vec<i32> {
         let hosted = self.hosted.load();
         hosted.iter().filter(|(_, hosted)| hosted.is_due(now)).map(|(index, _)| *index).collect()
@@ -154,8 +154,8 @@ impl<K: CoordinatorKind> Coordinator<K> {
             }
             after.insert(index.0, hosted);
         }
-        // Unload the old machines before publishing the new ones, which must read everything that the old ones have
-        // written.
+        // Unload the old state machines before publishing the new ones, because the new ones must read everything that
+        // the old ones have written.
         for (index, hosted) in &*before {
             if after.get(index).is_none_or(|new| !Arc::ptr_eq(new, hosted)) {
                 hosted.unload(out);

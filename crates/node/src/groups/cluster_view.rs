@@ -95,8 +95,8 @@ impl ClusterView for View {
     }
 }
 
-/// The cluster as a request's sender may see it: a regex must not match topics that the sender may not describe. As in
-/// Kafka, the permissions of the member that triggers the matching apply to the whole group.
+/// The cluster as seen with the sender's permissions, so that a regex subscription matches only topics that the sender
+/// may describe. As in Kafka, the permissions of the member that triggers the matching apply to the whole group.
 pub(super) struct AuthorizedView {
     pub view: Arc<View>,
     pub authorization: Arc<Authorization>,

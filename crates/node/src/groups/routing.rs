@@ -22,7 +22,7 @@ macro_rules! response_of {
 }
 pub(crate) use response_of;
 
-/// Sends a request to one share group. `finish` builds the response, or closes the connection.
+/// Sends a request to one share group. `finish` builds the response, or returns `None` to close the connection.
 pub(crate) fn send_to_share_group<T: 'static>(
     call: &mut Call<'_>,
     group: &str,
@@ -62,8 +62,8 @@ const RESPONSE_GROUPS_MAX: usize = 100_000;
 /// Sends a request about several groups to their coordinator partitions. `api` builds the request for some of the
 /// groups, `pick` extracts the per-group results from a response, and `finish` merges them.
 ///
-/// A repeated group appears only once in the response. Kafka deduplicates only for DeleteGroups, which lets a small
-/// request cause a huge response.
+/// A group that is named twice appears only once in the response, so that a small request cannot cause a huge response.
+/// Kafka deduplicates only for DeleteGroups.
 pub(crate) fn send_to_groups<G: Send + 'static, T: 'static>(
     call: &mut Call<'_>,
     operation: Operation,
@@ -163,7 +163,7 @@ fn dispatch<T: 'static>(
     finish: impl FnOnce(&mut Call<'_>, Vec<Response>) -> HandlerResult<T> + Send + 'static,
 ) -> HandlerResult<T> {
     // Close the connection if this broker's metadata is stale, because another broker may be the coordinator by now.
-    // Members served here would read the same partitions as the new coordinator's members.
+    // Two coordinators could assign the same partition to different members.
     if call.node.is_metadata_stuck() {
         return HandlerResult::Close;
     }

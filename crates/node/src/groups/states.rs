@@ -25,15 +25,15 @@ struct PendingChange {
     results: Mutex<(usize, Failures)>,
 }
 
-/// Submits the change's operation for each share partition. The group coordinator gets one notification when the last
-/// has ended.
+/// Sends each partition's operation in `change` to its share coordinator. The group coordinator is notified once, when
+/// all have finished.
 pub(super) fn change(
     node: &Node,
     from: &HostedMachine<GroupCoordinator>,
     change: StateChange,
     out: &mut Outbox,
 ) {
-    // If the coordinator's log is unavailable, send nothing. The state machine's timer then ends the change.
+    // If the group coordinator's log is unavailable, send nothing. The change then times out in the coordinator.
     let Ok(end) = from.partition().committed_end(from.epoch()) else { return };
     let topic = from.partition().id().topic;
     let fence = Some(Fence { topic, leader_epoch: from.epoch().0, end: end.0 });

@@ -18,8 +18,8 @@ const GROUPS_MAX: usize = 10_000;
 /// The maximum number of logs that one scrape opens, so that the next scrape can report their lag.
 const OPENED_MAX: usize = 1_000;
 
-/// If a group's lag is at most this, the broker checks whether the unread offsets hold any record, and reports 0 if
-/// not. It skips the check for a larger lag, because older offsets may not be in memory.
+/// A lag of at most this many offsets is reported as 0 if those offsets hold no data records, for example only
+/// transaction markers. A larger lag is not checked, because older batches may not be in memory.
 const CHECKED_OFFSETS_MAX: i64 = 2_000;
 
 /// One group.
@@ -29,7 +29,7 @@ pub struct GroupStatus {
     pub group: Str,
     /// Kafka's name of its type.
     pub kind: &'static str,
-    /// Kafka's name of its state.
+    /// The group's state, as Kafka names it.
     pub state: &'static str,
     /// How many members it has.
     pub members: usize,
@@ -46,9 +46,8 @@ pub struct OffsetStatus {
     pub partition: i32,
     /// The next offset that the group will read.
     pub committed: i64,
-    /// Committed records that the group has not read. `None` if this broker does not know the log end: another broker
-    /// leads the partition, or the log was unused since startup and is only being opened now. Also `None` if the
-    /// committed offset is beyond the log end.
+    /// The consumer lag, in records. `None` if the committed offset is beyond the log end, or if this broker does not
+    /// know the log end because it is not the leader or has not opened the log yet.
     pub lag: Option<i64>,
 }
 
@@ -57,15 +56,15 @@ pub struct OffsetStatus {
 pub struct GroupStatuses {
     /// The groups up to a limit, ordered by partition and id.
     pub groups: Vec<GroupStatus>,
-    /// How many there are, by type and state.
+    /// The number of groups, by type and state.
     pub counts: BTreeMap<(&'static str, &'static str), usize>,
-    /// How many offsets they have committed.
+    /// The total number of committed offsets in all groups.
     pub offsets_count: usize,
 }
 
 impl Coordinator<GroupCoordinator> {
-    /// The current state of the groups, and the number of out-of-range offsets of each. Logs that were unused since
-    /// startup are opened in the background.
+    /// Returns the groups' current state, and for each group how many of its committed offsets are out of range. Starts
+    /// opening unopened logs in the background, so that a later call can report their lag.
     pub fn statuses(
         &self,
         view: &View,

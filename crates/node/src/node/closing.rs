@@ -24,8 +24,8 @@ impl Node {
         self.close_log_dirs(|_| Some(CleanShutdown { broker_epoch: self.broker_epoch() }))
     }
 
-    /// [`Node::close`] for a broker whose start was rejected. A log directory gets its clean shutdown marker back only
-    /// if it had one, because unopened logs are still as they were left.
+    /// [`Node::close`] for a broker whose start was rejected. Only a log directory that had a clean shutdown marker at
+    /// startup gets one again, because unopened logs have not been recovered.
     ///
     /// # Errors
     /// The same as for `close`.
@@ -101,8 +101,8 @@ fn close_together(
         }
         match partition.begin_close(step) {
             Ok(closing) => begun.extend(closing.map(|closing| (partition, closing))),
-            // File handles may have run out. The partitions in `begun` free theirs after the sync, so leave this
-            // partition for the next call.
+            // `is_full` may mean that file handles have run out. The partitions in `begun` release their handles after
+            // the fsync, so leave this partition for the next call.
             Err(error) if error.is_full() && !begun.is_empty() => break,
             // Ignore the error, because the later pass with `CloseStep::Rest` retries this log, and frees file handles
             // as it goes.

@@ -74,8 +74,9 @@ impl CompactionState {
         self.backoff_until_ms = now.monotonic_ms.saturating_add(self.backoff_ms);
     }
 
-    /// Limits an operator's long-pending compaction request to what can be compacted now. The request then waits
-    /// neither for a hanging transaction nor for `min.compaction.lag.ms`, and other logs get compacted too.
+    /// If an operator's compaction request has been pending too long, shrinks it to the range that is cleanable now.
+    /// Otherwise a hanging transaction or `min.compaction.lag.ms` would keep it pending, and hold up the compaction of
+    /// other logs.
     fn limit_old_request(&mut self, cleanable: &Cleanable, now: Now) {
         let waits_ms = now.monotonic_ms.saturating_sub(self.requested_ms);
         if waits_ms > REQUEST_RETRY_MS_MAX {
@@ -87,8 +88,8 @@ impl CompactionState {
 }
 
 impl State {
-    /// The log, if it may be compacted now. It may not during a move between log directories, because the future
-    /// replica may have a key's older value and would never get the tombstone that deletes it.
+    /// Returns the log if it may be compacted now. Compaction is paused during a move between log directories, because
+    /// the future replica could otherwise keep a key's old value and miss the tombstone that deletes it.
     fn log_to_compact(&mut self) -> Option<&mut OpenLog> {
         let may_change =
             self.moving().is_none() && self.discard.is_none() && self.config.cleanup_policy.compact;
@@ -153,7 +154,8 @@ impl Partition {
         self.log_dir.load().path().join(self.identity().dir_name())
     }
 
-    /// The progress of compaction. `None` if the log is not to be compacted, or has files and is not open.
+    /// The progress of compaction. `None` if the log is not eligible for compaction, or if it exists on disk but is not
+    /// open yet.
     pub fn compaction(&self, now: Now) -> Option<Compaction> {
         let mut state = self.state.lock();
         if state.config.cleanup_policy.compact
@@ -179,7 +181,7 @@ impl Partition {
         {
             let mut state = self.state.lock();
             let Some(serving) = state.log_to_compact() else { return };
-            // If the roll fails, the segments before the active one can still be compacted.
+            // Ignore a failed roll, because the closed segments can still be compacted.
             let _ = serving.log.roll(now.wall_ms);
             let end = serving.log.log_end();
             self.queue_sync_if_dirty(serving);
@@ -270,7 +272,7 @@ impl Partition {
         taken.ok()
     }
 
-    /// A compaction has failed.
+    /// Handles the failure of a compaction.
     pub(crate) fn fail_cleaning(&self, compaction_id: CompactionId, error: &CleanError, now: Now) {
         let mut state = self.state.lock();
         if let CleanError::Disk(error) = error {
@@ -314,7 +316,7 @@ impl Partition {
         }
     }
 
-    /// Handles a cleaner that has stopped in the middle of a compaction.
+    /// Ends a compaction whose cleaner stopped midway. If a bug was the cause, also marks the partition as uncleanable.
     pub(crate) fn abort_cleaning(&self, compaction_id: CompactionId, by_a_bug: bool) {
         let mut state = self.state.lock();
         state.end_compaction(compaction_id);

@@ -6,7 +6,8 @@ use headwater_log::{AppendError, Appended};
 use headwater_replication::Role;
 use headwater_types::EndOffset;
 
-/// Counts since the broker started. Kept under the partition's lock, so counting costs nothing.
+/// A partition's counters since the broker started. They are updated under the partition's lock, so they need no
+/// synchronization of their own.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PartitionCounters {
     /// Records appended.
@@ -15,9 +16,9 @@ pub struct PartitionCounters {
     pub bytes_in: u64,
     /// Bytes in responses to consumers.
     pub bytes_out: u64,
-    /// Produces, failed ones included.
+    /// The number of produce requests, including failed ones.
     pub produce_requests: u64,
-    /// Answered reads, failed ones included.
+    /// The number of fetches that were answered, including failed ones.
     pub fetch_requests: u64,
     /// Bytes of produces that were rejected for a batch larger than `max.message.bytes`.
     pub bytes_rejected: u64,
@@ -57,7 +58,7 @@ pub struct PartitionStatus {
     pub counters: PartitionCounters,
     /// Whether this broker leads it.
     pub is_leader: bool,
-    /// Whether it is out of service.
+    /// Whether the partition is out of service on this broker.
     pub is_offline: bool,
     /// Whether its log is damaged. Records before the damage are still served.
     pub is_damaged: bool,
@@ -65,7 +66,7 @@ pub struct PartitionStatus {
     pub ends: Option<LogOffsets>,
     /// Bytes of its segments, once it was opened.
     pub size_bytes: Option<u64>,
-    /// Its segments, once it was opened.
+    /// The number of segments, once the log has been opened.
     pub segments: Option<usize>,
 }
 

@@ -1,4 +1,4 @@
-//! Looks for damage in a partition's log, reports it, and keeps it from corrupting the checks of producers' sequence
+//! Scans a partition's log for corruption and reports it. Also keeps a damaged log from misjudging producers' sequence
 //! numbers.
 
 use super::phase::Phase;

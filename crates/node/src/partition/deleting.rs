@@ -13,7 +13,8 @@ use headwater_metadata::image::Image;
 use headwater_types::{BrokerId, Now, Offset, Ticket};
 
 impl Partition {
-    /// Deletes the records before an offset, or all committed ones. Returns that offset.
+    /// Deletes the records before the offset `before`, or before the high watermark if it is `None`. Returns the offset
+    /// that was used.
     ///
     /// # Errors
     /// This broker does not lead, or the offset is not committed.

@@ -1,4 +1,4 @@
-//! Discards a replica's log while its topic lives on. [`DiscardReason`] lists the causes.
+//! Discards a replica's log although its topic still exists. [`DiscardReason`] lists the causes.
 //!
 //! A damaged replica is repaired this way, and the metadata holds the state of the repair:
 //!
@@ -7,8 +7,8 @@
 //! 2. The broker sets the damaged files aside, and reports the real log directory again.
 //! 3. The replica copies the leader's log and joins the in-sync set. Housekeeping then removes the damaged files.
 //!
-//! A broker discards nothing before the metadata has its current registration. Stale metadata may assign away a replica
-//! that has since come back, and is now the only one in sync.
+//! A broker discards nothing until its metadata includes its own current registration. Stale metadata may show a
+//! replica as moved to another broker, although it has since moved back and is now the only one in the ISR.
 
 use super::leading::isr_metadata_of;
 use super::opening::OpenGuard;
@@ -107,7 +107,8 @@ impl Partition {
         }
     }
 
-    /// Marks a replica as deleted if it was assigned away and has no files. Returns false if that is no longer so.
+    /// Marks the replica as deleted if it is no longer assigned to this broker and has no files. Otherwise returns
+    /// false.
     pub(crate) fn mark_removed(&self) -> bool {
         let state = &mut *self.state.lock();
         let is_due = self.due_maintenance(state) == Some(MaintenanceAction::Remove);
@@ -143,8 +144,8 @@ impl State {
             Phase::Serving(serving) => lacks_records || serving.log.damage().is_some(),
             _ => self.is_unusable,
         };
-        // Delay the repair of a follower that `min.insync.replicas` needs, until another replica has joined the ISR. Do
-        // not delay that of a leader, because no replica can copy a damaged log.
+        // Repair removes a replica from the ISR. So a follower that is needed to meet `min.insync.replicas` waits until
+        // another replica has joined. A leader does not wait, because no replica can catch up from a damaged log.
         let is_needed = || {
             isr.contains(&me)
                 && *leader != Some(me)
@@ -154,7 +155,8 @@ impl State {
         is_damaged && isr.iter().chain(elr).any(|other| *other != me) && !is_needed()
     }
 
-    /// Whether the log is damaged, and another in-sync replica will take over soon. Clients should wait for that one.
+    /// Whether the log is damaged and another in-sync replica will soon take over as leader. Clients should wait for
+    /// the new leader.
     pub(super) fn hands_over_for_repair(&self, me: BrokerId) -> bool {
         self.needs_repair(me) && self.image.isr.len() > 1
     }

@@ -191,8 +191,8 @@ impl Partition {
         let log = &mut serving.log;
         let end_of = |epoch| epoch_end(log, epoch);
         let before = follower.clone();
-        // Whether this replica has all committed records. A leader that lacks some eventually removes this replica from
-        // the ISR. The replica must still count as complete then, or it would truncate those records.
+        // Whether this replica has all committed records. If it distrusts the leader for lacking some, it counts as
+        // complete even after that leader removes it from the ISR. Otherwise it would truncate those records.
         let is_complete = *distrusted == Some(fetch.epoch)
             || image.isr.contains(&self.me)
             || image.elr.contains(&self.me);
@@ -226,7 +226,7 @@ impl Partition {
                     waiters.high_watermark_moved(high_watermark, out);
                 }
                 log.note_committed(follower.high_watermark());
-                // The leader has deleted records, because of its age limit or on a client's request.
+                // Follow the leader's log start offset, which retention or DeleteRecords may have advanced.
                 if log_start > log.log_start() {
                     let high_watermark = follower.high_watermark();
                     log.delete_records(log_start.min(high_watermark.next()), high_watermark)?;

@@ -5,7 +5,7 @@ use headwater_types::Now;
 /// How long appends must keep failing before the disk counts as persistently full, in ms.
 const PERSISTENT_AFTER_MS: u64 = 2_000;
 
-/// The times of the first and the last rejected append since one has succeeded, on the monotonic clock.
+/// When a full disk first and last rejected an append, on the monotonic clock. A successful append resets both.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct FullDisk(Option<(u64, u64)>);
 
@@ -21,7 +21,8 @@ impl FullDisk {
         })
     }
 
-    /// Whether the disk has stayed full, and an append has failed just now.
+    /// Whether the disk has been full for at least `PERSISTENT_AFTER_MS`, and the latest rejected append is more recent
+    /// than that.
     pub fn is_still_full(self, now: Now) -> bool {
         self.is_persistent()
             && self.0.is_some_and(|(_, last_ms)| {

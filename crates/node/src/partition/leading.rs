@@ -18,15 +18,16 @@ use headwater_replication::{
 use headwater_types::{BrokerId, LeaderEpoch, Now, Offset};
 use std::sync::Arc;
 
-/// How late a follower's next fetch may be, in ms. Until then, its last fetch counts as evidence that it has not become
-/// the leader.
+/// The grace period for a follower's next fetch beyond the fetch wait time, in ms. Within it, the leader assumes that
+/// the follower has not been elected.
 const FETCH_DELAY_MAX_MS: u64 = 500;
 
 /// The space that is left in the response to a follower.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ResponseCapacity {
     pub bytes: usize,
-    /// Whether the response has no records yet. Then it takes one batch of any size (KIP-74).
+    /// Whether the response has no records yet. If so, the first batch is included even if it exceeds the size limit
+    /// (KIP-74).
     pub is_empty: bool,
     /// The part of `bytes` that throttled replicas may use. `None` if there is no limit.
     pub throttled_bytes: Option<usize>,
@@ -34,8 +35,8 @@ pub(crate) struct ResponseCapacity {
 
 /// A partition's part of the response to a follower.
 pub(crate) enum ReplicaUpdate {
-    /// The data for the response. The partition was removed from the fetch session until the follower sends its next
-    /// position.
+    /// The data for the response. The partition has been removed from the fetch session, and is added back when the
+    /// follower sends its next position.
     Read { read: PartitionRead, removed: RemovedMarkers, wants_sync: bool, is_throttled: bool },
     /// The records must be loaded from disk first. A background task does that, and then queues the partition in the
     /// session again.
@@ -47,13 +48,12 @@ pub(crate) enum ReplicaUpdate {
 }
 
 impl Partition {
-    /// Handles a follower's fetch of this partition: the leader records the follower's position, and the partition
-    /// joins its session. If the follower must truncate first, the partition does not join, and this returns the
-    /// response.
+    /// Records a follower's fetch position and adds this partition to its fetch session. If the follower's log has
+    /// diverged, returns a response that tells it to truncate instead.
     ///
     /// # Errors
-    /// The follower gets no records. If its log end is outside this log, the error has the log start. If this log is
-    /// not open yet, opening begins.
+    /// The fetch cannot be served. If its offset is out of range, the error includes the log start offset. If the log
+    /// is not open yet, this call starts opening it.
     pub(crate) fn join_session(
         self: &Arc<Self>,
         session: &Arc<ReplicaSession>,
@@ -73,16 +73,17 @@ impl Partition {
         let leader = serving.role.leader_mut().ok_or(PartitionError::NotLeader)?;
         let (fetch, current) = (read.fetch, leader.epoch());
         let offset = fetch.log.log_end.next();
-        // Detect a follower that is ahead of this log but has no leader epoch for the divergence check. After an
-        // unclean election its log may start beyond this log's end.
+        // A follower without a leader epoch cannot use the divergence check, so report its offset as out of range if it
+        // is ahead of this log. After an unclean election, the follower's log may even start beyond this log's end.
         let is_ahead = fetch.log.latest_epoch == LeaderEpoch::NONE
             && fetch.log.log_end > serving.log.log_end();
         if fetch.epoch == current && (offset < serving.log.log_start() || is_ahead) {
             serving.tier.as_ref().map_or(Ok(()), |tier| tier.check_start_for_replica())?;
             return Err(out_of_range(&serving.log, offset).into());
         }
-        // The leader of a mirrored partition does not add its own epoch to the log. So a follower may have a later
-        // epoch from the previous leader. Use this log's last epoch and end then, so that the follower truncates.
+        // A mirrored partition's leader does not add its own epoch to the log, so a follower may have a later epoch,
+        // copied from the previous leader. In that case, use this log's last epoch and end offset, so that the follower
+        // truncates.
         let known = epoch_end(&serving.log, fetch.log.latest_epoch).or_else(|| {
             (config.mirroring == Mirroring::ReadOnly).then_some(EpochEnd {
                 epoch: serving.log.latest_epoch().unwrap_or(LeaderEpoch::NONE),
@@ -96,8 +97,8 @@ impl Partition {
             Ok(Fetched::InStep { moved: None }) => {}
             Ok(Fetched::Diverged(end)) => {
                 serving.log.check_epoch_end(fetch.log.latest_epoch)?;
-                // Hand over the leadership only for a follower that has all committed records: it is undamaged, and in
-                // the ISR or the ELR.
+                // If the follower refuses to truncate, give up the leadership, but only if that follower must have all
+                // committed records: it is undamaged, and in the ISR or the ELR.
                 let is_complete = !fetch.log.is_damaged
                     && image.isr.iter().chain(&image.elr).any(|id| *id == run.replica);
                 if read.refuses_truncation && is_complete {
@@ -128,11 +129,11 @@ impl Partition {
         self.state.lock().waiters.followers.remove(session);
     }
 
-    /// Reads for a follower: from the end of its log to the end of this one, including the empty batches that
+    /// Reads records for a follower, from its log end offset up to the leader's. Includes the empty batches that
     /// compaction left.
     ///
     /// # Errors
-    /// The follower gets no records, and the partition has left the session.
+    /// The partition cannot be read. It is then removed from the follower's fetch session.
     pub(crate) fn read_for_replica(
         self: &Arc<Self>,
         session: &ReplicaSession,
@@ -153,8 +154,8 @@ impl Partition {
             self.handle_disk_error(image, error);
         }
         if matches!(update, Ok(ReplicaUpdate::Read { .. }) | Err(_)) {
-            // Record the fetch time now, because an idle partition's last ISR check was seconds ago, and the partition
-            // leaves this session before the next check.
+            // Record the follower's last fetch time before the partition leaves this fetch session. ISR checks normally
+            // record it, but an idle partition's last check may have been seconds ago.
             if let Some(leader) = phase.serving().ok().and_then(|one| one.role.leader_mut())
                 && leader.epoch() == wanted.fetch.epoch
             {
@@ -278,7 +279,8 @@ impl Partition {
     }
 }
 
-/// Credits followers for incremental fetches that omitted this partition because their position is unchanged.
+/// Counts each follower's latest incremental fetch as a fetch of this partition. Such a fetch omits the partition if
+/// the follower's position is unchanged.
 pub(super) fn record_idle_fetches(leader: &mut Leader, waiters: &Waiters) {
     let epoch = leader.epoch();
     let watches = waiters.followers.iter().filter(|watch| watch.read.fetch.epoch == epoch);

@@ -20,22 +20,23 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// How long a metadata update waits for a partition's lock after it has timed out on another one.
+/// The lock timeout for the remaining partitions of a metadata update, once the wait for one partition's lock has timed
+/// out.
 const LOCK_TIMEOUT_MIN: Duration = Duration::from_millis(1);
 
 /// A partition between the two steps of a clean stop.
 pub(crate) struct PendingClose {
-    /// The sync that makes this step's writes durable.
+    /// The sync that makes the writes of `step` durable.
     pub plan: Option<SyncPlan>,
     step: CloseStep,
 }
 
-/// A clean stop takes two steps. In each one many logs share a sync.
+/// The two steps of closing a log at a clean shutdown. In each step, one sync covers many logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CloseStep {
     /// Writes the indexes, which must be durable before the producer snapshots.
     Indexes,
-    /// All other files.
+    /// Writes all other files, including the producer snapshots.
     Rest,
 }
 
@@ -43,7 +44,7 @@ pub(crate) enum CloseStep {
 pub(crate) struct TickOutcome {
     /// The work that is due.
     pub maintenance: Option<MaintenanceAction>,
-    /// Whether the topic must be on the list of topics that may commit records without an fsync: see
+    /// Whether the topic may commit records without an fsync, and so must be listed on disk. See
     /// [`crate::storage::unsynced`].
     pub is_unsynced: bool,
 }
@@ -65,8 +66,8 @@ impl Partition {
         std::ptr::eq(Arc::as_ptr(&self.log_dir.load()), log_dir)
     }
 
-    /// Applies new leadership or configuration. If the lock is held for longer than `lock_timeout`, a later tick applies
-    /// the change, so that other partitions need not wait. `lock_timeout` then drops to the minimum.
+    /// Applies new leadership or configuration. If the partition's lock cannot be taken within `lock_timeout`, a later
+    /// tick applies the change, and `lock_timeout` is lowered to the minimum. That way other partitions need not wait.
     pub(crate) fn update(
         self: &Arc<Self>,
         image: &PartitionImage,
@@ -146,7 +147,7 @@ impl Partition {
         *config = new_config;
     }
 
-    /// Counts a tick, and returns whether the tick may skip the partition.
+    /// Counts one periodic tick. Returns whether the partition is idle, so that this tick can skip it.
     pub(crate) fn is_idle_at_tick(&self) -> bool {
         self.idleness.count_tick()
     }
@@ -249,7 +250,7 @@ impl Partition {
         let log_dir = self.log_dir();
         let removal = {
             let state = &mut *self.state.lock();
-            // A removal would invalidate a running compaction.
+            // Remove nothing while a compaction runs, because a removal would invalidate it.
             let is_compacted = matches!(state.task, Some(LongTask::Compaction(_)));
             let Phase::Serving(serving) = &mut state.phase else { return Ok(None) };
             let high_watermark = serving.high_watermark();
@@ -289,7 +290,7 @@ impl Partition {
     }
 
     /// Handles a disk error in opening or reading the log. If another replica can take over, the log directory goes
-    /// offline, as in Apache Kafka. Otherwise this broker would keep leading a partition that it cannot serve.
+    /// offline, as in Apache Kafka, so that this broker stops leading a partition that it cannot serve.
     pub(super) fn handle_disk_error(&self, image: &PartitionImage, error: &DiskError) {
         let has_successor = image.isr.iter().chain(&image.elr).any(|other| *other != self.me);
         if has_successor && !error.is_full() && !error.is_not_found() {
@@ -331,8 +332,9 @@ impl Partition {
         matches!(self.state.lock().phase, Phase::Deleted { .. })
     }
 
-    /// Queues a job that removes the files of a deleted partition. A mirrored partition's files are kept, because it is
-    /// deleted only to be copied again, and may have records that the source cluster has lost.
+    /// Queues a job that removes the files of a deleted partition. A mirrored partition's directory is kept as a stray
+    /// instead: such a partition is deleted only to be copied again, and may have records that the source cluster has
+    /// lost.
     pub(super) fn remove_files(&self, config: &TopicConfig, out: &mut Outbox) {
         if config.mirroring == Mirroring::ReadOnly {
             self.remove_from(
@@ -389,8 +391,9 @@ impl Partition {
         self.is_in_log_dir(log_dir).then(|| (self.identity(), checkpoint))
     }
 
-    /// Writes the log's state for the next startup. [`end_close`](Self::end_close) follows once the plans of all
-    /// partitions are durable. `None` if the log was not open. An offline log is not closed cleanly.
+    /// Begins one step of a clean shutdown by writing the log's state. Call [`end_close`](Self::end_close) once all
+    /// partitions have been synced. Returns `None` if the log is not open or the step has no work, and an error if the
+    /// log is offline or still opening.
     pub(crate) fn begin_close(&self, step: CloseStep) -> Result<Option<PendingClose>, DiskError> {
         let mut state = self.state.lock();
         let not_clean = |reason: &str| {
@@ -436,7 +439,8 @@ impl Partition {
         )))
     }
 
-    /// Bytes of its segments; 0 if it has none yet. Does not open the log, but may read its directory.
+    /// The total size of the partition's segments in bytes; 0 if there are none yet. Does not open the log, but may
+    /// read its directory.
     ///
     /// # Errors
     /// The partition is offline, or its directory cannot be read.
@@ -461,8 +465,8 @@ fn begin_leading(
     }
 }
 
-/// This broker's role for a log. `known` is the previous high watermark. A leader's log records where its epoch begins,
-/// so that followers can learn that before the leader's first write.
+/// Determines this broker's role for a partition. `known` is the previous high watermark. A leader also records its
+/// epoch's start offset in the log, so that followers can query it before the first write.
 pub(super) fn role_of(
     me: BrokerId,
     image: &PartitionImage,
@@ -471,13 +475,13 @@ pub(super) fn role_of(
     log: &mut Log,
     known: EndOffset,
 ) -> Role {
-    // A replica that was assigned away follows no leader.
+    // A replica that is no longer in the partition's assignment follows no leader.
     let mut leader = image.leader.filter(|_| image.replicas.contains(&me));
     if leader == Some(me)
         && let Err(LeadError::OlderEpoch { .. }) = begin_leading(image, config, log)
     {
-        // Do not lead: the log has a newer epoch, so this metadata is stale and an update will follow. In contrast, the
-        // broker does lead after a full-disk error, because the log's next sync writes the epoch.
+        // Do not become leader: the log has a newer epoch, so this metadata is stale and an update will follow. A
+        // full-disk error does not prevent leadership, because the log's next sync writes the epoch.
         leader = None;
     }
     let start = LeaderStart {

@@ -15,10 +15,11 @@ const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 /// batch.
 const OLD_ATTRIBUTES_AT: usize = 17;
 
-/// The maximum offset range of one append. A segment can index no more.
+/// The maximum number of offsets that one append may span. A segment's index cannot address more.
 const SET_OFFSETS_MAX: i64 = i32::MAX as i64;
 
-/// The maximum number of offsets in one gap. No checksum covers a batch's offset, so a wider gap counts as damage.
+/// The maximum number of offsets in one gap. A wider gap counts as a corrupt base offset, which the batch's checksum
+/// cannot detect.
 const GAP_OFFSETS_MAX: i64 = 1 << 40;
 
 /// The valid batches at the start of a response, and the error of the next one. A partial last batch is not an error.
@@ -38,7 +39,8 @@ pub(super) fn parse(records: Bytes) -> (Vec<ValidBatch>, Option<BatchError>) {
     (batches, fetched.damage)
 }
 
-/// One batch for a message from before Kafka 0.11. Messages are never merged, so that every leader makes the same batches.
+/// Converts a legacy message (from before Kafka 0.11) into one batch. Messages are never merged, so that every leader
+/// produces the same batches.
 fn convert(message: &ReceivedBatch) -> Result<Option<ValidBatch>, BatchError> {
     let records = message.legacy_records(DECOMPRESSED_BYTES_MAX)?;
     let Some(base_offset) = records.first().map(|first| first.offset) else { return Ok(None) };
@@ -65,7 +67,8 @@ fn convert(message: &ReceivedBatch) -> Result<Option<ValidBatch>, BatchError> {
     batch.finish().map(Some)
 }
 
-/// The batches to append to a log. Each error is a sentence for the operator.
+/// Collects mirrored batches into a contiguous sequence to append to a log. Its methods return errors as messages for
+/// the operator.
 pub(super) struct ContiguousBatches {
     /// The batches, grouped into one set for each append.
     pub sets: Vec<Vec<ValidBatch>>,

@@ -16,8 +16,8 @@ use headwater_protocol::records::{BatchError, EndTransactionMarker};
 use headwater_types::{EndOffset, LeaderEpoch, Now, Offset, TopicPartition};
 use std::sync::Arc;
 
-/// The lower bound on how long a mirror may lag before it is assumed to have missed tombstones, in ms. Without it, a
-/// topic with a tiny `delete.retention.ms` could never be copied.
+/// A mirror that lags for longer than both `delete.retention.ms` and this many ms is assumed to have missed tombstones.
+/// Without this minimum, a topic with a tiny `delete.retention.ms` could never be mirrored.
 const TOMBSTONE_WINDOW_MIN_MS: i64 = 60_000;
 
 /// How far the leader has copied a partition.
@@ -30,7 +30,7 @@ pub struct MirrorPosition {
     pub log_start: Offset,
     /// The next fetch begins here.
     pub log_end: EndOffset,
-    /// Everything before it is committed.
+    /// The high watermark. All records below it are committed.
     pub high_watermark: EndOffset,
     /// The last stable offset: no record before it belongs to an open transaction.
     pub last_stable: EndOffset,
@@ -49,16 +49,18 @@ pub struct MirrorFetchData {
     pub source_start: Offset,
     /// The source's high watermark, or -1.
     pub source_end: EndOffset,
-    /// Whether the source has no batch from the end of the log to `source_end`.
+    /// Whether the source has no batch between the local log end and `source_end`. If so, the local log fills that
+    /// offset gap.
     pub fills_gap: bool,
 }
 
-/// Why a response was not appended, or only in part.
+/// Why some or all of the batches fetched from the source were not appended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MirrorError {
     /// The fetch position is out of date.
     Stale,
-    /// A batch has this epoch, which is above the leader's. The batches before it are appended.
+    /// A source batch has this leader epoch, which is higher than the local leader's. Only the batches before it were
+    /// appended.
     NeedsEpoch(LeaderEpoch),
     /// The problem may be transient.
     Retry(String),
@@ -69,14 +71,14 @@ pub enum MirrorError {
 /// A leader's in-memory state of the mirror.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct MirrorLeaderState {
-    /// When the log was last empty or had all of the source's records, by the wall clock.
+    /// The last wall-clock time at which the log was either empty or fully caught up with the source.
     complete_ms: Option<i64>,
     /// The leader epoch in which [`Partition::finish_stop`] prepared the log for writes after mirroring stopped.
     pub finished_in: Option<LeaderEpoch>,
 }
 
 impl MirrorLeaderState {
-    /// Whether the source may have removed tombstones that this log has never got.
+    /// Whether the source cluster may have compacted away tombstones before this log fetched them.
     fn may_miss_tombstones(self, config: &TopicConfig, now: Now) -> bool {
         let window_ms = config.delete_retention_ms.max(TOMBSTONE_WINDOW_MIN_MS);
         config.cleanup_policy.compact
@@ -170,7 +172,7 @@ impl Partition {
         }
     }
 
-    /// Whether the log has only placeholders between `from` and its end.
+    /// Whether all batches from `from` to the log end are empty placeholders, which only fill offset gaps.
     pub fn is_mirror_gap(&self, from: EndOffset) -> bool {
         let Phase::Serving(serving) = &self.state.lock().phase else { return false };
         serving.log.has_only_placeholders(from.next()).unwrap_or(false)
@@ -212,9 +214,9 @@ impl Partition {
         Ok(())
     }
 
-    /// Prepares the leader for writes after mirroring has stopped, once in each epoch. It aborts the source's open
-    /// transactions, which no coordinator here would end, and forgets the source's producers whose ids this cluster has
-    /// allocated too.
+    /// Prepares the leader for local writes after mirroring has stopped, once per leader epoch. Aborts the source
+    /// cluster's open transactions, which no local coordinator would end. Also drops the state of source producers
+    /// whose ids collide with ids that this cluster has allocated.
     ///
     /// # Errors
     /// An abort marker cannot be written. The leader must reject writes until a later call succeeds.
@@ -287,8 +289,8 @@ impl State {
         })
     }
 
-    /// Records the time if the log has caught up with the source cluster, and deletes the committed records that the
-    /// source has deleted.
+    /// Applies the source partition's log `start` and `end`. Records the time if this log has reached `end`, and
+    /// advances the log start offset to `start`, but not past the high watermark.
     fn follow_source(
         &mut self,
         id: TopicPartition,

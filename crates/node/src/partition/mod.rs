@@ -121,9 +121,9 @@ pub enum PartitionError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[doc(alias = "Promise")]
 pub struct PendingAppend {
-    /// The last of the records.
+    /// The offset of the last appended record.
     pub last: Offset,
-    /// The leader epoch in which it was appended.
+    /// The leader epoch in which the records were appended.
     pub epoch: LeaderEpoch,
 }
 
@@ -154,7 +154,7 @@ pub struct LogOffsets {
     pub last_stable: EndOffset,
 }
 
-/// The gap between the high watermark and the log end, when the commit waits only for this broker's own fsync.
+/// The offsets from the high watermark to the log end, when only this broker's own fsync is needed to commit them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OwnLag {
     /// Everything before it is committed.
@@ -165,15 +165,15 @@ pub struct OwnLag {
 
 /// A partition's identity and location.
 pub(crate) struct PartitionInit {
-    /// Its identity.
+    /// The topic id and partition index.
     pub id: TopicPartition,
     /// Its topic's name.
     pub name: Arc<str>,
     /// This broker.
     pub me: BrokerId,
-    /// The log directory that holds it.
+    /// The log directory that holds the partition.
     pub log_dir: Arc<BrokerLogDir>,
-    /// Whether it has files there already.
+    /// Whether the replica already has files in `log_dir`.
     pub has_files: bool,
     /// The queue of events for the operator.
     pub events: Arc<NodeEvents>,
@@ -205,13 +205,14 @@ pub struct Partition {
     replica_fetch_wait_ms: u32,
     /// [`Phase::needs_opening`], for requests to read without the lock. [`Partition::transition_to`] writes it.
     needs_opening: AtomicBool,
-    /// Cached from the configuration, so that a produce can check it without the lock.
+    /// Whether the topic's config enables schema validation. It is cached here so that a produce can check it without
+    /// the lock.
     validates_schemas: AtomicBool,
     /// Cached from the configuration, so that a fetch can check it without the lock.
     is_tiered: AtomicBool,
     idleness: Idleness,
-    /// Held while a move finishes or a log is discarded, and taken before `state`. Topic deletion waits for this lock,
-    /// because a new topic of the same name would conflict with the directory renames of those operations.
+    /// Held while a move finishes or a log is discarded. Lock it before `state`. Topic deletion waits for it, because
+    /// those operations rename directories that a recreated topic would also use.
     move_end: Mutex<()>,
     /// A metadata update that the next tick applies, because `state` was locked for too long when it arrived.
     deferred: Mutex<Option<Box<Metadata>>>,
@@ -223,17 +224,18 @@ type Metadata = (PartitionImage, Arc<TopicConfig>);
 
 struct State {
     phase: Phase,
-    /// The current compaction, or move to another log directory. Not part of `phase`, because a move may be requested
-    /// before the log is open.
+    /// The long-running task in progress: a compaction or a move to another log directory. It is separate from `phase`,
+    /// because a move may be requested before the log is open.
     task: Option<LongTask>,
-    /// Why the log is to be discarded. The replica fetches nothing meanwhile.
+    /// Why the log must be discarded, if it must. While this is set, the replica does not fetch.
     discard: Option<DiscardReason>,
     /// Whether the partition is offline because its files are too damaged to be opened.
     is_unusable: bool,
     /// Whether the replica joined the ISR by catching up with another broker's log, rather than by being elected
     /// leader.
     has_caught_up: bool,
-    /// The epoch of a leader that lacks committed records. A follower finds that out, and tells the leader.
+    /// The leader epoch in which the leader was found to lack committed records. A follower detects this and reports it
+    /// to the leader.
     incomplete_leader_epoch: Option<LeaderEpoch>,
     listing: UnsyncedListing,
     image: PartitionImage,
@@ -299,14 +301,14 @@ impl Partition {
         }
     }
 
-    /// Changes the phase, and returns the one before. This is the only place that does.
+    /// Sets the phase, and returns the previous one. All phase changes go through this function.
     fn transition_to(&self, phase: &mut Phase, next: Phase) -> Phase {
         self.needs_opening.store(next.needs_opening(), Ordering::Release);
         self.idleness.record_use();
         std::mem::replace(phase, next)
     }
 
-    /// Its identity.
+    /// The topic id and partition index.
     pub fn id(&self) -> TopicPartition {
         self.id
     }
@@ -316,7 +318,7 @@ impl Partition {
         &self.name
     }
 
-    /// The log directory that holds it.
+    /// The log directory that holds this partition.
     #[doc(alias = "folder")]
     pub fn log_dir(&self) -> Arc<BrokerLogDir> {
         self.log_dir.load_full()
@@ -331,13 +333,14 @@ impl Partition {
         Arc::clone(&self.state.lock().config)
     }
 
-    /// How many replicas must be in sync for a write with acks=all: `min.insync.replicas` of its topic,
-    /// but no more than there are.
+    /// How many replicas must be in sync for a write with acks=all: the topic's `min.insync.replicas`, capped at the
+    /// number of replicas.
     pub fn min_in_sync(&self) -> usize {
         let state = self.state.lock();
         let configured = usize::try_from(state.config.min_insync_replicas).unwrap_or(1);
-        // The controller may have been started with a higher minimum ISR size. Nothing commits while it lists eligible
-        // leader replicas (ELR), so require a larger ISR then.
+        // The controller may have been started with a higher minimum ISR size than this broker. Nothing commits while
+        // the partition has eligible leader replicas (ELR), so in that case require one replica more than the current
+        // ISR has.
         let to_commit = if state.image.elr.is_empty() { 0 } else { state.image.isr.len() + 1 };
         state.image.min_in_sync(configured).max(to_commit)
     }
@@ -356,7 +359,7 @@ impl Partition {
         self.append_in_epoch(LeaderEpoch::NONE, batches, min_in_sync, now, out)
     }
 
-    /// Appends batches as the leader of an epoch, or of any with [`LeaderEpoch::NONE`].
+    /// Appends batches if this broker leads the partition in `epoch`. [`LeaderEpoch::NONE`] matches any epoch.
     ///
     /// # Errors
     /// Nothing was appended.
@@ -427,8 +430,8 @@ impl Partition {
         check_epoch(serving.role.leader(), epoch)?;
         let leader = serving.role.leader_mut().ok_or(PartitionError::NotLeader)?;
         if self.idleness.is_idle() {
-            // Record that the followers were caught up until now, because an idle partition's last ISR review was
-            // seconds ago.
+            // Record that the followers were caught up until now. An idle partition's ISR is reviewed rarely, so their
+            // caught-up times may be seconds old.
             leading::record_idle_fetches(leader, waiters);
         }
         self.idleness.record_use();
@@ -448,7 +451,7 @@ impl Partition {
             Err(AppendError::Full(error)) => {
                 self.events.record_full(error, log_dir.path(), now);
             }
-            // Fail the whole log directory, because other replicas can take over the partition.
+            // Mark the whole log directory as failed, so that another replica takes over as leader.
             Err(AppendError::Offline(error)) if image.replicas.len() > 1 => {
                 log_dir.mark_failed(error);
             }
@@ -477,7 +480,8 @@ impl Partition {
         }
     }
 
-    /// Like `wait_for_commit`, for a request that was woken before `end` was committed. Waking took it off the list.
+    /// Like `wait_for_commit`, for a request that was woken before `end` was committed. Registers the request again,
+    /// because waking may have removed it from the waiters.
     pub(crate) fn keep_waiting_for_commit(&self, end: EndOffset, ticket: Ticket) {
         let mut state = self.state.lock();
         if state.is_commit_pending(end) {
@@ -507,11 +511,11 @@ impl Partition {
         }
     }
 
-    /// Whether the records of a pending append are committed. Returns false while a move between log directories
-    /// finishes.
+    /// Whether the records of a pending append are committed. Returns false during the final step of a move between log
+    /// directories.
     ///
     /// # Errors
-    /// They will never be committed: the partition went out of service, or another leader has replaced them.
+    /// The records will never be committed: the partition went out of service, or another leader has replaced them.
     #[doc(alias = "is_kept")]
     pub fn is_append_committed(
         &self,
@@ -546,7 +550,8 @@ impl Partition {
         serving.role.leader().into_iter().flat_map(Leader::maximal_isr).collect()
     }
 
-    /// The high watermark. `epoch` is as for [`Partition::append_in_epoch`].
+    /// The high watermark, if this broker leads in `epoch`. As in [`Partition::append_in_epoch`], `LeaderEpoch::NONE`
+    /// matches any epoch.
     ///
     /// # Errors
     /// When this broker does not lead the partition in that epoch, or it is out of service.
@@ -554,11 +559,12 @@ impl Partition {
         committed_end(&mut self.state.lock().phase, epoch)
     }
 
-    /// Like `committed_end`, and schedules a coordinator's `timer` for when the high watermark moves, or can no longer
-    /// move.
+    /// Like `committed_end`, but also registers a coordinator's `timer`. It fires when the high watermark advances, or
+    /// when it no longer can, e.g. after a leader change.
     ///
     /// # Errors
-    /// As for `committed_end`. No work is scheduled then, unless the log is being opened.
+    /// As for `committed_end`. The timer is then not registered, unless the error only means that the log is still
+    /// opening.
     pub(crate) fn watch_commits(
         &self,
         epoch: LeaderEpoch,
@@ -572,8 +578,8 @@ impl Partition {
         end
     }
 
-    /// Registers a reader that is woken by the next move of the high watermark. It stays registered
-    /// until [`Partition::stop_waiting`], and registers again to be woken again.
+    /// Wakes `ticket` once, when the high watermark next advances. Call this again for another wake-up, and call
+    /// [`Partition::stop_waiting`] to remove the registration.
     #[doc(alias = "wait_for_move")]
     pub fn wait_for_high_watermark(&self, ticket: Ticket) {
         self.wait_for_next_high_watermark(ticket);

@@ -19,13 +19,13 @@ use std::sync::Arc;
 pub struct FutureStatus {
     /// The target log directory.
     pub folder: Arc<BrokerLogDir>,
-    /// Its bytes.
+    /// The size of the future replica's log.
     pub size_bytes: u64,
-    /// The number of offsets by which it lags behind the replica.
+    /// How many offsets the future replica is behind the current replica.
     pub offset_lag: i64,
 }
 
-/// The result of reading from the replica for its copy.
+/// The result of reading from the source replica during a move to another log directory.
 pub(crate) enum SourceRead {
     /// The move was cancelled, or the partition is gone.
     Gone,
@@ -48,8 +48,8 @@ pub(crate) enum FinishOutcome {
 }
 
 impl Partition {
-    /// Handles a request to put the replica in a log directory, and returns the move to begin, if any. It cancels a
-    /// move to another log directory, and a compaction, whose result would be invalid.
+    /// Handles a request to put the replica in log directory `to`, and returns the move to begin, if any. A running
+    /// move to a different log directory is cancelled. So is a running compaction, whose result would be invalid.
     ///
     /// # Errors
     /// When the partition is out of service.
@@ -154,8 +154,8 @@ impl Partition {
                 });
             }
             Err(_) => {
-                // A request to move back may have replaced this move. Drop that request, because the replica is in its
-                // original log directory again.
+                // The move failed, so the replica stays in its original log directory. Drop any newer request to move
+                // it back there.
                 if state.moving().is_some_and(|next| Arc::ptr_eq(next.to(), &from)) {
                     state.task = None;
                 }
@@ -208,8 +208,8 @@ impl Partition {
         self.transition_to(phase, next);
     }
 
-    /// Copies the rest, makes the copy the replica, and deletes the log in the old log directory. All of it is durable
-    /// on return.
+    /// Copies the remaining records, promotes the future replica, and deletes the log in the old log directory. All of
+    /// this is durable on return.
     fn switch_log_dir(
         &self,
         moving: &Move,
@@ -253,7 +253,7 @@ impl Partition {
         Ok(new_log)
     }
 
-    /// A move has failed: the replica stays where it is.
+    /// Ends a failed move. The replica stays in its current log directory.
     pub(crate) fn abort_move(self: &Arc<Self>, moving: &Arc<Move>) {
         let mut state = self.state.lock();
         if state.is_moved_by(moving) {
@@ -295,7 +295,7 @@ impl Partition {
     }
 }
 
-/// Why a replica has not changed its log directory.
+/// Why a replica failed to switch to its new log directory.
 enum SwitchError {
     /// The replica is still in its old log directory.
     NotMoved(MoveError),
@@ -317,7 +317,7 @@ impl State {
     }
 }
 
-/// Opens a log without files in another log directory.
+/// Recreates `old`, an empty log that has no files yet, in the log directory `to`.
 fn open_empty(to: &LogDir, old: &Log, now: Now) -> Result<Log, MoveError> {
     let mut log = to.open_log(old.identity().clone(), Arc::clone(old.config()), now.wall_ms)?;
     if let Some(epoch) = old.latest_epoch() {

@@ -1,8 +1,8 @@
 //! Opens logs. A log that has files is opened by a task, without the partition's lock.
 //!
-//! After a crash the opening of a log reads it from its recovery point on, which may take seconds. The
-//! requests for that log wait and are woken together, and the workers go on with other requests. A log
-//! without files is opened by the first request for it, because there is nothing to read.
+//! After a crash, opening a log scans it from its recovery point, which may take seconds. Requests for that log are
+//! parked until it is open, while the workers serve other requests. A log without files is opened inline by its first
+//! request, because there is nothing to read.
 
 use super::lifecycle::role_of;
 use super::phase::{OpenLog, Phase};
@@ -51,7 +51,7 @@ impl Partition {
         true
     }
 
-    /// Asks for a task that opens the log, if it has files and no task is opening them.
+    /// Schedules a task that opens the log, if the log is closed and has files on disk.
     pub(super) fn begin_opening(self: &Arc<Self>, state: &mut State, now: Now, out: &mut Outbox) {
         if matches!(state.phase, Phase::Closed { has_files: true }) {
             self.transition_to(&mut state.phase, Phase::Opening);
@@ -93,7 +93,8 @@ impl Partition {
                 }
                 self.serve(log, &state)
             }
-            // Recovery needs a little disk space. The next request retries the opening.
+            // The disk is too full to recover the log. Leave the log closed, so that the next request tries to open it
+            // again.
             Err(OpenError::Disk(error)) if error.is_full() => {
                 self.events.record_full(&error, dir.path(), now);
                 Phase::Closed { has_files: true }
@@ -112,7 +113,7 @@ impl Partition {
         }
     }
 
-    /// Opens the log if there are no files of it yet. The caller holds the lock.
+    /// Opens the log at once if it is new and has no files on disk. The caller holds the partition's lock.
     pub(super) fn open_if_new(&self, state: &mut State, now: Now) -> Result<(), PartitionError> {
         if !matches!(state.phase, Phase::Closed { has_files: false }) {
             return Ok(());
@@ -126,8 +127,8 @@ impl Partition {
             }
             Err(error) => {
                 match &error {
-                    // Files of an earlier topic with this name must be moved away, which needs a little disk space. The
-                    // next request retries.
+                    // A full disk does not make the partition unusable: the next request retries. Opening may need a
+                    // little space, to move away the files of an earlier topic with this name.
                     OpenError::Disk(error) if error.is_full() => {
                         self.events.record_full(error, dir.path(), now);
                     }
@@ -181,7 +182,7 @@ impl Partition {
         }
     }
 
-    /// Bytes of the segments in its directory, for a log that is not open.
+    /// The total size of the segment files in the partition's directory, for a log that is not open.
     pub(super) fn bytes_in_files(&self) -> Result<u64, DiskError> {
         let held_in = self.log_dir.load();
         let dir = held_in.path().join(self.identity().dir_name());
@@ -202,7 +203,7 @@ pub(super) struct OpenGuard<'a>(pub &'a Partition);
 
 impl Drop for OpenGuard<'_> {
     fn drop(&mut self) {
-        // Without a panic, leave the phase alone, because another task may have begun to open the log since.
+        // Change the phase only after a panic. After a normal return, another task may already be opening the log.
         if !std::thread::panicking() {
             return;
         }

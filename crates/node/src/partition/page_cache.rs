@@ -1,11 +1,11 @@
-//! Bounds the page cache that replicas without consumers take: `log.unread.cache.bytes`.
+//! Limits the page cache used by replicas that no consumer reads (`log.unread.cache.bytes`).
 //!
-//! Most bytes that a broker writes are a follower's, and nobody reads them there. Evicting them leaves the memory to
-//! records that consumers want. It also lets the next appends reuse the pages. That halves their cost on a virtual machine
-//! whose host takes free memory back.
+//! Most of a broker's writes go to follower replicas and are never read. Evicting those pages frees memory for records
+//! that consumers need, and lets later appends reuse the pages. Reuse halves the cost of appends on a virtual machine
+//! whose host reclaims free memory.
 //!
-//! A replica with a consumer is left to the kernel, so a consumer that lags finds as much in memory as with Kafka.
-//! An eviction is only advice, and changes no byte of a file.
+//! Replicas with consumers are exempt, so a lagging consumer gets as many cache hits as with Kafka. An eviction is only
+//! a hint to the kernel, and never changes a file.
 
 use super::phase::Phase;
 use super::{Partition, State};
@@ -16,11 +16,12 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
-/// Segments are counted and evicted in chunks of this size. It is a multiple of the largest folio, because the kernel
-/// evicts only whole ones.
+/// Segments are counted and evicted in chunks of this size. It is a multiple of the largest Linux folio (a group of
+/// pages), because the kernel evicts only whole folios.
 const CHUNK_BYTES: u64 = 4 << 20;
 
-/// How long a replica counts as consumed after a fetch, in ms. It covers consumers that restart, or run once a day.
+/// For this long after a consumer's fetch, in ms, a replica is assumed to still have consumers. This allows for
+/// consumers that restart or run once a day.
 const CONSUMED_MS: u64 = 25 * 3_600_000;
 
 /// The maximum number of chunks beyond the cache limit that stay queued while an eviction task runs. Older chunks are
@@ -38,7 +39,7 @@ pub(crate) struct UnreadCache {
 struct Queue {
     /// The maximum number of unread chunks to keep cached. `None` for no limit.
     chunks_max: Option<usize>,
-    /// Oldest first.
+    /// The chunks that may be evicted from the page cache, oldest first.
     chunks: VecDeque<Chunk>,
     /// Shows whether an eviction task is running: that task holds the only strong reference.
     task: Weak<()>,
@@ -64,7 +65,8 @@ impl UnreadCache {
         self.evicted_bytes.load(Ordering::Relaxed)
     }
 
-    /// Adds chunks, and has a task evict the oldest ones beyond the limit.
+    /// Adds chunks to the queue. If it exceeds its limit, a background task evicts the oldest chunks from the page
+    /// cache.
     fn add(&self, chunks: impl Iterator<Item = Chunk>, now: Now, out: &mut Outbox) {
         let queue = &mut *self.queue.lock();
         let Some(chunks_max) = queue.chunks_max else { return queue.chunks.clear() };
@@ -89,8 +91,8 @@ impl Chunk {
     fn evict(&self, now: Now) {
         let Some(partition) = self.partition.upgrade() else { return };
         let slice = match &*partition.state.lock() {
-            // Evict from the start of the segment, not only this chunk. The kernel does not evict dirty pages but only
-            // starts their writeback, so earlier chunks may still be cached, and are clean by now.
+            // Evict everything from the segment's start through this chunk. Earlier chunks may still be cached, because
+            // evicting a dirty page only starts its write-back.
             state @ State { phase: Phase::Serving(serving), .. } if state.is_unread(now) => {
                 serving.log.segment_prefix(self.segment, self.end)
             }
@@ -104,7 +106,8 @@ impl Chunk {
 }
 
 impl Partition {
-    /// Tracks the chunks that an append of `bytes` bytes has filled.
+    /// Queues the chunks that an append of `bytes` bytes has completed for later eviction from the page cache, if this
+    /// replica is not being read.
     pub(super) fn record_cached(
         self: &Arc<Self>,
         state: &State,
@@ -127,10 +130,11 @@ impl Partition {
 }
 
 impl State {
-    /// Whether no reader of the replica's older records is expected.
+    /// Whether the replica's older records are unlikely to be read.
     fn is_unread(&self, now: Now) -> bool {
         let is_recent = |at_ms| now.monotonic_ms.saturating_sub(at_ms) < CONSUMED_MS;
-        // Cleaners and coordinators read compacted topics, and a follower that is out of sync reads to catch up.
+        // Besides consumers, expect readers on a compacted topic (the cleaner and coordinators), and while a follower
+        // is out of the ISR and must catch up.
         !self.consumed_ms.is_some_and(is_recent)
             && !self.config.cleanup_policy.compact
             && self.image.isr.len() >= self.image.replicas.len()

@@ -22,7 +22,7 @@ use std::sync::Arc;
 pub(super) enum Phase {
     /// Nothing has used the log since the broker started, so none of its files is open.
     Closed {
-        /// Whether there are files. Then a task has to open them.
+        /// Whether the log has files on disk, which a background task must open before the log is used.
         has_files: bool,
     },
     /// A background task has exclusive use of the log's files, to open, move or discard them.
@@ -96,7 +96,7 @@ impl OpenLog {
         LogOffsets { log_start: self.log_start(), ..self.local_offsets() }
     }
 
-    /// The local log's start and end offsets, which replicas see.
+    /// The offsets of the local log, excluding tiered storage. Followers see these, whereas clients see `offsets`.
     pub fn local_offsets(&self) -> LogOffsets {
         let high_watermark = self.high_watermark();
         LogOffsets {
@@ -112,8 +112,8 @@ impl OpenLog {
     }
 }
 
-/// Long background work on a partition. Only one runs at a time: a move replaces a compaction, which notices that at
-/// its next step. Retention skips a log that is being compacted. Opening the files is a phase instead.
+/// Long background work on a partition. Only one task runs at a time: a move cancels a compaction, which stops at its
+/// next step. Retention skips a log that is being compacted. Opening the log is tracked by `Phase` instead.
 pub(super) enum LongTask {
     Move(Arc<Move>),
     Compaction(CompactionId),

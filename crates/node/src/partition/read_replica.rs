@@ -37,7 +37,8 @@ impl Partition {
                     if let Some(near) =
                         leader.followers_with(request.offset).find(|id| is_near(*id))
                     {
-                        // Validate the offset before redirecting, because only the leader may report it as wrong.
+                        // Validate the offset with an empty read before redirecting the consumer, because only the
+                        // leader may report an invalid offset.
                         let request = ReadRequest { bytes_max: 0, at_least_one: false, ..*request };
                         if let Ok(read) = serving.read(&request) {
                             let near = read.divergence.is_none().then_some(near);

@@ -12,9 +12,9 @@ use headwater_types::{EndOffset, LeaderEpoch, Now, Offset, buggify};
 /// The part of the log that a reader may see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Isolation {
-    /// Everything that is committed to the log.
+    /// Everything below the high watermark, including records of open transactions.
     ReadUncommitted,
-    /// Only what precedes the first transaction that is still open.
+    /// Only records before the last stable offset, where the oldest open transaction begins.
     ReadCommitted,
 }
 
@@ -27,7 +27,7 @@ pub struct ReadRequest {
     pub bytes_max: usize,
     /// Whether to return the first batch even if it is larger than `bytes_max`.
     pub at_least_one: bool,
-    /// The visible part of the log.
+    /// The isolation level, which decides how much of the log is visible.
     pub isolation: Isolation,
     /// The leader epoch that the reader knows, or -1.
     pub current_epoch: LeaderEpoch,
@@ -40,13 +40,13 @@ pub struct ReadRequest {
 pub struct PartitionRead {
     /// Whole batches; the first may begin before the offset asked for.
     pub records: Read,
-    /// Everything before it is committed.
+    /// The high watermark: all records before this offset are committed.
     pub high_watermark: EndOffset,
     /// The last stable offset: no record before it belongs to an open transaction.
     pub last_stable: EndOffset,
-    /// The first offset.
+    /// The log start offset.
     pub log_start: Offset,
-    /// Set, with no records, when the reader must truncate first.
+    /// The diverging epoch, if the reader must truncate its log first. No records are returned in that case.
     pub divergence: Option<EpochEnd>,
     /// The aborted transactions in the returned range, for `read_committed` consumers.
     pub aborted: Vec<AbortedTransaction>,
@@ -71,7 +71,7 @@ impl Partition {
             self.handle_disk_error(&state.image, error);
         }
         match read {
-            // Return a retriable error for a damaged log, because another replica is about to take over the leadership.
+            // If the log is damaged and another replica is about to take over the leadership, return a retriable error.
             Err(PartitionError::Read(ReadError::Damaged(_)))
                 if state.hands_over_for_repair(self.me) =>
             {
@@ -127,7 +127,7 @@ impl Partition {
     /// Calls `f` with a view of the leader's log.
     ///
     /// # Errors
-    /// When this broker does not lead it in that epoch, or it cannot be opened.
+    /// This broker does not lead the partition in `current_epoch`, or the log cannot be opened.
     pub fn with_log<T>(
         &self,
         current_epoch: LeaderEpoch,
@@ -155,7 +155,8 @@ impl OpenLog {
         self.check_restored()?;
         let offsets = self.offsets();
         if self.log.latest_epoch().is_some_and(|latest| latest < request.last_fetched_epoch) {
-            // As in Kafka: the consumer's position does not belong to this log.
+            // The consumer has fetched from a newer leader epoch than this log has. As in Kafka, its position counts as
+            // out of range.
             return Err(leading::out_of_range(&self.log, request.offset).into());
         }
         let Ok(divergence) = self.divergence(request) else {
@@ -219,9 +220,10 @@ pub struct LogView<'a> {
     pub log: &'a mut Log,
     /// Its start and end offsets.
     pub offsets: LogOffsets,
-    /// The epoch in which this broker leads it.
+    /// The leader epoch in which this broker leads the partition.
     pub epoch: LeaderEpoch,
-    /// Whether an earlier leader may have reported a higher end offset than this one can yet (KIP-207).
+    /// Whether this leader's high watermark may still be below one that an earlier leader reported to clients
+    /// (KIP-207).
     pub is_end_unknown: bool,
     /// Whether the partition is a read-only mirror. If so, the log has the source cluster's leader epochs, and no entry
     /// for the start of `epoch`.

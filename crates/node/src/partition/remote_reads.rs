@@ -1,5 +1,5 @@
-//! Serves reads and offset lookups from the local and the remote tier. Nothing here waits for the store: a read returns
-//! no records, and a lookup returns `Pending`.
+//! Serves reads and offset lookups from the local and the remote tier. Nothing here waits for the remote store. If the
+//! data is not downloaded yet, a read returns no records and a lookup returns `Pending`.
 
 use super::phase::{OpenLog, Phase};
 use super::tiering::TierState;
@@ -123,8 +123,8 @@ impl OpenLog {
         Ok(None)
     }
 
-    /// Where a consumer's history diverges from this log (KIP-320). Also `None` if the consumer does not send the epoch
-    /// of its last record.
+    /// Where a consumer's history diverges from this log (KIP-320). `None` if it does not diverge, or if the consumer
+    /// sent no last fetched epoch.
     pub(super) fn divergence(&self, request: &ReadRequest) -> Result<Option<EpochEnd>, NoManifest> {
         let epoch = request.last_fetched_epoch;
         let uploaded = match self.tier.as_ref().map(|tier| tier.epoch_end(&self.log, epoch)) {
@@ -140,8 +140,8 @@ impl OpenLog {
 }
 
 impl TierState {
-    /// The end of an epoch that the local log has dropped along with its uploaded records. `None` if the local log's
-    /// result applies.
+    /// The end offset of a leader epoch whose records are now only in tiered storage. Returns `None` if the caller
+    /// should look in the local log instead.
     fn epoch_end(&self, log: &Log, epoch: LeaderEpoch) -> Result<Option<EpochEnd>, NoManifest> {
         let first_local = log.epoch_starts().next();
         let is_local = first_local.is_some_and(|(first, _)| first <= epoch);

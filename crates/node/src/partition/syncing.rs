@@ -24,7 +24,7 @@ pub(super) enum SyncState {
     },
     /// No sync begins, because a move between log directories is about to finish.
     Paused {
-        /// Whether the move waits for the end of a sync that had begun before.
+        /// Whether a sync that began before the pause is still in flight. The move waits for it.
         is_in_flight: bool,
     },
 }
@@ -41,7 +41,8 @@ impl SyncState {
         matches!(self, Self::InFlight { .. } | Self::Paused { is_in_flight: true })
     }
 
-    /// The log directory has taken the partition off its dirty list, and may have begun to sync it.
+    /// Records that the log directory has taken the partition off its sync queue. `has_begun` is true if a sync was
+    /// started.
     fn mark_dequeued(&mut self, has_begun: bool) {
         *self = match *self {
             Self::Idle { .. } if !has_begun => Self::Idle { is_queued: false },
@@ -50,7 +51,7 @@ impl SyncState {
         }
     }
 
-    /// A sync that covers the log has ended.
+    /// Updates the state when the log's in-flight fsync completes.
     fn end(&mut self) {
         *self = match *self {
             Self::Idle { is_queued: is_listed } | Self::InFlight { is_queued: is_listed } => {
@@ -71,7 +72,8 @@ impl Partition {
         }
         let Phase::Serving(serving) = &mut state.phase else { return None };
         if let (SyncState::Idle { .. }, Some(failure)) = (serving.sync, serving.log.failure()) {
-            // A failed log is never synced, so requests would wait forever.
+            // Take the partition offline. A failed log is never synced, so requests that wait for a sync would
+            // otherwise hang.
             let reason = failure.to_string();
             self.take_offline(state, &reason, out);
             return None;

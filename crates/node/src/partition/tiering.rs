@@ -20,7 +20,7 @@ pub(super) struct TierState {
     pub location: RemoteLocation,
     /// The epoch in which this broker leads.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// Whether the metadata says that the store has a segment of this partition.
+    /// Whether, according to the metadata, a segment of this partition has been uploaded to remote storage.
     pub has_uploads: bool,
     /// The latest manifest that is confirmed to be in the store. `None` until it is loaded.
     pub manifest: Option<Arc<Manifest>>,
@@ -112,7 +112,8 @@ impl Partition {
         true
     }
 
-    /// Like `update_tier`, for a log that goes into service. Wakes its uploader, which may have waited for that.
+    /// Like `update_tier`, for a log that has just opened. On the leader it also wakes the uploader, which may be
+    /// waiting for the log.
     pub(super) fn resume_tier(&self, serving: &mut OpenLog, config: &TopicConfig) {
         self.update_tier(serving, config);
         if serving.tier.is_some() && serving.role.leader().is_some() {
@@ -141,8 +142,8 @@ impl OpenLog {
         self.is_remote(offset) || manifest.is_some_and(|manifest| manifest.end().covers(offset))
     }
 
-    /// Fails while the local log is empty and the manifest of its uploaded records is not loaded. The log must continue
-    /// after those records, and only the manifest has that offset.
+    /// Fails if the local log is empty and the tiered storage manifest is not loaded yet. The log must resume at the
+    /// end of the uploaded records, and only the manifest has that offset.
     ///
     /// # Errors
     /// The manifest is not loaded yet. Clients and followers retry.
@@ -156,7 +157,8 @@ impl OpenLog {
     }
 }
 
-/// Closes a follower's active segment once the leader has deleted a part of it, because only closed segments are removed.
+/// Rolls a follower's active segment if it begins before the leader's start offset, because only closed segments can be
+/// deleted.
 pub(super) fn roll_behind_leader(log: &mut Log, leaders_start: Offset, now: Now) {
     if log.last_segment().is_some_and(|(base, _)| base < leaders_start.0) {
         // Ignore a failed roll. The next fetch response triggers a retry, and the next append reports a full or failed

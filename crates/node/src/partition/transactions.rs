@@ -88,7 +88,7 @@ impl Partition {
         })
     }
 
-    /// Appends a batch of a transaction. `epoch` is as for [`Partition::append_in_epoch`].
+    /// Appends a transactional batch. `epoch` is the expected leader epoch, as in [`Partition::append_in_epoch`].
     ///
     /// # Errors
     /// Nothing was appended.
@@ -115,7 +115,8 @@ impl Partition {
         appended
     }
 
-    /// Appends a marker, as with acks=all. `epoch` is as for [`Partition::append_in_epoch`].
+    /// Appends a commit or abort marker with `acks=all` semantics. `epoch` is the expected leader epoch, as in
+    /// [`Partition::append_in_epoch`].
     ///
     /// # Errors
     /// Nothing was appended.
@@ -146,7 +147,8 @@ impl Partition {
         Some(serving.role.leader().and_then(|_| serving.log.oldest_open_transaction()))
     }
 
-    /// Whether the offsets surely hold no record for a consumer: only markers, and aborted or compacted records.
+    /// Whether this offset range is known to have nothing to deliver, because it covers only transaction markers,
+    /// aborted records and offsets removed by compaction.
     pub(crate) fn has_no_records(&self, offsets: Range<Offset>) -> bool {
         let state = self.state.lock();
         let Phase::Serving(serving) = &state.phase else { return false };
@@ -158,7 +160,8 @@ impl Partition {
         has_records.is_ok_and(|has| !has) && serving.log.damage().is_none()
     }
 
-    /// Whether a marker is committed. If not, the node's marker queue runs again once that may have changed.
+    /// Whether an appended transaction marker is below the high watermark. If not, registers the node's marker queue to
+    /// run again when that may have changed.
     ///
     /// # Errors
     /// As [`Partition::is_append_committed`].

@@ -1,5 +1,5 @@
-//! The leader's log as the shell's tiered storage uploader sees it. The local log start advances only after the store
-//! has confirmed the manifest.
+//! Gives the tiered storage uploader access to the leader's log. The local log start offset advances only after the
+//! object store has confirmed the manifest.
 
 use super::lifecycle::role_of;
 use super::phase::{OpenLog, Phase};
@@ -39,8 +39,8 @@ pub struct TierStatus {
     pub local_start: Offset,
     /// The size of the local log.
     pub local_bytes: u64,
-    /// The size of the closed segments that are not in the manifest yet, or of all closed segments without a manifest.
-    /// It is 0 while copying is disabled.
+    /// The size of the closed segments that await upload. If no manifest is loaded, all closed segments count. It is 0
+    /// while copying is disabled.
     pub pending_bytes: u64,
     /// The modification time of the oldest segment that awaits upload, by the wall clock.
     pub pending_since_ms: Option<i64>,
@@ -79,7 +79,8 @@ impl Partition {
     /// `leadership` is out of date, or the log cannot be read.
     pub fn tier_local_state(&self, leadership: &TierLeadership) -> Result<LocalState, Error> {
         let mut state = self.state.lock();
-        // After startup, each segment is read once for its timestamp. Yield the lock to requests between segments.
+        // Load each segment's newest timestamp, which needs a disk read the first time after startup. Release the lock
+        // between segments, so that requests can run.
         let closed: Vec<_> = state.leader_log(leadership)?.0.log.closed_segments().collect();
         for segment in &closed {
             state.leader_log(leadership)?.0.log.newest_ms(segment).map_err(local_error)?;
@@ -117,7 +118,8 @@ impl Partition {
         })
     }
 
-    /// Opens the closed segment that ends at `end`, from the batch that has `from`. Its bytes are read without the lock.
+    /// Opens the closed segment that ends at `end` for upload, starting at the batch that contains `from`. The caller
+    /// reads its bytes without the partition's lock.
     ///
     /// # Errors
     /// `leadership` is out of date, or the log is damaged or cannot be read.
@@ -130,7 +132,8 @@ impl Partition {
         let (aborted, reader) = {
             let state = self.state.lock();
             let log = &state.leader_log(leadership)?.0.log;
-            // Open the segment after the search for aborted transactions, because that search may find damage.
+            // Look up the aborted transactions first. That lookup may find damage, which opening the segment must take
+            // into account.
             let opened = (log.aborted_transactions(from..end.next()), log.open_closed(from, end));
             self.report_damage(log);
             opened
@@ -167,7 +170,8 @@ impl Partition {
         // uploader step deletes the rest.
         let limit = serving.high_watermark();
         let start = local_start.min(manifest.end().next()).min(limit.next());
-        // Only a log with a damaged tail rejects the deletion, and it keeps its records until it is repaired.
+        // Ignore an error from `delete_records`. It fails only if the log's tail is damaged, and such a log keeps its
+        // records until it is repaired.
         if start > serving.log.log_start()
             && let Ok(start) = serving.log.delete_records(start, limit)
             && let Some(leader) = serving.role.leader_mut()
@@ -178,7 +182,8 @@ impl Partition {
             waiters.wake_openers(out);
             self.idleness.record_use();
         }
-        // Make the new log start durable. Otherwise deleted records would reappear after a crash if the store is down.
+        // Make the new log start offset durable locally. Otherwise deleted records would reappear if the broker crashed
+        // and restarted while the remote store is down.
         if serving.durable_start < manifest.start.min(serving.log.log_start()) {
             self.report_start(out);
         }
@@ -189,7 +194,7 @@ impl Partition {
         }
     }
 
-    /// `None` unless the partition is tiered and its log is open.
+    /// The partition's tiered storage status. `None` if the partition is not tiered or its log is not open.
     pub fn tier_status(&self) -> Option<TierStatus> {
         let state = self.state.lock();
         let Phase::Serving(serving) = &state.phase else { return None };
@@ -263,8 +268,8 @@ impl State {
     }
 }
 
-/// Whether the active segment exceeds the local limits. It stays open for at least `age_min_ms`, so that tiny limits do
-/// not fill the manifest with tiny segments.
+/// Whether the active segment should roll because it exceeds a retention limit. It stays open for at least
+/// `age_min_ms`, so that tiny limits do not fill the manifest with tiny segments.
 fn is_roll_due(log: &Log, config: &TopicConfig, age_min_ms: u64, now: Now) -> bool {
     let Some(((_, bytes), since_ms)) = log.last_segment().zip(log.active_since_ms()) else {
         return false;

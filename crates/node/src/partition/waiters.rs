@@ -18,11 +18,12 @@ pub(super) struct Waiters {
     openers: Vec<Ticket>,
     producers: Vec<(EndOffset, Ticket)>,
     readers: Vec<Reader>,
-    /// Fetches of followers, which an append wakes. They need not wait until it is committed.
+    /// The followers' waiting fetches. An append wakes them at once, before its records are committed.
     pub followers: Watches,
-    /// DeleteRecords requests. Each is woken once, when the replicas may have deleted more records.
+    /// Waiting DeleteRecords requests. Each is woken once, when the low watermark may have advanced.
     deleters: Vec<Ticket>,
-    /// The timer to schedule for this partition's coordinator, if it waits for a commit.
+    /// The timer that wakes this partition's coordinator. Set while the coordinator waits for its records to be
+    /// committed.
     coordinator: Option<Timer>,
     /// Whether a transaction marker from this broker's own transaction coordinator is waiting to be committed.
     has_marker: bool,
@@ -31,7 +32,7 @@ pub(super) struct Waiters {
 #[derive(Debug)]
 struct Reader {
     ticket: Ticket,
-    /// Whether it was woken and has not registered again.
+    /// Whether this reader was woken and has not registered again.
     woken: bool,
 }
 
@@ -51,7 +52,8 @@ impl Waiters {
         }
     }
 
-    /// Like `add_opener`, for a request that may already be registered.
+    /// Wakes `ticket` once the log is open or has failed to open. Unlike `add_opener`, this checks the whole list for a
+    /// duplicate.
     pub fn keep_opener(&mut self, ticket: Ticket) {
         if !self.openers.contains(&ticket) {
             self.openers.push(ticket);
@@ -65,8 +67,8 @@ impl Waiters {
         self.wake_deleters(out);
     }
 
-    /// Wakes the requests that wait for the log to open, also after a failure. They are woken in arrival order, so that
-    /// one connection's requests stay in order.
+    /// Wakes the requests that wait for the log to open, whether or not opening succeeded. They are woken in arrival
+    /// order, so that one connection's requests stay in order.
     pub fn wake_openers(&mut self, out: &mut Outbox) {
         for ticket in self.openers.drain(..) {
             out.wake(ticket);
@@ -78,7 +80,8 @@ impl Waiters {
         self.producers.push((end, ticket));
     }
 
-    /// Like `add_producer`, for a request that was woken and must keep waiting. It may still be listed.
+    /// Like `add_producer`, for a request that was woken and must keep waiting. Does nothing if the request is still
+    /// registered.
     pub fn keep_producer(&mut self, end: EndOffset, ticket: Ticket) {
         if !self.producers.contains(&(end, ticket)) {
             self.producers.push((end, ticket));
@@ -109,12 +112,12 @@ impl Waiters {
         self.deleters.drain(..).for_each(|ticket| out.wake(ticket));
     }
 
-    /// Schedules the work of this partition's coordinator once, at the next move of the high watermark.
+    /// Registers a one-shot timer for this partition's coordinator. It fires when the high watermark next moves.
     pub fn watch(&mut self, timer: Timer) {
         self.coordinator = Some(timer);
     }
 
-    /// Schedules the node's marker queue once, at the next move of the high watermark.
+    /// Requests one poll of the node's transaction marker queue when the high watermark next advances.
     pub fn watch_markers(&mut self) {
         self.has_marker = true;
     }
@@ -167,7 +170,8 @@ impl Waiters {
         }
     }
 
-    /// Wakes producers after an ISR change, so that they can check whether to keep waiting. They stay listed.
+    /// Wakes producers after an ISR change, so that they can check whether to keep waiting. They stay registered as
+    /// waiters.
     pub fn isr_changed(&self, out: &mut Outbox) {
         for (_, ticket) in &self.producers {
             out.wake(*ticket);

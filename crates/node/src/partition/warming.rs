@@ -37,12 +37,13 @@ pub(super) enum Warming {
     #[default]
     Idle,
     Running,
-    /// The last task could not read. The next fetch reads directly, and reports the error.
+    /// The last task failed to read the data. The next fetch reads it directly, and so reports the error.
     Failed,
 }
 
 impl Partition {
-    /// Whether a read has to wait for a task to preload cold data. If so, `ticket` is woken when a task has ended.
+    /// Returns whether the read must wait for a background task to preload uncached data. If so, `ticket` is woken when
+    /// the running task ends.
     pub(crate) fn wait_for_warm(
         self: &Arc<Self>,
         from: Offset,
@@ -72,7 +73,8 @@ impl Partition {
         cold.is_some_and(|from| self.wait_for_warm(from, 1, ticket, out))
     }
 
-    /// Whether a read has to wait for a task to preload cold data. If so, this starts one unless one is running.
+    /// Returns whether a read must wait for cold data to be preloaded. If so, starts the preload task unless it is
+    /// already running.
     pub(super) fn begin_warming(
         self: &Arc<Self>,
         state: &mut State,
@@ -138,8 +140,8 @@ impl State {
             Some(CacheMiss::Loaded(offset)) if offset == from => return false,
             _ => {}
         }
-        // Record no new miss while a task runs. If readers overwrote each other's `cache_miss`, none might make
-        // progress.
+        // Record no new miss while a prefetch task runs. If readers kept overwriting each other's `cache_miss`, they
+        // could all starve.
         let misses = bytes >= PROBED_BYTES_MIN
             && self.warming != Warming::Running
             && self.prefetch_range(from, bytes).is_some_and(|range| range.is_uncached());

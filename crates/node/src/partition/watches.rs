@@ -14,7 +14,7 @@ pub(crate) struct ReplicaRead {
     pub fetch: FollowerFetch,
     /// The high watermark that the follower knows.
     pub high_watermark: EndOffset,
-    /// Whether the follower keeps committed records that the leader lacks.
+    /// Whether the follower refuses to truncate, because it has committed records that the leader lacks.
     pub refuses_truncation: bool,
     /// How soon the follower has to learn of a newer high watermark. Consumers that read from the follower wait for that.
     pub commit_urgency: Urgency,
@@ -32,7 +32,7 @@ pub(super) struct Watch {
 }
 
 impl Watch {
-    /// Queues the partition in the session, once.
+    /// Queues the partition for the session's next response. If it is already queued, this only raises its urgency.
     pub fn notify(&mut self, urgency: Urgency, out: &mut Outbox) {
         if self.queued < Some(urgency)
             && let Some(session) = self.session.upgrade()
@@ -52,7 +52,8 @@ impl Watch {
 pub(super) struct Watches(Vec<Watch>);
 
 impl Watches {
-    /// Records a session's position, replacing its earlier one. `urgency` is set if there is already an update to send.
+    /// Records or replaces a session's fetch position. Pass `urgency` if there is already an update to send to the
+    /// follower.
     pub fn add(
         &mut self,
         session: &Arc<ReplicaSession>,
@@ -75,8 +76,8 @@ impl Watches {
         self.0.iter().find(|watch| watch.belongs_to(session))
     }
 
-    /// Records that a response took the partition from a session's queue without including it. The next update queues
-    /// it again.
+    /// Records that the partition was removed from the session's queue but left out of the response, so that its next
+    /// change queues it again.
     pub fn mark_dequeued(&mut self, session: &ReplicaSession) {
         self.0
             .iter_mut()

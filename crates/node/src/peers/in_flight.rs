@@ -19,7 +19,7 @@ impl<T> InFlight<T> {
         self.requests.contains_key(&key)
     }
 
-    /// Makes a free connection busy. The caller must send a request with the returned id.
+    /// Marks a free connection as busy. The caller must send a request with the returned id.
     pub fn start(&mut self, key: ConnectionKey, state: T) -> RequestId {
         debug_assert!(!self.is_busy(key), "{key:?} has a request in flight");
         self.last_number += 1;

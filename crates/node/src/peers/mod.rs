@@ -28,7 +28,8 @@ pub enum PeerConnection {
     /// For looking up the transactional id of a producer whose open transaction blocks a partition, so that the warning
     /// can name it.
     TransactionalIds,
-    /// For requests to share coordinators. There are several, and this is the index of one.
+    /// For requests to share coordinators. There are several such connections, and the value is this connection's
+    /// index.
     ShareState(u8),
     /// For asking partition leaders about a share group's offsets.
     ShareOffsets,
@@ -46,7 +47,7 @@ impl PeerConnection {
 /// Another broker, and one of the connections to it.
 pub type ConnectionKey = (BrokerId, PeerConnection);
 
-/// Matches a response to its request.
+/// The id by which a response is matched to its request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId {
     /// The other broker.
@@ -74,7 +75,7 @@ pub struct OutboundRequest {
     pub timeout_ms: u64,
     /// The maximum size of the response, in bytes.
     pub response_bytes_max: usize,
-    /// The shell sends it in the newest version that both brokers know.
+    /// The request. The shell sends it in the newest API version that both brokers support.
     pub body: PeerRequest,
 }
 

@@ -1,8 +1,8 @@
 //! Maintains the ISRs of the partitions that this broker leads.
 //!
-//! Leaders check their followers at each tick, or at every fourth for idle partitions. The proposed ISR changes go to
-//! the controller together, one command at a time. A leader does not depend on a response: it counts both the old and
-//! the new ISR until it knows which is in force, and retries.
+//! Leaders check their followers at each tick, or at every fourth tick for idle partitions. The proposed ISR changes
+//! are batched, with one command in flight to the controller at a time. A lost response is safe: the leader retries,
+//! and its high watermark waits for both the old and the new ISR until the outcome is known.
 
 use crate::node::{Node, View};
 use crate::outbox::Outbox;
@@ -93,8 +93,8 @@ impl Node {
         }
     }
 
-    /// Handles the controller's response to proposed ISR changes, or its loss. This broker's metadata
-    /// includes the decision by now, unless it lags.
+    /// Handles the outcome of an AlterPartition request, including a lost response. Unless this broker's metadata lags,
+    /// it already reflects the controller's decision.
     pub(crate) fn handle_alter_partition_reply(
         &self,
         requested: &AlterPartition,

@@ -20,7 +20,7 @@ const PROBES_MAX: usize = 8;
 pub struct MirrorDiagnostic {
     /// One of `headwater_protocol::extension::mirror::finding`.
     pub kind: &'static str,
-    /// The topic, group or user, if it is about one.
+    /// The topic, group or user that the diagnostic is about, if any.
     pub subject: String,
     /// A sentence for the operator. It holds no secret.
     pub message: String,
@@ -44,7 +44,7 @@ pub struct MirrorProgress {
 /// A query about a source cluster, made on behalf of a request.
 #[derive(Debug)]
 pub struct MirrorProbe {
-    /// The mirror's name. It need not exist.
+    /// The mirror's name. The mirror may not have been created yet.
     pub name: String,
     /// All of the mirror's settings.
     pub settings: MirrorSettings,
@@ -84,19 +84,20 @@ pub struct SharedMirrorState {
 }
 
 impl SharedMirrorState {
-    /// Sets the function that wakes the shell. Only the first call counts.
+    /// Sets the callback that wakes the broker's mirror tasks when this state changes. Calls after the first are
+    /// ignored.
     pub fn on_change(&self, wake: Box<dyn Fn() + Send + Sync>) {
         self.wake.get_or_init(|| wake);
     }
 
-    /// Tells the shell that there is a new probe or a new image.
+    /// Tells the shell that a query of a source cluster was queued or the metadata image has changed.
     pub fn notify(&self) {
         if let Some(wake) = self.wake.get() {
             wake();
         }
     }
 
-    /// Queues a probe. Returns `false` if too many requests wait.
+    /// Queues a query about a source cluster. Returns `false` if too many are already pending.
     pub(crate) fn queue_probe(&self, probe: MirrorProbe) -> bool {
         let mut probes = self.probes.lock();
         if probes.waiting.len() >= PROBES_MAX {
@@ -116,7 +117,8 @@ impl SharedMirrorState {
         probes.queued.retain(|probe| probe.ticket != ticket);
     }
 
-    /// The new probes. The shell answers each with [`complete_probe`](Self::complete_probe).
+    /// Takes the queued probes of source clusters. The shell runs each one and passes its result to
+    /// [`complete_probe`](Self::complete_probe).
     pub fn take_probes(&self) -> Vec<MirrorProbe> {
         std::mem::take(&mut self.probes.lock().queued)
     }

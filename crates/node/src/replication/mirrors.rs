@@ -15,7 +15,8 @@ impl Node {
         &self.replication.mirrors
     }
 
-    /// The source's transactions that were aborted since the last call. The operator should be warned of them.
+    /// Takes the source cluster's transactions that this broker aborted because they were still open when mirroring
+    /// stopped. The caller should warn the operator about them.
     #[doc(hidden)]
     pub fn take_mirror_aborts(&self) -> Vec<MirrorAbort> {
         self.events().take_aborts()

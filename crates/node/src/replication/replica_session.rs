@@ -31,7 +31,7 @@ pub(crate) enum Urgency {
 pub(crate) struct ReplicaSession {
     /// The session id, or [`NO_SESSION`] for a fetch without a session.
     pub id: i32,
-    /// The follower, and the fetch that began the session.
+    /// The follower's identity, and the sequence number of the fetch that began the session.
     pub run: FollowerRun,
     /// When the last fetch came, on the monotonic clock.
     last_fetch_ms: AtomicU64,
@@ -100,7 +100,7 @@ impl ReplicaSessions {
     /// Finds or begins the session of a fetch.
     ///
     /// # Errors
-    /// The fetch does not continue the follower's session. The follower begins a new one.
+    /// The fetch does not match the follower's current session, so the follower must begin a new one.
     pub fn begin(
         &self,
         run: FollowerRun,

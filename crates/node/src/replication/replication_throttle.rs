@@ -1,7 +1,7 @@
 //! Limits how fast replicas catch up (KIP-73), so that a reassignment leaves room for clients.
 //!
-//! Apache Kafka also counts the bytes of replicas that are in sync. A reassignment never ends there if producers write
-//! faster than the rate. Here only the bytes of replicas that catch up count.
+//! Only the bytes of replicas that are catching up count against the rate. Apache Kafka also counts those of in-sync
+//! replicas, so there a reassignment never finishes if producers write faster than the rate.
 
 use crate::storage::cleaning::Throttle;
 use headwater_types::{BrokerId, Now, PartitionIndex};
@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 pub(crate) struct ReplicationThrottle(Mutex<Throttle>);
 
 impl ReplicationThrottle {
-    /// The bytes that may be copied now. `rate` is in bytes per second. `None` if there is no limit.
+    /// The bytes that may be copied now, or `None` if there is no rate limit. `rate` is in bytes per second.
     pub fn allowance(&self, rate: Option<u64>, now: Now) -> Option<usize> {
         let rate = rate?;
         let mut throttle = self.0.lock();
@@ -20,7 +20,8 @@ impl ReplicationThrottle {
         Some(usize::try_from(throttle.left_bytes().unwrap_or(0)).unwrap_or(usize::MAX))
     }
 
-    /// Charges copied bytes. A batch is copied whole, so they may exceed the allowance.
+    /// Counts copied bytes against the throttle. `bytes` may exceed the allowance, because a batch is always copied
+    /// whole.
     pub fn take(&self, bytes: usize) {
         self.0.lock().take(bytes as u64);
     }

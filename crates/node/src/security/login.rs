@@ -86,7 +86,8 @@ pub(crate) enum Framing {
 
 /// The response to a client's SASL message.
 pub(crate) enum SaslOutcome {
-    /// The lifetime is 0 while the login is incomplete, and for a session that never expires.
+    /// The message was accepted. `lifetime_ms` is the session's lifetime: 0 while the login is incomplete, or if the
+    /// session never expires.
     Accepted { response: Vec<u8>, lifetime_ms: i64 },
     /// The login was rejected. `text` is the error message for the client.
     Refused { text: String },
@@ -103,7 +104,7 @@ impl Login {
         }
     }
 
-    /// Whether a request may reach its handler. If not, the login has failed.
+    /// Whether the login state allows this request to reach its handler. A request that is not allowed fails the login.
     pub fn admit(&mut self, api: ApiKey, now: Now) -> bool {
         match (&mut self.phase, api) {
             (Phase::LoggedIn { ends_ms }, _) if ends_ms.is_none_or(|ms| now.monotonic_ms <= ms) => {

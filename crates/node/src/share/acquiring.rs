@@ -1,8 +1,8 @@
 //! A fetch's work on one share partition: it reads the log, and acquires records.
 //!
-//! A fetch acquires records only after the success of a share state write that began after the fetch arrived.
-//! `required_write` is that write's number. Otherwise a deposed leader could deliver a record whose acceptance the new
-//! leader has confirmed.
+//! Before a fetch acquires records, a share state write that started after its arrival must succeed. This proves that
+//! the broker is still the leader: a deposed one could deliver a record that was already accepted at the new leader.
+//! `required_write` is that write's sequence number.
 
 use super::Env;
 use super::batches::{BatchRange, ReadSize, is_aborted, walk};
@@ -51,11 +51,12 @@ pub(crate) struct Delivery {
 /// Why a fetch got no records from a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NoRecords {
-    /// The fetch is woken when there may be records.
+    /// No records are available yet. The fetch is woken when there may be some.
     AwaitingRecords,
-    /// A state read or write is in flight. Its completion wakes the fetch, so even an expired fetch waits.
+    /// A read or write of the share state is in flight. The fetch waits even past its deadline, and is woken when that
+    /// operation completes.
     AwaitingState,
-    /// There are records, but the state write that must precede acquiring is still in flight. Its completion wakes the
+    /// Records are available, but cannot be acquired until an in-flight state write completes. Its completion wakes the
     /// fetch.
     Unconfirmed,
     /// The log is not open.
@@ -142,7 +143,7 @@ impl Entry {
         })
     }
 
-    /// Acquires records. The caller has to send them.
+    /// Acquires records for a share fetch. The caller must deliver them to the member.
     pub fn acquire(
         self: &Arc<Self>,
         env: &mut Env<'_>,
@@ -164,7 +165,7 @@ impl Entry {
             if !demand.is_response_empty || state.position().is_none_or(|(next, _)| next == from) {
                 return Err(NoRecords::AwaitingRecords);
             }
-            // All records that were read were skipped. The queue wakes a fetch to continue reading.
+            // The reads found only records to skip. Join the wait queue, which wakes a fetch to continue after them.
             state.queue.wait(demand.ticket, None);
             Ok(delivery)
         })
@@ -211,7 +212,7 @@ impl Entry {
         })
     }
 
-    /// The first offset that can be acquired, if the log has it.
+    /// The next offset to acquire, or `None` if no record is readable there yet.
     fn next_offset(
         &self,
         state: &mut State,
@@ -326,7 +327,7 @@ impl Entry {
     }
 }
 
-/// Requests the state write with this number, unless it has already begun.
+/// Requests the share state write with sequence number `number`, unless that write has already started.
 fn request_write(state: &mut State, number: u64) {
     if let Some(core) = state.core.as_mut().filter(|core| core.next_write_number() <= number) {
         core.request_write();

@@ -6,10 +6,11 @@ use headwater_protocol::records::{BatchHeader, HEADER_BYTES, MAGIC};
 use headwater_types::ErrorCode;
 use std::ops::Range;
 
-/// After a batch below this size, `walk` reads [`WINDOW_BYTES`] of the file. Otherwise it reads only the next header.
+/// After a batch smaller than this, `walk` reads ahead by [`WINDOW_BYTES`]. After a larger batch it reads only the next
+/// header.
 const SMALL_BATCH_BYTES: usize = 2 << 10;
 const WINDOW_BYTES: usize = 32 << 10;
-/// The size of a read while the size of the records is not known.
+/// The read size to use until the average record size is known.
 const FIRST_READ_BYTES: usize = 256 << 10;
 
 /// The byte range of one or more batches in a read.
@@ -49,7 +50,7 @@ pub(super) fn walk(
     mut visit: impl FnMut(&BatchHeader, BatchRange) -> bool,
 ) -> Result<(), ErrorCode> {
     for (index, slice) in slices.iter().enumerate() {
-        // The bytes from `start` on that are in memory.
+        // `window` holds the bytes that are already in memory, beginning at position `start` of the slice.
         let (length, mut window) = match slice {
             ReadSlice::Memory(bytes) => (bytes.len(), bytes.clone()),
             ReadSlice::File(file) => (file.length as usize, Bytes::new()),

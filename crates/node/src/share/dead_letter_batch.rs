@@ -18,13 +18,13 @@ const DECOMPRESSED_BYTES_MAX: usize = 128 << 20;
 /// A dummy ticket that belongs to no request, because starting a tiered storage download requires a ticket to wake.
 const NO_REQUEST: Ticket = Ticket { worker: WorkerId(0), place: u32::MAX, generation: 0 };
 
-/// The first and the last offset of records.
+/// The first and last offset of a range of records, both inclusive.
 pub(super) type OffsetRange = (Offset, Offset);
 
 /// Why dead letters are not written yet.
 #[derive(Debug)]
 pub(super) enum Delay {
-    /// A log is being opened, a record downloaded, or the like.
+    /// A brief wait, for example while a log is opened or a record is downloaded.
     Short,
     /// The controller was asked to create the topic.
     Creation,
@@ -125,7 +125,7 @@ struct Source<'a> {
 }
 
 impl Source<'_> {
-    /// `None` if the record is gone or unreadable.
+    /// Reads the record at `offset`. Returns `None` if it was deleted or is unreadable.
     fn record(&mut self, offset: Offset, out: &mut Outbox) -> Result<Option<Record>, Delay> {
         if !self.end.covers(offset) {
             self.records = self.read_batch(offset, out)?;
@@ -168,7 +168,7 @@ impl Source<'_> {
         Ok(records.map(|records| records.into_iter().peekable()))
     }
 
-    /// `None` if the offset is deleted or damaged.
+    /// Reads the batch that contains `offset`. Returns `None` if that batch was deleted or is corrupt.
     fn read(&self, offset: Offset) -> Result<Option<Vec<ReadSlice>>, Delay> {
         let request = ReadRequest {
             offset,

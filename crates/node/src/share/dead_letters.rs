@@ -1,7 +1,8 @@
 //! Writes the dead letters of one share partition (KIP-1191), one batch at a time.
 //!
 //! A record is archived only when its dead letter is committed. Any failure causes a retry, so a dead letter may be
-//! written twice. The broker writes with its own permissions, so the topic must opt in.
+//! written twice. The broker writes with its own permissions, so the dead-letter topic must opt in with
+//! `errors.deadletterqueue.group.enable`.
 
 use super::Env;
 use super::dead_letter_batch::{BuildRequest, DeadLetterBatch, Delay, OffsetRange, build};
@@ -28,7 +29,7 @@ use std::sync::Arc;
 const LETTERS_MAX: usize = 500;
 /// The backoff after a failed attempt to write dead letters, in ms.
 const RETRY_MS: u64 = 1_000;
-/// The pause after a [`Delay::Short`].
+/// The backoff after a [`Delay::Short`], such as a log that is still being opened.
 const SHORT_RETRY_MS: u64 = 50;
 /// After this many consecutive `Delay::Short` retries, the delay is treated as a `Delay::Problem`.
 const SHORT_RETRIES_MAX: u32 = 200;
@@ -38,7 +39,7 @@ const ATTEMPT_MAX_MS: u64 = 30_000;
 const PRODUCE_TIMEOUT_MS: i32 = 8_000;
 /// The minimum time between two log lines about a persistent problem, in ms.
 const NOTICE_EVERY_MS: u64 = 60_000;
-/// The config by which a topic opts in to dead letters.
+/// The topic config that allows a topic to be used as a dead-letter queue.
 const OPT_IN_CONFIG: &str = "errors.deadletterqueue.group.enable";
 
 #[derive(Default)]

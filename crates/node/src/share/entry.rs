@@ -26,8 +26,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 const IDLE_MAX_MS: u64 = 60_000;
 /// The pause after a failed write.
 const WRITE_RETRY_MS: u64 = 100;
-/// The number of the first state write after loading. It stores any start offset that this leader chose, so no record
-/// is delivered before it succeeds.
+/// The sequence number of the first state write after loading. That write stores any start offset that this leader
+/// chose, so no record is delivered before it succeeds.
 pub(super) const FIRST_WRITE: u64 = 1;
 
 /// A share partition in one leader epoch. Callbacks hold a reference to the entry instead of its key, so a late
@@ -51,7 +51,7 @@ pub(super) struct State {
     pub writes: Writes,
     pub dead_letters: DeadLetters,
     pub queue: Queue,
-    /// The end of the records that the group may see, as of the last check.
+    /// The end offset of the records that the share group may read, as of the last check.
     pub end: EndOffset,
     /// The end of the offsets delivered to consumers. No record at or after this offset was delivered.
     pub delivered_end: EndOffset,
@@ -208,7 +208,7 @@ impl Entry {
         Some(ShareProgress { dead_letter_problem: problem.unwrap_or("").to_owned(), ..progress })
     }
 
-    /// Does the work that is due.
+    /// Handles due timers: wakes requests that wait to retry a load, expires locks, and writes dead letters.
     pub(super) fn poll(self: &Arc<Self>, env: &mut Env<'_>) {
         self.change(env, |state, env| {
             let now_ms = env.now.monotonic_ms;
@@ -238,7 +238,7 @@ impl Entry {
 
     /// Applies a new image. Returns whether the entry needs [`Entry::poll`].
     ///
-    /// It never waits for the lock, because a fetch holds that while it reads the disk.
+    /// This method never waits for the state lock, because a fetch holds that lock while it reads the disk.
     pub(super) fn apply_metadata(
         &self,
         shares: &Shares,
@@ -333,7 +333,7 @@ impl Entry {
         if position.is_none() || state.queue.offer(position, env.out) {
             return;
         }
-        // Register before checking the log end, so that no append is missed.
+        // Register for the wakeup before checking the log end, so that no append is missed.
         self.log.wait_for_high_watermark(head);
         if self.refresh(state, env).is_ok() {
             let position = state.position();
@@ -392,7 +392,8 @@ impl Entry {
         state.writes.wake(number, env.out);
     }
 
-    /// Sends an operation to the share coordinator. `then` is not called once the entry is dropped.
+    /// Sends an operation to the share coordinator, and calls `then` with the result unless `State::is_dropped` is set
+    /// by then.
     pub(super) fn submit(
         self: &Arc<Self>,
         env: &mut Env<'_>,

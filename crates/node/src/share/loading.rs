@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 /// The pause after a failed read.
 const READ_RETRY_MS: u64 = 500;
-/// A load that has failed for this many ms gets a log line.
+/// If a load still fails this many ms after it began, the failure is logged once.
 const NOTICE_AFTER_MS: u64 = 10_000;
 
 pub(super) struct Load {
@@ -28,8 +28,8 @@ enum Phase {
     /// The share state is not being read yet. The first fetch at or after this time starts the read.
     Due(u64),
     Reading,
-    /// The stored state has no start offset. The next fetch chooses one, because the choice may have to wait for the
-    /// log, and a fetch can be parked.
+    /// The stored state has no start offset. The next fetch looks one up, because the lookup may have to wait for the
+    /// log, and a fetch can be parked meanwhile.
     WithoutStart(ShareState),
     Done,
 }
@@ -51,7 +51,7 @@ impl Load {
 }
 
 impl Entry {
-    /// Begins to read the state, if that is due.
+    /// Starts loading the share partition's state from the share coordinator, if an attempt is due.
     pub(super) fn begin_load(self: &Arc<Self>, state: &mut State, env: &mut Env<'_>) {
         if state.load.retry_ms().is_none_or(|at_ms| at_ms > env.now.monotonic_ms) {
             return;
@@ -63,7 +63,8 @@ impl Entry {
         self.submit(env, StateOp::Read(self.epoch), Self::handle_read_result);
     }
 
-    /// Continues the load. Until it is done, the error tells the fetch how to proceed.
+    /// Continues loading the share partition's state. Until it is loaded, returns an error that tells the fetch how to
+    /// proceed.
     pub(super) fn load(
         self: &Arc<Self>,
         state: &mut State,
@@ -126,7 +127,8 @@ impl Entry {
         let _ = self.refresh(state, env);
     }
 
-    /// Chooses the start offset. `None` if the log cannot provide it yet; the fetch is woken when it may.
+    /// Chooses the start offset according to `share.auto.offset.reset`. Returns `None` if the log cannot provide it
+    /// yet. `ticket` is then woken for a retry.
     fn choose_start(
         &self,
         state: &State,

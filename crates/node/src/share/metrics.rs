@@ -24,7 +24,7 @@ pub struct ShareNotice {
     pub partition: i32,
     /// The kind of problem.
     pub message: &'static str,
-    /// The offsets or the reason.
+    /// Details of the problem: the affected offsets, or its cause.
     pub detail: String,
 }
 
@@ -56,7 +56,7 @@ pub struct ShareMetrics {
     pub load_ms_max: u64,
     /// The record counts of all groups since startup.
     pub counts: Counts,
-    /// The counts by group and topic, while the group uses the topic.
+    /// The record counts by group and topic. Only pairs with a loaded share partition are listed.
     pub by_topic: BTreeMap<(Arc<str>, Arc<str>), Counts>,
     /// The loaded share partitions, each with its topic's name.
     pub partitions: Vec<(ShareKey, Arc<str>, ShareProgress)>,

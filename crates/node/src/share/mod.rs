@@ -134,7 +134,8 @@ impl Shares {
         !scheduled.closed.is_empty() || !scheduled.watched.is_empty()
     }
 
-    /// A group's progress in a partition that this broker leads. Without an entry only the end offset is known.
+    /// A share group's progress in a partition that this broker leads. If the share partition is not loaded, only the
+    /// end offset is known.
     pub fn progress(
         &self,
         node: &Node,
@@ -196,7 +197,8 @@ impl Shares {
         if let Some(entry) = entries.get(&key) {
             return Ok(Arc::clone(entry));
         }
-        // Read the view under the lock, so that `apply_metadata` finds the entry if a newer image arrives.
+        // Read the metadata while holding the `entries` lock. If a newer image arrives meanwhile, `apply_metadata` then
+        // cannot miss the new entry.
         let view = env.node.view();
         let (log, image) = led_partition(env.node.me(), &view, key.partition)
             .ok_or(ErrorCode::NotLeaderOrFollower)?;
@@ -219,7 +221,7 @@ impl Shares {
         self.entries.read().values().cloned().collect()
     }
 
-    /// Makes the next [`Timer::Shares`] visit an entry.
+    /// Makes the next [`Timer::Shares`] poll this share partition, even if its own timer is not due.
     fn watch(&self, key: &ShareKey) {
         self.scheduled.lock().watched.insert(key.clone());
     }

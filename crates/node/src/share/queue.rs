@@ -7,7 +7,7 @@ use crate::outbox::Outbox;
 use headwater_types::{EndOffset, Offset, Ticket};
 use std::collections::VecDeque;
 
-/// The first offset that could be acquired, and the end of the records that the group may see.
+/// A share partition's first acquirable offset, and the end offset of the records that the group may read.
 pub(super) type Position = (Offset, EndOffset);
 
 #[derive(Default)]
@@ -31,7 +31,7 @@ impl Queue {
         }
     }
 
-    /// Returns whether the fetch was waiting.
+    /// Removes a fetch from the queue. Returns whether it was queued.
     pub fn remove(&mut self, ticket: Ticket) -> bool {
         let index = self.0.iter().position(|one| one.ticket == ticket);
         index.and_then(|index| self.0.remove(index)).is_some()
@@ -41,8 +41,8 @@ impl Queue {
         self.0.front().map(|waiter| waiter.ticket)
     }
 
-    /// Wakes the first fetch that has not already failed to acquire at this position. Returns whether there is such a
-    /// fetch.
+    /// If `position` has records to acquire, wakes the first waiting fetch that has not already failed there. Returns
+    /// whether it found such a fetch.
     pub fn offer(&mut self, position: Option<Position>, out: &mut Outbox) -> bool {
         if !position.is_some_and(|(next, end)| end.covers(next)) {
             return false;

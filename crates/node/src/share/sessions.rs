@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// A member's share session. It is marked as ended before its record locks are released. So a fetch that checks the
-/// flag under the share partition's lock cannot acquire records that would never be released.
+/// A member's share session. `has_ended` is set before the session's record locks are released. So a fetch that checks
+/// `has_ended` under the share partition's lock never acquires records after that release.
 #[derive(Clone, Default)]
 pub(crate) struct Session {
     has_ended: Arc<AtomicBool>,
@@ -19,7 +19,7 @@ impl Session {
     }
 }
 
-/// A group and a member.
+/// The group id and member id that own a share session.
 type Owner = (Arc<str>, Arc<str>);
 
 #[derive(Default)]

@@ -1,5 +1,5 @@
-//! Joins a broker's two roles for share groups: partition leader ([`crate::share`]) and share coordinator
-//! ([`crate::share_state`]). The members belong to the group coordinator.
+//! Connects a broker's two roles for share groups: partition leader ([`crate::share`]) and share coordinator
+//! ([`crate::share_state`]). Group membership is handled by the group coordinator.
 
 use super::Shares;
 use crate::coordinators::Coordinator;

@@ -86,7 +86,7 @@ impl<R: Send + 'static> Results<R> {
         (!inner.is_parked).then(|| std::mem::take(&mut inner.results))
     }
 
-    /// Calls `then` when all results have arrived. At the deadline the missing ones are REQUEST_TIMED_OUT.
+    /// Calls `then` when all results have arrived, or at the deadline with REQUEST_TIMED_OUT for each missing result.
     pub fn wait<T: 'static>(
         self: Arc<Self>,
         call: &mut Call<'_>,

@@ -38,7 +38,8 @@ const REQUEST_PARTITIONS_MAX: usize = 1_000;
 
 type ProgressResult = Result<ShareProgress, ErrorCode>;
 
-/// Asks the partitions' leaders for at most 5 s, and calls `then` with the results in the order of `keys`.
+/// Requests each share partition's progress from its leader, with a timeout of 5 s. Calls `then` with the results in
+/// the order of `keys`.
 pub(crate) fn query_leaders<T: 'static>(
     call: &mut Call<'_>,
     keys: Vec<ShareKey>,

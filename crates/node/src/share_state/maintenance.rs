@@ -24,7 +24,7 @@ pub struct ShareStateMetrics {
     pub lags: Vec<ShareLag>,
     /// The state writes of the share partitions that this broker leads.
     pub writes: Timed,
-    /// The writes that have failed.
+    /// The number of state writes that have failed.
     pub failed_writes: u64,
 }
 
@@ -44,7 +44,7 @@ pub struct ShareLag {
     pub lag: Option<i64>,
 }
 
-/// Start offset and lag.
+/// The start offset and the lag of each share partition.
 type Lags = BTreeMap<ShareKey, (i64, Option<i64>)>;
 
 #[derive(Default)]

@@ -41,14 +41,14 @@ pub(crate) type StateCallback = Box<dyn FnOnce(&Node, StateResult, Now, &mut Out
 pub(crate) type PeerCallback =
     Box<dyn FnOnce(&Node, Result<PeerResponse, String>, Now, &mut Outbox) + Send>;
 
-/// The maximum size of another broker's response. A state has at most 1 MiB.
+/// The maximum size of another broker's response. The state of one share partition takes at most 1 MiB.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
 impl CoordinatorKind for ShareStates {
     const TOPIC: &'static str = SHARE_STATE_TOPIC;
     const RESPONSE_TIMER: Option<Timer> = Some(Timer::SharePersister);
-    /// Never skip an undecodable record, because it may be the only snapshot of a share state. Its group would start
-    /// over, and pruning would delete the record.
+    /// Never skip an undecodable record, because it may be the only snapshot of a share-partition's state. If it were
+    /// skipped, the group would lose its progress, and pruning would delete the record.
     const SKIPS_UNREADABLE: bool = false;
     const UNREADABLE_ERROR: ErrorCode = ErrorCode::CorruptMessage;
 

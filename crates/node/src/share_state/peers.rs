@@ -1,4 +1,5 @@
-//! Sends dead letters and queries for a share group's offsets to other brokers, one request at a time.
+//! Sends two kinds of share group requests to other brokers: dead letter writes and offset queries. Each connection has
+//! one request in flight at a time.
 
 use super::{PeerCallback, PollTimer, RESPONSE_BYTES_MAX, schedule_poll_now};
 use crate::node::Node;
@@ -41,8 +42,8 @@ struct Caller {
 }
 
 impl SharePeers {
-    /// Sends a request once, with a timeout of 10 s. It only queues, so any lock may be held. `done` is called exactly
-    /// once, later, with no lock held.
+    /// Sends a request without retries, with a timeout of 10 s. This call only queues the request, so the caller may
+    /// hold any lock. `done` is called exactly once, later, with no lock held.
     pub fn send(
         &self,
         to: ConnectionKey,

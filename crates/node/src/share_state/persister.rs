@@ -1,4 +1,4 @@
-//! Takes each operation on a share partition's state to its share coordinator, and brings the result back.
+//! Sends each share state operation to its share coordinator, and returns the result to the caller.
 
 use super::queue::{PendingOp, Queue};
 use super::{PollTimer, RESPONSE_BYTES_MAX, StateCallback, schedule_poll_now, wire};
@@ -22,7 +22,7 @@ const CONNECTIONS: u8 = 8;
 
 const NOT_AVAILABLE: StateResult = Err(ErrorCode::CoordinatorNotAvailable);
 
-/// The client of all share coordinators.
+/// Sends this broker's share state operations to the share coordinators.
 #[derive(Default)]
 pub(crate) struct Persister(Mutex<Inner>);
 
@@ -204,8 +204,8 @@ impl Inner {
                 // metadata lags.
                 ErrorCode::UnknownTopicOrPartition
                     if !round.view.has_partition(pending.key.partition) => {}
-                // The coordinator cannot read its log. Fail a state summary at once, so that an operator sees the
-                // cause. Other operations retry, because a new leader may be able to read the log.
+                // The coordinator cannot read its log. Fail a request for the state summary at once, so that an
+                // operator sees the cause. Retry other operations, because a new leader may be able to read the log.
                 ErrorCode::CorruptMessage if matches!(pending.op, StateOp::Summary) => {}
                 ErrorCode::UnknownTopicOrPartition
                 | ErrorCode::CorruptMessage
@@ -260,7 +260,8 @@ impl<'a> Round<'a> {
     }
 }
 
-/// A state machine identifies its callers by ticket. This ticket encodes an operation id, and belongs to no worker.
+/// Encodes an operation id as a ticket, because a state machine identifies its callers by ticket. The ticket belongs to
+/// no worker.
 fn ticket_of(id: u64) -> Ticket {
     Ticket { worker: WorkerId(u16::MAX), place: id as u32, generation: (id >> 32) as u32 }
 }

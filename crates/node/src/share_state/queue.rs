@@ -18,7 +18,7 @@ const BACKOFF_MAX_MS: u64 = 320;
 /// The maximum number of operations in one request.
 const REQUEST_OPS_MAX: usize = 200;
 
-/// A request takes no more operations once its writes have this many batches.
+/// No more operations are added to a request once its writes contain this many state batches.
 const BATCHES_MAX: usize = 100_000;
 
 /// The maximum number of queued operations to skip while one request is built.
@@ -32,9 +32,9 @@ pub(super) struct PendingOp {
     pub key: ShareKey,
     pub op: StateOp,
     pub done: StateCallback,
-    /// Whether another broker sent it. Then it is neither retried nor forwarded.
+    /// Whether the operation came from another broker. Such operations are neither retried nor forwarded.
     pub is_from_peer: bool,
-    /// When its first attempt began.
+    /// When the operation's first attempt began.
     pub since_ms: Option<u64>,
     backoff_ms: u64,
 }
@@ -45,8 +45,8 @@ impl PendingOp {
     }
 }
 
-/// Each pending operation is ready, paused, queued, in flight, or at a local coordinator. Those lists may still hold
-/// the ids of finished operations.
+/// The persister's pending operations. Each one is in `ready`, `paused`, `queued` or `in_flight`, or is being handled
+/// by a local coordinator. These collections may also hold stale ids of finished operations.
 #[derive(Default)]
 pub(super) struct Queue {
     /// All pending operations by id. Ids increase, so the first operation has the earliest deadline.

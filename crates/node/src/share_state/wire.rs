@@ -67,7 +67,7 @@ pub(super) fn results(response: &PeerResponse) -> Vec<(TopicPartition, StateResu
 }
 
 impl PeerResponse {
-    /// Whether a request of share groups has failed because its sender lacks CLUSTER_ACTION.
+    /// Whether this response rejects a share group request because the requesting broker lacks CLUSTER_ACTION.
     pub fn denies_share_request(&self) -> bool {
         let denied = ErrorCode::ClusterAuthorizationFailed;
         match self {
@@ -273,7 +273,8 @@ impl Outcome for read::PartitionResult {
         }));
     }
 
-    /// The response has no leader epoch and no delivery complete count.
+    /// Converts the response to a share state. The leader epoch is `NONE` and the delivery complete count is 0, because
+    /// the response carries neither.
     fn state(&self) -> StateResult {
         let batches = self
             .state_batches

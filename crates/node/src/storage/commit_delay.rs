@@ -9,23 +9,23 @@
 
 use std::time::Duration;
 
-/// The longest delay, however long a commit takes.
+/// The upper limit on how long a group commit waits for more appends, even if commits are slow.
 const DELAY_MAX: Duration = Duration::from_millis(10);
 /// The next group commit is delayed only after a commit of at most this many bytes. Merging larger commits saves
 /// little, because their duration depends mostly on their size.
 const BYTES_MAX: usize = 256 * 1024;
-/// The maximum exponent of the backoff. After repeated waits for more appends have timed out, about `2^BACKOFF_MAX`
-/// commits begin at once before one waits again.
+/// The maximum exponent of the backoff. After repeated misses, only about one in `2^BACKOFF_MAX` commits is delayed.
 const BACKOFF_MAX: u32 = 8;
 
 /// Tracks the recent group commits of one log directory, to decide whether the next commit waits for more appends.
 #[derive(Debug, Default)]
 pub(crate) struct CommitDelay {
-    /// The number of appends in the latest commit. 0 if that commit was large.
+    /// The number of appends in the latest group commit. It is 0 after a large commit, so that the next one is not
+    /// delayed.
     covered: u32,
     /// The durations of the last two commits that were timed.
     times: [Duration; 2],
-    /// The number of appends that the running delay waits for.
+    /// While a commit is being delayed, the number of appends that it waits for.
     target_appends: Option<u32>,
     backoff: u32,
     /// How many more commits begin without delay.
@@ -57,7 +57,8 @@ impl CommitDelay {
         self.target_appends.is_some_and(|wanted| pending >= wanted)
     }
 
-    /// Ends a running delay.
+    /// Ends the current delay, if any. If fewer appends are `pending` than it waited for, later commits are delayed
+    /// less often.
     pub fn end_delay(&mut self, pending: u32) {
         match self.target_appends.take() {
             None => {}

@@ -56,8 +56,8 @@ impl Node {
     #[doc(alias = "keep_house")]
     pub fn run_housekeeping(&self, now: Now, out: &mut Outbox) -> HousekeepingFailures {
         let retention = self.apply_retention(now, out);
-        // Write the checkpoints before removing deleted directories. While a checkpoint lists a deleted partition, the
-        // directory shows that the partition was deleted rather than lost. Each step runs even if another fails.
+        // Write the checkpoints before removing the directories of deleted partitions. Otherwise a checkpoint could
+        // list a partition that has no directory, which looks like data loss. Each step runs even if another fails.
         let outcomes = [
             self.write_checkpoints(),
             self.remove_deleted(),

@@ -23,7 +23,7 @@ use std::sync::{Arc, OnceLock};
 use std::task::Waker;
 use std::time::Duration;
 
-/// A log directory with its group commit.
+/// A log directory, with the state for syncing its partitions together (group commit).
 #[doc(alias = "Folder")]
 pub struct BrokerLogDir {
     storage: LogDir,
@@ -36,7 +36,7 @@ pub struct BrokerLogDir {
     /// The first write or sync that failed.
     failure: OnceLock<DiskError>,
     sync: Mutex<SyncState>,
-    /// Appends that wait for the next sync.
+    /// The number of appends that wait for the next sync.
     pending: AtomicU32,
 }
 
@@ -118,7 +118,7 @@ impl BrokerLogDir {
         self.sync.lock().dirty.push(partition);
     }
 
-    /// Counts appends that wait for the next sync.
+    /// Adds `count` to the number of appends that wait for the next sync.
     pub(crate) fn count_appends(&self, count: usize) {
         self.pending.fetch_add(u32::try_from(count).unwrap_or(0), Ordering::Relaxed);
     }
@@ -144,8 +144,8 @@ impl BrokerLogDir {
         }
     }
 
-    /// Submits the next sync to the disk, or runs it on this thread if the disk's queue is full. `running` must be set
-    /// on the caller's behalf.
+    /// Submits the next sync to the disk, or runs it on this thread if the disk's queue is full. The caller must be the
+    /// one that holds the `running` flag.
     fn submit(&self, out: &mut Outbox) {
         while let Some(task) = self.next_task(out) {
             let submitted = match buggify::fires("directory: the disk's queue is full") {
@@ -180,8 +180,8 @@ impl BrokerLogDir {
         Some(task)
     }
 
-    /// Takes the dirty partitions and their append count, or clears `running` if there are none. Sync plans are made
-    /// without the `sync` lock, because a thread that holds a partition's lock may be waiting for it.
+    /// Takes the dirty partitions and their append count, or clears `running` if there are none. The caller builds
+    /// their sync plans after the `sync` lock is released, because locking a partition while holding it could deadlock.
     fn take_dirty(&self) -> Option<(Vec<Arc<Partition>>, u32)> {
         let mut state = self.sync.lock();
         let appends = self.pending.swap(0, Ordering::Relaxed);
@@ -242,7 +242,8 @@ impl BrokerLogDir {
     }
 }
 
-/// [`Node::complete`] in two steps, for a shell that runs the next commit on the same thread.
+/// These methods split [`Node::complete`] into two steps, for a shell that runs the next group commit on the same
+/// thread.
 impl Node {
     /// Handles a completed commit. `took` is its duration, if the shell has timed it. The shell must call
     /// [`Node::next_commit`] after the returned delay, or when `waker` is woken.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 /// Writes the checkpoints of these partitions, once per log directory. Blocks on the disk.
 ///
 /// # Errors
-/// The first log directory that could not be written. The others are still written.
+/// The error of the first log directory that could not be written. The others are still written.
 pub(crate) fn write(partitions: &[Arc<Partition>]) -> Result<(), LogDirError> {
     let log_dirs = partitions.iter().map(|partition| partition.log_dir());
     let log_dirs: BTreeMap<_, _> = log_dirs.map(|log_dir| (log_dir.token(), log_dir)).collect();

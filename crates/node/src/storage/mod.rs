@@ -1,6 +1,7 @@
 //! The log directories and their background work: syncs, replica moves, compaction, scrubbing and tiered storage.
 //!
-//! It reaches an open log through its [`Partition`](crate::Partition), and sends no request to another broker.
+//! This module accesses an open log through the log's [`Partition`](crate::Partition), and sends no request to another
+//! broker.
 
 pub(crate) mod cleaning;
 pub(crate) mod commit_delay;

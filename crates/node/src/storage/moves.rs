@@ -23,8 +23,8 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use thiserror::Error;
 
-/// How often the future replica may be truncated or restarted without progress before the move fails. This prevents an
-/// endless loop if the source replica's leader epochs do not match its records.
+/// How many times the future replica may be truncated or restarted without progress before the move fails. This
+/// prevents an endless loop if the source replica's leader epochs do not match its records.
 const REWINDS_MAX: u32 = 16;
 /// The bytes that a move copies before it yields to another move.
 const STEP_BYTES: i64 = 8 << 20;
@@ -66,7 +66,8 @@ pub(crate) struct Move {
     /// The future replica's end offset and size, for DescribeLogDirs.
     end: AtomicI64,
     size_bytes: AtomicU64,
-    /// How often the copy was truncated or restarted since it reached its highest end offset, and that offset.
+    /// A pair: how often the future replica was truncated or restarted since it reached its highest end offset, and
+    /// that highest offset.
     rewinds: Mutex<(u32, EndOffset)>,
     /// The bytes that the throttle still allows.
     allowance: AtomicI64,
@@ -296,7 +297,7 @@ impl Moves {
                 Some(rate) => {
                     let share = rate.saturating_mul(passed_ms) / 1_000 / count;
                     let share = i64::try_from(share).unwrap_or(UNLIMITED);
-                    // Drop any unused allowance, but deduct the bytes that were copied beyond the last one.
+                    // Unused allowance does not carry over. An overdraft does, and reduces the new allowance.
                     let before = one.allowance.load(Ordering::Acquire).min(0);
                     one.allowance.store(before.saturating_add(share), Ordering::Release);
                 }

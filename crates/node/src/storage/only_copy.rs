@@ -25,9 +25,9 @@ impl Node {
         image.directory_of(self.me()).is_some_and(is_missing) && image.has_only_copy_on(self.me())
     }
 
-    /// Handles a log directory that is back after the broker ran without it. A log in it is set aside as a stray if the
-    /// partition has since continued in another log directory, which is now missing. Call it with current metadata,
-    /// before the broker registers.
+    /// Renames outdated logs as strays in a log directory that has returned after the broker ran without it. A log is
+    /// outdated if the metadata now assigns the partition's only replica to another, missing log directory. Call this
+    /// with current metadata, before the broker registers.
     pub(crate) fn set_aside_abandoned_logs(
         &self,
         log_dir: &BrokerLogDir,

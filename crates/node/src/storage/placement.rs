@@ -16,10 +16,10 @@ const ALL_LOG_DIRS: &str = "*";
 /// The log directories, and the partitions that they held at startup.
 pub(crate) struct LogDirs {
     all: Vec<Arc<BrokerLogDir>>,
-    /// Their paths as configured.
+    /// The log directories' paths as configured.
     configured: Vec<PathBuf>,
-    /// The indexes of the log directories that held each partition. There are several only after a crash at the end of
-    /// a move.
+    /// The indexes of the log directories in which each partition was found at startup. A partition is in several only
+    /// after a crash at the end of a replica move.
     found: BTreeMap<TopicPartition, Vec<usize>>,
     /// The log directory index of each partition whose topic id is unreadable, keyed by topic name. A power cut may
     /// have torn the file that holds the id.
@@ -56,7 +56,8 @@ impl LogDirs {
         &self.all
     }
 
-    /// The log directories that held a partition when the broker started.
+    /// The log directories in which this partition was found at startup, except those where it has since been set
+    /// aside.
     pub fn found(&self, key: TopicPartition) -> impl Iterator<Item = &Arc<BrokerLogDir>> {
         let indexes = self.found.get(&key).map_or(&[][..], Vec::as_slice);
         let log_dirs = indexes.iter().filter_map(|index| self.all.get(*index));
@@ -70,8 +71,8 @@ impl LogDirs {
 
     /// The log directory with a partition's files. If there are several, the assigned one wins.
     ///
-    /// If the files are gone or their topic id is damaged, this is the log directory that expects the log to have
-    /// records. Only that one notices the loss.
+    /// If the files are missing or their topic id is damaged, returns the log directory that expects the log to have
+    /// records, because only opening the log there detects the loss.
     pub fn locate(&self, log: &LogIdentity, assigned: DirectoryId) -> Option<&Arc<BrokerLogDir>> {
         let is_unassigned = |log_dir: &&Arc<BrokerLogDir>| log_dir.id() != assigned;
         let key = TopicPartition { topic: log.topic_id, partition: log.partition };
@@ -155,7 +156,7 @@ impl LogDirs {
         log_dir.path() == named || configured.is_some_and(|configured| configured == named)
     }
 
-    /// The entries in a list of log directories to cordon that this broker does not have.
+    /// Returns the entries of a `cordoned.log.dirs` list that match none of this broker's log directories.
     pub fn unknown<'n>(&self, list: &'n str) -> Vec<&'n str> {
         let named = list.split(',').map(str::trim).filter(|named| !named.is_empty());
         let is_known = |named: &str| {

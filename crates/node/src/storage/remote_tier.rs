@@ -14,7 +14,8 @@ use std::sync::{Arc, OnceLock};
 pub enum RemoteLookup<T> {
     /// The result.
     Ready(T),
-    /// The work is running or queued. The ticket is woken when it has ended, or when a retry may succeed.
+    /// The lookup is running or queued. The caller's parked request is woken when it completes, or when a retry may
+    /// succeed.
     Pending,
     /// The work has failed. A later call tries again.
     Failed(Error),
@@ -33,9 +34,10 @@ pub struct RemoteRead {
 
 /// The shell's tiered storage. No method may block or lock a partition, because the node calls them under a partition's lock.
 pub trait RemoteTier: Send + Sync {
-    /// Reads from one chunk, below its segment's end and `upper`. It skips chunks and segments without records, and
-    /// fails at a gap. If no bytes are returned, `next` is `from` if nothing fits, and otherwise the lower of `upper`
-    /// and the manifest's end. With a `bytes_max` of 0 and without `at_least_one` it only loads the chunk.
+    /// Reads records from one chunk, stopping at `upper` or the segment's end. Skips chunks and segments without
+    /// records, and fails at a gap. In an empty result, `next` is `from` if no batch fit the size limit, and otherwise
+    /// the lower of `upper` and the manifest's end. If `bytes_max` is 0 and `at_least_one` is false, this only loads
+    /// the chunk.
     fn read(
         &self,
         manifest: &Arc<Manifest>,
@@ -46,7 +48,8 @@ pub trait RemoteTier: Send + Sync {
         ticket: Option<Ticket>,
     ) -> RemoteLookup<RemoteRead>;
 
-    /// The first record from the manifest's start to `upper` with at least that timestamp: its offset, timestamp and epoch.
+    /// Finds the first record between the manifest's start and `upper` whose timestamp is at least `timestamp_ms`.
+    /// Returns its offset, timestamp and leader epoch.
     fn find_time(
         &self,
         manifest: &Arc<Manifest>,
@@ -68,7 +71,7 @@ pub trait RemoteTier: Send + Sync {
     /// start offset or the config has changed.
     fn wake_uploader(&self, partition: TopicPartition);
 
-    /// Called for a new image, if it or the previous one has tiered topics or pending tier deletions.
+    /// Called when the metadata image changes, if the old or the new image has tiered topics or pending tier deletions.
     fn image_changed(&self);
 
     /// Returns the remote store's configuration problem, if the last check found one that only the operator can fix.
@@ -104,7 +107,7 @@ impl TierSlot {
         }
     }
 
-    /// See [`View::has_caught_up`].
+    /// Whether the metadata includes everything committed before this broker started. See [`View::has_caught_up`].
     pub fn has_caught_up(&self) -> bool {
         self.has_caught_up.load(Ordering::Acquire)
     }
@@ -123,7 +126,7 @@ impl Node {
         self.storage.tier.remote()
     }
 
-    /// Applies a new metadata image.
+    /// Notifies tiered storage of a new metadata image.
     pub(crate) fn apply_tier_metadata(&self, old: &Image, view: &View) {
         self.storage.tier.has_caught_up.store(view.has_caught_up, Ordering::Release);
         let has_tiers = |image: &Image| {

@@ -35,7 +35,7 @@ struct State {
     ticks: u64,
     /// When log directories were last reported to the controller, on the monotonic clock.
     directories_reported_ms: Option<u64>,
-    /// Shows whether a task is discarding logs: that task holds the only strong reference.
+    /// Can be upgraded while a task is discarding logs, because that task holds the only strong reference.
     discarding: Weak<()>,
     has_listed_strays: bool,
     /// Logs of deleted topics that were found at startup. They are removed once the broker has registered.
@@ -56,8 +56,8 @@ impl State {
 }
 
 impl Node {
-    /// Ticks each partition, and starts its due work. One pass does everything, because the main cost of an idle
-    /// partition is loading it from memory.
+    /// Ticks each partition, and starts its due work. All checks share one pass, because CPU cache misses are the main
+    /// cost of visiting an idle partition.
     pub(crate) fn tick_partitions(&self, view: &View, now: Now, out: &mut Outbox) {
         let (mut misplaced, mut discarded, mut gone) = (Vec::new(), Vec::new(), Vec::new());
         // Until the broker has registered, its metadata may be stale.
@@ -94,8 +94,8 @@ impl Node {
                     None => {}
                 }
             }
-            // While the broker is fenced, do not change its on-disk lists of topics that commit without an fsync. The
-            // broker may not yet have reported the lists from before its restart to the controller.
+            // Do not update the on-disk lists of topics that commit without an fsync until the broker is registered and
+            // unfenced. Before that, the controller may not have received the lists from the previous run.
             view.image.broker(self.me()).filter(|me| is_registered && !me.fenced).map(|_| wanted)
         });
         if let Some(isr_check) = isr_check {
@@ -185,7 +185,8 @@ impl Node {
         }
     }
 
-    /// Removes damaged replicas that have been replaced, and lists strays once. May block.
+    /// Removes the files of damaged replicas that have been replaced. The first run also reports stray partition
+    /// directories. May block.
     pub(crate) fn clean_up_leftovers(&self) -> Result<(), HousekeepingError> {
         if !self.is_registered(&self.view().image) {
             return Ok(());
@@ -214,7 +215,8 @@ impl Node {
     fn list_strays(&self, log_dir: &BrokerLogDir) {
         let view = self.view();
         for found in log_dir.storage().found() {
-            // Look up by name, because a new topic may have replaced the one that was found.
+            // Look the topic up by name, because it may have been recreated with a new id since this directory was
+            // found.
             let topic = view.image.topic_named(&found.topic);
             let is_held =
                 topic.and_then(|topic| view.partition(topic.id, found.partition.0)).is_some();

@@ -1,8 +1,9 @@
 //! The scrubber rereads cold log data in the background to detect corruption, at the rate of
 //! `log.scrub.bytes.per.second`.
 //!
-//! One job at a time visits the partitions in key order, and takes a partition's lock for one small chunk at a time. A
-//! log that is not open yet is skipped until the next round; retention opens those that have files.
+//! Only one scrub job runs at a time. It visits the partitions in order, and holds a partition's lock only for one
+//! small chunk. A log that is not open yet is skipped until the next round; the retention task eventually opens every
+//! log that has files.
 
 use crate::node::View;
 use crate::outbox::{Outbox, Pool};
@@ -61,7 +62,7 @@ impl Scrubber {
     }
 
     fn run(&self, view: &View) {
-        // The guard lets the next job run even after a panic.
+        // The guard clears `running` even after a panic, so that the next scrub can start.
         let _ended = RunGuard(self);
         let allowance_bytes = self.state.lock().allowance_bytes;
         let mut left_bytes = allowance_bytes;

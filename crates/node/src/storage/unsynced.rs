@@ -1,7 +1,8 @@
-//! Lists on disk the topics whose committed records a crash of this broker may lose.
+//! Keeps an on-disk list of the topics that may lose committed records if this broker crashes.
 //!
-//! After a crash the controller must not elect such replicas. The `durability` setting at restart does not identify
-//! them, because it may have been raised just before the crash, or in the settings file after it. So:
+//! After a crash the controller must not elect this broker's replicas of those topics. The `durability` setting at
+//! restart does not identify them, because it may have been raised just before the crash, or in the settings file
+//! afterwards. So:
 //!
 //! 1. A replica with `durability=replicated` behaves as with `durability=fsync` until its topic is on the list in every
 //!    log directory.
@@ -32,7 +33,7 @@ enum Phase {
     Equal,
     /// A log directory's on-disk list may have topics that are not in `listed`.
     Unequal,
-    /// A task writes the lists.
+    /// A task is writing the on-disk lists of unsynced topics.
     Writing,
 }
 

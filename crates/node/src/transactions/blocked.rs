@@ -16,10 +16,11 @@ use headwater_types::{Now, Offset, ProducerId, TopicPartition};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The interval between two checks of all partitions, in ms. Coordinators have that long to return a transactional id.
+/// The interval between two checks of all partitions, in ms. It is also the timeout for looking up a transactional id
+/// at the coordinators.
 const CHECK_EVERY_MS: u64 = 30_000;
 
-/// Kafka counts a transaction as late if its last write is this much older than the maximum timeout, in ms.
+/// As in Kafka, a transaction is late once it has had no write for the maximum transaction timeout plus this many ms.
 const LATE_PADDING_MS: i64 = 300_000;
 
 /// The oldest open transaction of each partition that this broker leads.
@@ -45,7 +46,7 @@ struct OldestTransaction {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Watched,
-    /// The coordinators were asked for its transactional id.
+    /// The coordinators were asked for the transactional id of the blocking transaction.
     IdRequested,
     Reported,
 }
@@ -65,7 +66,7 @@ impl BlockedPartitions {
         self.0.lock().oldest.values().filter(|oldest| oldest.is_late).count()
     }
 
-    /// Checks all partitions, if that is due.
+    /// Looks for overdue open transactions in all partitions, if the periodic check is due.
     pub fn tick(&self, node: &Node, view: &View, now: Now, out: &mut Outbox) {
         let overdue = self.0.lock().find_overdue(node.events(), view, now);
         if overdue.is_empty() {

@@ -43,11 +43,11 @@ const RESPONSE_TIMEOUT_MS: u64 = 10_000;
 /// The maximum number of partitions in one request.
 const REQUEST_PARTITIONS_MAX: usize = 10_000;
 
-/// Appends a marker to a partition that this broker leads. For the offsets topic, it also notifies the group
-/// coordinator.
+/// Appends a transaction marker to a partition that this broker leads. For `__consumer_offsets`, also notifies the
+/// group coordinator.
 ///
 /// # Errors
-/// Nothing was appended.
+/// The marker could not be appended.
 pub(crate) fn write_marker(
     node: &Node,
     partition: &Arc<Partition>,
@@ -100,15 +100,15 @@ struct Job {
     decision: Decision,
     /// The partitions whose marker is not committed yet.
     remaining: BTreeMap<(Str, i32), Stage>,
-    /// When the first attempt has failed.
+    /// The time of the first failed attempt, if any.
     failing_since_ms: Option<u64>,
     /// Whether the broker has warned of this job's failures.
     is_reported: bool,
     /// Whether a marker was abandoned because its partition kept rejecting the producer epoch as stale.
     is_stale: bool,
-    /// Polls skip the job until this time, because all its markers wait for a retry.
+    /// The job is skipped until this time, because all of its remaining markers are backing off before a retry.
     backoff_until_ms: u64,
-    /// The number of its markers whose partition had no leader when the job was last advanced.
+    /// How many of this job's markers were for a leaderless partition when the job was last advanced.
     leaderless: u64,
 }
 
@@ -122,7 +122,8 @@ enum Stage {
 }
 
 impl MarkerQueue {
-    /// Queues the markers for a coordinator's committed decision.
+    /// Queues the transaction markers for a commit or abort decision, once that decision is committed in the
+    /// transaction log.
     pub fn add(&self, from: &HostedMachine<Transactions>, markers: Markers, out: &mut Outbox) {
         let Markers { decision, partitions } = markers;
         let left = partitions.iter().flat_map(|(topic, indexes)| {
@@ -148,8 +149,8 @@ impl MarkerQueue {
         });
     }
 
-    /// Advances each marker as far as possible. One thread does that at a time. A second caller leaves its work to the
-    /// first and returns, because a stalled disk may block the first.
+    /// Advances each pending transaction marker write as far as possible. Only one thread polls at a time. A second
+    /// caller requests another poll and returns instead of waiting, because the first may be blocked on a stalled disk.
     pub fn poll(&self, node: &Node, now: Now, out: &mut Outbox) {
         self.needs_poll.store(true, Ordering::SeqCst);
         let Some(mut state) = self.state.try_lock() else { return };
@@ -239,11 +240,12 @@ impl MarkerQueue {
 }
 
 impl Job {
-    /// Handles a failed attempt. Returns the partition's next stage, or `None` if it can never accept the marker.
+    /// Handles a failed attempt to write a transaction marker. Returns when to retry, or `None` if the partition can
+    /// never accept the marker.
     ///
-    /// Epoch errors are retried too, because a replaced coordinator stops anyway once its metadata is updated. If the
-    /// producer epoch keeps being rejected, a log repair has removed this coordinator's newer records, and no attempt
-    /// can succeed. The marker is then abandoned, so that it does not block the transactional id forever.
+    /// Even epoch errors are retried, because a deposed coordinator stops once it sees the new metadata. A persistent
+    /// INVALID_PRODUCER_EPOCH means that a log repair removed this coordinator's newer records, so no retry can
+    /// succeed. The marker is then abandoned, to unblock the transactional id.
     fn handle_failure(
         &mut self,
         node: &Node,
@@ -268,7 +270,7 @@ impl Job {
         (!is_skipped).then(|| Stage::Due(now.monotonic_ms.saturating_add(pause_ms)))
     }
 
-    /// Applies the outcome of an attempt.
+    /// Applies the result of an attempt to write one partition's transaction marker.
     fn handle_result(&mut self, node: &Node, key: (Str, i32), error: ErrorCode, now: Now) {
         let next = if error == ErrorCode::None {
             None
@@ -282,7 +284,7 @@ impl Job {
     }
 }
 
-/// One pass over all jobs.
+/// One pass over all transactions whose markers are being written.
 struct Round<'a> {
     node: &'a Node,
     view: &'a View,
@@ -376,7 +378,8 @@ impl Round<'_> {
             Stage::Written(partition, pending_append) => {
                 return partition.watch_marker(*pending_append).map_err(|error| code_of(&error));
             }
-            // Keep waiting for the response only while that broker leads, because a deposed leader may never respond.
+            // Wait for the response only while `broker` is still the leader, because a deposed leader may never
+            // respond.
             Stage::Sent(broker) if leader == Some(*broker) => return Ok(false),
             Stage::Due(at_ms) if *at_ms > self.now.monotonic_ms => return Ok(false),
             Stage::Sent(..) | Stage::Due(_) => {}
@@ -395,8 +398,8 @@ impl Round<'_> {
         partition.watch_marker(pending_append).map_err(|error| code_of(&error))
     }
 
-    /// Adds a marker to the next request to a broker, and returns the marker's new stage. `None` if the marker must
-    /// wait for a response from that broker.
+    /// Adds a transaction marker to the next request to `broker`, and returns the marker's new stage. Returns `None` if
+    /// that request is full or an earlier one is still in flight.
     fn send(
         &mut self,
         broker: BrokerId,

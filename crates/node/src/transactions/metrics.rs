@@ -27,8 +27,8 @@ pub struct TransactionMetrics {
     pub verifications: Timed,
     /// Verifications that a coordinator has rejected or not answered.
     pub failed_verifications: u64,
-    /// Partitions led by this broker whose oldest open transaction has had no write for 5 minutes beyond the maximum
-    /// timeout.
+    /// The number of partitions led by this broker with a late transaction: the oldest open one has been idle for over
+    /// 5 minutes longer than the maximum transaction timeout.
     pub late_partitions: usize,
 }
 
@@ -37,7 +37,7 @@ pub struct TransactionMetrics {
 pub struct Timed {
     /// The number of occurrences.
     pub count: u64,
-    /// Their total duration, in ms.
+    /// The total duration of all occurrences, in ms.
     pub sum_ms: u64,
 }
 

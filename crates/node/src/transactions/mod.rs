@@ -1,7 +1,7 @@
 //! This broker's part in transactions.
 //!
-//! [`crate::coordinators`] hosts the transactional ids of each partition of `__transaction_state` that is led here. Two
-//! messages connect a coordinator and the leaders of partitions:
+//! [`crate::coordinators`] hosts the transaction coordinator for each `__transaction_state` partition that this broker
+//! leads. Coordinators and partition leaders exchange two messages:
 //!
 //! | message | from | to | between brokers |
 //! |---|---|---|---|

@@ -21,7 +21,7 @@ pub(crate) fn change<T: 'static>(
     })
 }
 
-/// The outcome of the one change that was asked for.
+/// Extracts the result of a request that carried a single `Change`.
 pub(super) fn outcome_of(responses: &[Response]) -> Result<Producer, ErrorCode> {
     responses.first().map_or(Err(ErrorCode::CoordinatorNotAvailable), Response::producer)
 }

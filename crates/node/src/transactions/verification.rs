@@ -31,12 +31,12 @@ const QUEUED_MAX: usize = 100_000;
 /// The maximum number of verifications in one request.
 const REQUEST_TRANSACTIONS_MAX: usize = 1_000;
 
-/// Asks the coordinator of `id` whether `partitions` belong to the transaction, unless there are none. With
-/// `transaction.version` 2 the coordinator also adds them. Later requests of the connection wait meanwhile, so that
-/// sequence numbers stay in order.
+/// Asks the coordinator of `id` whether `partitions` belong to the transaction. An empty list succeeds immediately.
+/// With `transaction.version` 2 the coordinator also adds them. Later requests on the connection wait for the result,
+/// so that sequence numbers stay in order.
 ///
-/// The errors are those of the newest AddPartitionsToTxn, except that a coordinator that cannot respond now always
-/// gives COORDINATOR_NOT_AVAILABLE.
+/// Error codes are as in the latest AddPartitionsToTxn version, except that a temporarily unavailable coordinator
+/// always results in COORDINATOR_NOT_AVAILABLE.
 pub(crate) fn start_verification(
     call: &mut Call<'_>,
     id: &str,
@@ -107,7 +107,8 @@ pub(crate) enum Verification {
 /// A verification that waits for the coordinator's response.
 pub(crate) struct PendingVerification {
     began_ms: u64,
-    /// `None` if the coordinator is on this broker, because it enforces its own deadline.
+    /// When to stop waiting. `None` if the coordinator is on this broker, because a local coordinator enforces its own
+    /// deadline.
     pub deadline_ms: Option<u64>,
 }
 
@@ -180,19 +181,20 @@ impl VerificationRequest {
     }
 }
 
-/// The pending verifications for other brokers.
+/// The transaction verifications that are queued or in flight to coordinators on other brokers.
 #[derive(Default)]
 pub(crate) struct Verifications(Mutex<State>);
 
 #[derive(Default)]
 struct State {
     queued: BTreeMap<BrokerId, VecDeque<VerificationRequest>>,
-    /// The verifications of each request. A response identifies them only by transactional id.
+    /// The verifications in each in-flight request, keyed by transactional id because that is all that a response
+    /// names.
     in_flight: InFlight<BTreeMap<Str, VerificationRequest>>,
 }
 
 impl Verifications {
-    /// Returns false if too many verifications are queued.
+    /// Queues a verification for the transaction coordinator on `broker`. Returns false if that broker's queue is full.
     fn queue(
         &self,
         broker: BrokerId,

@@ -235,7 +235,7 @@ fn a_broker_whose_log_directories_are_all_cordoned_gets_no_new_replicas() {
                      fenced, or have all their log directories cordoned.";
         let refused = (ErrorCode::InvalidReplicationFactor, Some(words.to_owned()));
         assert_eq!(try_create(&mut broker, "b", -1), refused);
-        // An explicit assignment to the broker still works.
+        // A manual replica assignment may still use the cordoned broker.
         assert_eq!(try_create(&mut broker, "c", 1).0, ErrorCode::None);
         let request = CreatePartitionsRequest {
             topics: vec![CreatePartitionsTopic {

@@ -53,7 +53,8 @@ fn message(bytes: &[u8]) -> SaslAuthenticateRequest {
     SaslAuthenticateRequest { auth_bytes: bytes.to_vec().into(), ..Default::default() }
 }
 
-/// Returns the session's lifetime. A rejection must be delayed, have the standard message, and close the connection.
+/// Logs in, and returns the session's lifetime in ms. Asserts that a rejection is delayed, has the standard message,
+/// and closes the connection.
 pub fn log_in(broker: &mut Broker, credentials: &Credentials) -> Result<i64, ErrorCode> {
     assert_eq!(handshake(broker, credentials.mechanism()), ErrorCode::None);
     let mut client = ClientLogin::new(credentials, [1; 32]);

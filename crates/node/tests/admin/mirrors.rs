@@ -42,7 +42,7 @@ fn source(id: &str) -> MirrorProbeResult {
     MirrorProbeResult { source_cluster_id: id.to_owned(), ..Default::default() }
 }
 
-/// Sends a Mirror request, and answers the resulting query of the source cluster with `outcome`.
+/// Sends a Mirror request, which makes the broker probe the source cluster. Answers that probe with `outcome`.
 fn probed(
     broker: &mut Broker,
     request: &MirrorRequest,

@@ -54,7 +54,7 @@ fn allow(
     broker.command(Extension::CreateAcls(vec![acl.expect("an ACL")]).into());
 }
 
-/// A token of alice, which bob may renew.
+/// Creates a delegation token that alice owns and bob may renew.
 fn create(broker: &mut Broker, renewer_type: &str) -> Token {
     let renewer = CreatableRenewers {
         principal_type: text(renewer_type),

@@ -1,4 +1,4 @@
-//! Long work on one partition holds up neither its own requests nor those of others.
+//! Tests that slow disk work on one partition blocks no requests, either for that partition or for others.
 
 use super::moves::request_move_of;
 use super::{batch, create, outcomes, produce_request};

@@ -251,8 +251,8 @@ fn a_compaction_request_covers_only_records_that_are_cleanable_soon() {
     clean(&mut broker);
     let left = count_retained(&mut broker, 120);
     assert!((60..90).contains(&left), "{left}");
-    // The newer records are old enough now, but stay uncompacted. The compaction request has expired, so that it does
-    // not keep a cleaner from other logs.
+    // The newer records become old enough to compact, but the manual compaction request has expired by then. Requests
+    // expire so that they cannot starve other logs.
     broker.advance_time(LAG_MS);
     clean(&mut broker);
     assert_eq!(count_retained(&mut broker, 120), left);
@@ -352,7 +352,8 @@ fn a_log_that_lacks_disk_space_for_compaction_does_not_stop_the_others() {
     }
 }
 
-/// Settings under which only cleaners run tasks, and each log takes several tasks.
+/// Disables the scrubber, so that only cleaners run background tasks. Throttles the cleaners, so that each log takes
+/// several tasks.
 const ALONE: &[(&str, &str)] =
     &[("log.scrub.bytes.per.second", "0"), ("log.cleaner.io.max.bytes.per.second", "2000")];
 

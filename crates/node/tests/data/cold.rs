@@ -85,7 +85,7 @@ fn a_followers_waiting_fetch_gets_cold_data_once_it_is_checked() {
     assert_eq!(values(partitions(&response)[0]).len(), 1);
 }
 
-/// The in-memory disk misses the page cache only when `buggify` injects that fault.
+/// Runs only in debug builds, because the in-memory disk needs `buggify` fault injection to simulate a page cache miss.
 #[cfg(debug_assertions)]
 #[test]
 fn a_fetch_that_misses_the_page_cache_waits_for_one_task_and_gets_the_same_records() {

@@ -27,7 +27,7 @@ fn empty_the_journal(broker: &mut Broker) {
     broker.kill_and_restart();
 }
 
-/// Error, values and high watermark of a fetch, which must be answered at once.
+/// Returns the error code, record count and high watermark of a fetch. The broker must respond at once.
 fn fetched(broker: &mut Broker, partition: i32, offset: i64) -> (i16, usize, i64) {
     broker.send(12, &fetch_request(&[(partition, offset)]));
     let response = broker.response::<FetchRequest>(12).expect("it neither waits nor turns");
@@ -127,7 +127,7 @@ fn a_partition_whose_directory_is_gone_is_reported_and_rejects_writes() {
         let response = broker.request(9, &produce_request(-1, batches));
         let expected = [(0, ErrorCode::KafkaStorageError, -1), (1, ErrorCode::None, 3)];
         assert_eq!(outcomes(&response), expected);
-        // Deleting the topic accepts the loss of its records.
+        // Deleting and recreating the topic clears the damage, so the partition accepts writes again.
         broker.delete_topic("t");
         create(&mut broker, "t", 1, &[]);
         assert_eq!(produce_offset(&mut broker), (0, ErrorCode::None, 0));

@@ -93,7 +93,7 @@ pub(super) fn send(broker: &mut Broker, data: PartitionData) {
     respond(broker, &ask, data);
 }
 
-/// The leader sends committed records.
+/// Replicates `offsets` from the leader, as records that are already committed.
 fn copy(broker: &mut Broker, offsets: std::ops::Range<i64>) {
     for offset in offsets {
         let data = records(leader_batch(broker, "a", offset, 0), offset + 1);
@@ -473,7 +473,7 @@ fn an_unreadable_log_directory_fails_and_gets_no_new_replica() {
     assert_eq!(view.partitions.values().filter(|one| one.log_dir().has_failed()).count(), 1);
 }
 
-/// The leader has 100 records, and compaction has removed the one at `offset`.
+/// Builds a fetch response from a leader that has 100 records, of which compaction has removed the one at `offset`.
 fn compacted(offset: i64, removed_end: i64, count: u64) -> PartitionData {
     let empty = ValidBatch::placeholder(Offset(offset), Offset(offset), LeaderEpoch(0));
     let mut data = records(Records::in_memory(empty.expect("a batch").into_bytes()), 100);
@@ -520,7 +520,7 @@ fn truncation_backups(broker: &Broker) -> Vec<(i64, usize)> {
     truncations.map(|cut| (cut.first.0, cut.kept.map_or(0, |kept| count(&kept.file)))).collect()
 }
 
-/// A follower outside the in-sync set, with four records. It knows that two are committed.
+/// Creates a follower outside the ISR, with four records and a high watermark of 2.
 fn lagging_follower() -> Broker {
     let mut broker = follower();
     for offset in 0..4 {

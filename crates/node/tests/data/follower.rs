@@ -58,7 +58,7 @@ pub(super) fn requested_partition(ask: &OutboundRequest) -> &FetchPartition {
     &fetch_of(ask).topics[0].partitions[0]
 }
 
-/// One record as the leader of an epoch has appended it.
+/// A batch with one record, as the leader of `epoch` would have appended it at offset `base`.
 pub(super) fn leader_batch(broker: &Broker, value: &str, base: i64, epoch: i32) -> Records {
     let bytes = batch(broker, &[value], None).into_memory().expect("in memory");
     let batches = ReceivedBatches::parse(bytes, BatchLimits::NONE).expect("whole");

@@ -1,4 +1,4 @@
-//! A broker that leads: the test plays its followers, brokers 2 and 3.
+//! Tests a broker as partition leader. The tests act as its followers, brokers 2 and 3.
 
 use super::{
     batch, create_on, end, fetch_request, latest, outcomes, partitions, produce_request, values,
@@ -21,7 +21,7 @@ use headwater_types::{BrokerId, EndOffset, ErrorCode, PartitionIndex, Uuid};
 
 /// The version in which followers fetch.
 const V: i16 = 18;
-/// A version of Produce and Fetch that names topics.
+/// A version of Produce and Fetch that identifies topics by name rather than by id.
 const BY_NAME: i16 = 9;
 
 /// A broker that leads partition 0 of topic `t`, which has two more replicas.
@@ -51,7 +51,7 @@ pub(super) struct FollowerPosition {
     log_start: i64,
     log_end: i64,
     durable_end: i64,
-    /// The latest epoch in its log.
+    /// The latest leader epoch in the follower's log.
     epoch: i32,
 }
 
@@ -163,7 +163,8 @@ fn a_parked_fetch_does_not_undo_a_newer_position_report() {
     let report = FetchRequest { max_wait_ms: 0, max_bytes: 0, ..fetch(&broker, 2, all(1)) };
     broker.request_on(reports, V, &report);
     assert_eq!(response_to(&mut broker, producer), Some((ErrorCode::None, 0)));
-    // The parked fetch is answered, and its older position does not undo the report.
+    // A new record completes the parked fetch. Its stale position must not overwrite the newer one that the follower
+    // has reported.
     let producer = send_record(&mut broker, "b");
     assert!(broker.response::<FetchRequest>(V).is_some());
     for replica in [2, 3] {
@@ -209,7 +210,7 @@ fn a_silent_follower_leaves_the_isr_and_rejoins_when_it_is_back() {
 #[test]
 fn a_silent_follower_of_an_idle_partition_leaves_too() {
     let mut broker = leader(&[]);
-    // Incremental fetches keep idle followers in sync without making the partition busy.
+    // Use empty incremental fetches, which keep the followers in the ISR while the partition stays idle.
     let mut sessions = [2, 3].map(|replica| {
         let request = fetch(&broker, replica, all(0));
         let request = FetchRequest { max_wait_ms: 0, session_epoch: 0, ..request };
@@ -559,8 +560,8 @@ fn a_consumer_whose_last_record_is_of_an_unknown_epoch_is_out_of_range() {
     assert_eq!(partitions(&response)[0].error_code, ErrorCode::OffsetOutOfRange.code());
 }
 
-/// The errors for clients that are beyond the log end: for a fetch, a fetch after a record of a later epoch, an
-/// OffsetForLeaderEpoch for that epoch, and a deletion.
+/// The error codes of four requests that point beyond the log end: a Fetch by offset, a Fetch with a later last fetched
+/// epoch, an OffsetForLeaderEpoch for that epoch, and a DeleteRecords.
 fn errors_beyond_the_log(broker: &mut Broker) -> [i16; 4] {
     let beyond = fetch_request(&[(0, 5)]);
     let mut later = fetch_request(&[(0, 0)]);

@@ -127,7 +127,7 @@ fn a_log_that_fails_before_its_sync_begins_leaves_no_request_waiting() {
     create(&mut broker, "u", 1, &[]);
     broker.hold_disk(true);
     produce_to(&mut broker, "t");
-    // This produce waits for the sync after the one in flight.
+    // A sync is already in flight, so this produce waits for the next one.
     produce_to(&mut broker, "u");
     broker.disk.plan_failures(|plan| {
         plan.by_kind.insert(OperationKind::Write, std::io::ErrorKind::Other);
@@ -299,7 +299,7 @@ fn a_topic_created_anew_on_a_full_disk_works_once_there_is_room() {
     let mut broker = broker_with_topic(&[]);
     produce(&mut broker, "t", 0, 3);
     broker.node.write_checkpoints().expect("written");
-    // The new topic finds the old one's files, and must remove them first.
+    // Pause the deletion job, so that the recreated topic finds the old topic's files and must remove them itself.
     broker.hold_jobs(true);
     broker.delete_topic("t");
     create(&mut broker, "t", 1, &[]);

@@ -122,7 +122,7 @@ fn create_topic(broker: &mut Broker, topic: CreatableTopic) {
     assert_eq!(response.topics[0].error_code, 0, "{response:?}");
 }
 
-/// A batch of records with these values, by a producer if one is named.
+/// A batch of records with these values. `producer` optionally gives the producer id, epoch and base sequence.
 fn batch(broker: &Broker, values: &[&str], producer: Option<(i64, i16, i32)>) -> Records {
     let producer = producer.map(|(id, epoch, base_sequence)| ProducerStamp {
         id: ProducerId(id),

@@ -74,8 +74,8 @@ fn mirroring(configs: &[(&str, &str)]) -> Broker {
     broker
 }
 
-/// A broker whose own topic has since become a mirror of another cluster (a reverse mirror). Broker 2 follows, and the
-/// log has had a local leader epoch.
+/// A broker that first led topic `t` as an ordinary topic, and now mirrors it from another cluster (a reverse mirror).
+/// Broker 2 is its follower.
 fn replicated() -> Broker {
     let mut broker = Broker::start();
     broker.register(BrokerId(2), vec![Uuid([200; 16])]);

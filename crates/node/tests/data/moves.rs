@@ -48,7 +48,8 @@ fn identity(broker: &Broker) -> LogIdentity {
     LogIdentity { topic: "t".into(), topic_id, partition }
 }
 
-/// Asserts that no other log directory expects the log. A later replica would go there, and count as damaged.
+/// Asserts that no other log directory expects to hold the log. Otherwise a later replica would be placed there and
+/// treated as damaged.
 fn assert_no_other_log_dir_expects_log(broker: &Broker) {
     let log = identity(broker);
     for (number, log_dir) in broker.node.log_dirs().iter().enumerate() {

@@ -15,8 +15,8 @@ use std::path::Path;
 /// The time after which a request stops waiting for a log to open.
 const TOO_LONG_MS: u64 = 15_000;
 
-/// A broker that was killed, with three records in each of the two partitions of `t`; no log is open
-/// and tasks are held.
+/// A broker restarted after a kill, with three records in each of the two partitions of `t`. No log is open yet, and
+/// background tasks are paused.
 fn killed() -> Broker {
     let mut broker = broker_with_topic(&[]);
     produce(&mut broker, "t", 0, 3);

@@ -67,7 +67,7 @@ fn no_log_is_opened_for_a_sender_without_permission() {
     assert_eq!((errors, broker.tasks_held()), ([DENIED; 6], 0));
     assert_eq!(broker.node.denied_accesses().total(), 6, "each request is audited once");
 
-    // The permission is revoked while the write waits for the log.
+    // The permission is revoked while the write waits for the log to open.
     broker.grant(ALICE, Operation::Write, TOPIC);
     broker.send_on(alice, 9, &write);
     broker.revoke_all(ALICE);

@@ -50,7 +50,7 @@ fn lookup(broker: &Broker) -> Option<Lookup> {
     broker.node.schema_cache().next_lookup()
 }
 
-/// Answers all lookups, and returns their number.
+/// Completes all pending schema lookups, and returns how many there were.
 fn complete_lookups(broker: &mut Broker, registry: impl Fn(SchemaId) -> Option<bool>) -> usize {
     let mut count = 0;
     while let Some(lookup) = lookup(broker) {
@@ -185,7 +185,8 @@ fn without_the_registry_known_ids_pass_and_new_ones_get_a_retriable_error() {
         assert_eq!(outcomes(&broker.request(V, &request(&[ONE])))[0].1, ErrorCode::None);
         assert_eq!(complete_lookups(&mut broker, |_| None), 1);
     }
-    // The registry hangs, and then fails. After that no request waits for it.
+    // A registry lookup hangs, and then fails. Later requests are rejected immediately instead of waiting for the
+    // registry.
     broker.send(V, &request(&[TWO]));
     broker.advance_time(5_000);
     assert_eq!(code(&mut broker), ErrorCode::RequestTimedOut);

@@ -1,4 +1,5 @@
-//! ShareFetch and ShareAcknowledge. Group `g` reads topic `t`, and its state is initialised by hand.
+//! Tests ShareFetch and ShareAcknowledge. Group `g` reads topic `t`, and the tests initialise its share state
+//! themselves.
 
 mod dead_letters;
 mod delivery;
@@ -227,7 +228,7 @@ impl Member {
         }
     }
 
-    /// Fetches with a changed request.
+    /// Sends a ShareFetch request after applying `change` to it.
     fn fetch_with(
         &mut self,
         broker: &mut Broker,

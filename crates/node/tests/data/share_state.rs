@@ -135,7 +135,7 @@ fn reset_outcome(broker: &mut Broker) -> Option<ErrorCode> {
 
 /// Takes the only request in flight, and checks its partitions.
 fn sent(broker: &mut Broker, partitions: &[i32]) -> OutboundRequest {
-    // A broker that has lost a leadership also fetches from the new leader.
+    // Ignore replica fetches, which the broker also sends after it has lost a partition's leadership.
     broker.asks.retain(|request| !matches!(request.body, PeerRequest::Fetch(_)));
     assert_eq!(broker.asks.len(), 1, "{:?}", broker.asks);
     let ask = broker.asks.remove(0);
@@ -297,7 +297,7 @@ fn a_request_that_a_released_shell_cannot_send_fails_and_frees_its_connection() 
         let first = sent(&mut broker, &[0, 1]);
         broker.peer_responds(&first, Err("unreachable".to_owned()));
 
-        // Take the first retry through a released `Outbox` API, whose types cannot represent this request.
+        // Route the first retry through the older public `Outbox` API, whose types cannot represent this request.
         let mut out = Outbox::new();
         broker.now.monotonic_ms += 20;
         broker.node.run_timer(Timer::SharePersister, broker.now, &mut out);

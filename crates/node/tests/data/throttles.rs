@@ -9,7 +9,7 @@ use headwater_node::internal::PeerConnection;
 use headwater_protocol::messages::fetch::FetchRequest;
 use headwater_types::BrokerId;
 
-/// Bytes per second: two batches of one short record.
+/// The throttle rate in bytes per second. It allows two batches per second, each with one short record.
 const RATE: &str = "138";
 
 #[test]

@@ -1,4 +1,4 @@
-//! A broker with tiered topic `t`: the test plays the shell's uploader and its cache.
+//! Tests of a broker with the tiered topic `t`. Each test stands in for the shell's uploader and cache.
 
 mod api;
 pub(super) mod fake;
@@ -236,7 +236,7 @@ fn offsets_are_listed_from_both_tiers() {
     fake.set(&mut broker, Mode::Ready);
     assert_eq!(listed(&mut broker), Some((OK, 1, 0)));
 
-    // A local record with the largest timestamp ties with a remote one.
+    // If a local and a remote record share the largest timestamp, the earlier offset wins.
     let twin = produce_request(-1, vec![(0, batch(&broker, &["d"], None))]);
     broker.request(9, &twin);
     upload(&mut broker, &fake, Some(manifest));

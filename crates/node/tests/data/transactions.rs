@@ -1,4 +1,4 @@
-//! Transactions through the APIs: on one broker, and with a second one that the test plays.
+//! Tests of the transaction APIs: on a single broker, and with a second broker that the test simulates.
 
 use super::{create, create_on, fetch_request, outcomes, partitions, produce_request};
 use crate::support::{Broker, ME, Options};
@@ -149,7 +149,7 @@ pub(super) fn end(
     (code(response.error_code), (response.producer_id, response.producer_epoch))
 }
 
-/// The last stable offset, the high watermark, and where aborted transactions begin.
+/// Returns the last stable offset, the high watermark, and the first offset of each aborted transaction.
 pub(super) fn stable(broker: &mut Broker, partition: i32) -> (i64, i64, Vec<i64>) {
     let request =
         FetchRequest { isolation_level: 1, max_wait_ms: 0, ..fetch_request(&[(partition, 0)]) };
@@ -436,7 +436,8 @@ fn transactions_are_listed_by_their_filters() {
     }
 }
 
-/// A broker that holds one of `__transaction_state` and `t`. Broker 2 holds the other.
+/// Starts a broker that leads `__transaction_state` if `coordinates` is true, and topic `t` otherwise. Broker 2 leads
+/// the other topic.
 fn with_second_broker(coordinates: bool) -> Broker {
     let mut broker = Broker::start();
     broker.register(BrokerId(2), vec![Uuid([200; 16])]);

@@ -70,7 +70,8 @@ fn a_topic_that_is_created_during_a_heartbeat_is_not_missed() {
     assert_eq!((told.error_code, told.member_epoch), (0, 2), "the new topic is shared out");
 }
 
-/// Interrupts only the authorization of a topic. A group checks that under its own lock, when it resolves a pattern.
+/// Like `Interrupting`, but runs the hook only when a topic is authorized. The group coordinator does that under its
+/// lock, when it resolves a regex subscription.
 #[derive(Default)]
 struct InterruptingGroups(Interrupting);
 
@@ -100,7 +101,8 @@ fn a_coordinator_of_an_earlier_epoch_appends_nothing() {
     commit(&mut broker, "g", "t", 1);
     let held = records_held(&broker);
 
-    // The broker loses its partitions and leads them again, while the group decides on a new member.
+    // The broker loses and regains the leadership of its partitions while the group coordinator is handling a new
+    // member's join.
     let old = broker.image.clone();
     for command in [Command::FenceBroker(ME), Command::UnfenceBroker(ME)] {
         broker.commit(command).expect("the command is fine");

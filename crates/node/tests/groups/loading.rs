@@ -114,7 +114,7 @@ fn log_of(partition: i32) -> PathBuf {
     format!("/logs-0/__consumer_offsets-{partition}/00000000000000000000.log").into()
 }
 
-/// The offsets partition of group `g0`, as in Apache Kafka.
+/// The `__consumer_offsets` partition that group `g0` hashes to, the same as in Apache Kafka.
 const G0: i32 = 41;
 
 fn damage(broker: &Broker) {

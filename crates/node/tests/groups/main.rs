@@ -29,10 +29,10 @@ use headwater_protocol::messages::sync_group::{SyncGroupRequest, SyncGroupReques
 use headwater_types::ErrorCode;
 use support::{Broker, Options};
 
-/// Settings under which a test need not wait for a new group's members.
+/// Disables the initial rebalance delay, so that a new group forms at once.
 const AT_ONCE: [(&str, &str); 1] = [("group.initial.rebalance.delay.ms", "0")];
 
-/// A broker with topic `t` of two partitions that has been asked for a coordinator.
+/// Starts a broker, creates topic `t` with two partitions, and sends FindCoordinator for group `g`.
 fn coordinator() -> Broker {
     coordinator_with(Options { settings: AT_ONCE.to_vec(), ..Options::default() })
 }
@@ -128,7 +128,7 @@ fn committing(group: &str, topic: &str, offset: i64) -> OffsetCommitRequest {
     OffsetCommitRequest { group_id: group.into(), topics: vec![topic], ..Default::default() }
 }
 
-/// Commits and expects it to work.
+/// Commits an offset, and asserts that the commit succeeds.
 fn commit(broker: &mut Broker, group: &str, topic: &str, offset: i64) {
     let response = broker.request(8, &committing(group, topic, offset));
     assert_eq!(code(response.topics[0].partitions[0].error_code), ErrorCode::None);

@@ -57,7 +57,7 @@ fn describing() -> ShareGroupDescribeRequest {
     ShareGroupDescribeRequest { group_ids: vec!["g".into()], ..Default::default() }
 }
 
-/// A reset of partition 0.
+/// A request that resets the share group's start offset for partition 0 of `topic`.
 fn altering(topic: &str, start_offset: i64) -> AlterShareGroupOffsetsRequest {
     let partitions =
         vec![AlterShareGroupOffsetsRequestPartition { start_offset, ..Default::default() }];
@@ -204,7 +204,7 @@ fn a_request_covers_a_limited_number_of_partitions() {
     assert_eq!(code(response.error_code), ErrorCode::PolicyViolation);
 }
 
-/// Denies the group `theirs`, the deletion of groups, and the topic `secret` once it is switched on.
+/// Always denies the group `theirs` and the deletion of any group. Also denies the topic `secret` once the flag is set.
 #[derive(Default)]
 struct Denying(AtomicBool);
 

@@ -486,7 +486,7 @@ impl Broker {
         }));
     }
 
-    /// Makes every write fail for lack of space, or lets them work again.
+    /// While `full` is true, every disk write fails for lack of space.
     pub fn fill_disk(&mut self, full: bool) {
         self.disk.plan_failures(|plan| {
             plan.by_kind.clear();

@@ -31,7 +31,7 @@ use std::sync::Arc;
 /// has the same transactional id (KIP-360, Kafka 2.5).
 const INIT_VERSIONS: RangeInclusive<i16> = 3..=i16::MAX;
 
-/// The versions of AddPartitionsToTxn for clients.
+/// The versions of AddPartitionsToTxn that clients may send. Later versions are only for brokers.
 const ADD_VERSIONS: RangeInclusive<i16> = 0..=3;
 
 /// The first version of EndTxn and TxnOffsetCommit that uses transaction protocol V2.
@@ -243,7 +243,7 @@ impl<B: Brokers> Coordinator<B> {
         response.await.map(drop)
     }
 
-    /// Commits the transaction. All its batches must be acknowledged.
+    /// Commits the transaction. Call this only after all its batches have been acknowledged.
     ///
     /// # Errors
     /// After [`ProduceError::Abortable`] the caller must abort. After a timeout it may retry. Any other error is fatal
@@ -268,7 +268,8 @@ impl<B: Brokers> Coordinator<B> {
     pub async fn abort(&mut self) -> Result<(), AdminError> {
         self.needs_new_epoch |= self.protocol == TransactionProtocol::First;
         match self.end(false).await {
-            // In transaction protocol V1, the coordinator returns this error if no partition was added.
+            // Treat INVALID_TXN_STATE as success. In transaction protocol V1, the coordinator returns it for a
+            // transaction without partitions, which needs no abort.
             Err(error) if error.error_code() == Some(ErrorCode::InvalidTxnState) => {
                 self.needs_new_epoch = true;
                 Ok(())
@@ -296,7 +297,7 @@ impl<B: Brokers> Coordinator<B> {
         Ok(())
     }
 
-    /// The versions of EndTxn and TxnOffsetCommit in the present protocol.
+    /// The versions of EndTxn and TxnOffsetCommit that the current transaction protocol allows.
     fn versions(&self) -> RangeInclusive<i16> {
         match self.protocol {
             TransactionProtocol::First => 0..=TRANSACTION_V2_FROM - 1,

@@ -37,7 +37,7 @@ enum PendingResponse<L: Link> {
 /// Sends a `Dispatch` (one Produce request) to its broker. Calls for the same broker must run one after the other.
 ///
 /// # Errors
-/// When there is no connection, or it does not take the request; nothing was sent then.
+/// There is no connection, or the connection does not accept the request. In both cases nothing was sent.
 pub async fn send<B: Brokers>(
     brokers: &B,
     dispatch: &mut Dispatch,

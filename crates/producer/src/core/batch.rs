@@ -40,10 +40,10 @@ pub(super) struct Batch<T> {
     /// The bytes that it counts against `buffer.memory`.
     pub charged_bytes: usize,
     pub content: Content,
-    /// Whether it takes no more records.
+    /// Whether the batch is closed to further records.
     pub closed: bool,
     pub stamp: Option<ProducerStamp>,
-    /// The number of times it was dispatched.
+    /// The number of times the batch was sent.
     pub attempts: u32,
     /// The number of failed sends; at most `retries`.
     pub failures: u32,
@@ -83,7 +83,7 @@ impl<T> Batch<T> {
         }
     }
 
-    /// Whether a record of at most `bytes` fits a batch of `batch_bytes`.
+    /// Whether this batch is open and can take `bytes` more bytes without exceeding `batch_bytes`.
     pub fn has_capacity(&self, bytes: usize, batch_bytes: usize) -> bool {
         match &self.content {
             Content::Records(builder) => {
@@ -112,7 +112,7 @@ impl<T> Batch<T> {
         }
     }
 
-    /// An upper bound on its size in a request.
+    /// An upper bound on the batch's size in a request. It is 0 if the batch is in flight or broken.
     pub fn size_bytes(&self) -> usize {
         match &self.content {
             Content::Records(builder) => builder.size_bytes(),
@@ -136,8 +136,8 @@ impl<T> Batch<T> {
         self.key.1..self.key.1.saturating_add(self.records)
     }
 
-    /// Splits a batch that the broker rejected as too large in two. Returns `None` if it has only one record, or its
-    /// records cannot be read.
+    /// Splits a batch in two after the broker has rejected it as too large. Returns `None` if it has only one record,
+    /// or its records cannot be read.
     pub fn split(
         &self,
         sealed: &ValidBatch,

@@ -179,7 +179,7 @@ impl ProducerConfig {
         Self { buffer_bytes, ..self }
     }
 
-    /// Sets how long a broker may take for an answer.
+    /// Sets how long the producer waits for a broker's response.
     #[must_use]
     pub fn request_timeout(self, request_timeout: Duration) -> Self {
         Self { request_timeout, ..self }

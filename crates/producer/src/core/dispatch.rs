@@ -120,7 +120,8 @@ impl Dispatch {
         self.sealed
     }
 
-    /// The highest Produce version that it can use. A topic without an id needs a version with topic names.
+    /// The highest Produce version that this request can use. Transaction protocol V1 limits the version, and so does a
+    /// topic without an id, which must be sent by name.
     pub fn version_max(&self) -> i16 {
         if matches!(self.transaction, Some((_, TransactionProtocol::First))) {
             return LAST_VERSION_OF_TRANSACTION_V1;

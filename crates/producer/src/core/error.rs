@@ -11,15 +11,14 @@ use std::sync::Arc;
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProduceError {
-    /// The record waited for its acknowledgement for the whole delivery timeout. It may have been
-    /// written all the same.
+    /// The record was not acknowledged within the delivery timeout. It may still have been written.
     #[error("{topic}-{partition}: not acknowledged within {waited_ms} ms{}", cause_text(.last.as_deref()))]
     NotAcknowledged {
         /// The topic's name.
         topic: String,
         /// The partition index.
         partition: i32,
-        /// How long it waited.
+        /// How long the record waited to be acknowledged.
         waited_ms: u64,
         /// The most recent error.
         last: Option<Arc<ProduceError>>,
@@ -122,12 +121,12 @@ pub enum ProduceError {
     Format {
         /// The topic's name.
         topic: String,
-        /// Whether the key or the value failed.
+        /// The part that could not be serialized: the key or the value.
         part: Part,
         /// The serializer's error.
         cause: FormatError,
     },
-    /// The transaction cannot be committed. Abort it; the producer goes on with the next one.
+    /// The transaction cannot be committed and must be aborted. The producer can then begin a new one.
     #[error("the transaction is aborted: {cause}")]
     Abortable {
         /// The first error that occurred in the transaction.
@@ -158,8 +157,8 @@ pub enum ProduceError {
     /// The producer is closed, or was closed before the record was acknowledged.
     #[error("the producer is closed")]
     Closed,
-    /// The topic was recreated with another number of partitions, and the record cannot move to its new partition:
-    /// it belongs to a transaction, or it may have been written already.
+    /// The topic was recreated with a different partition count. The record cannot be repartitioned, because it belongs
+    /// to a transaction or may have been written already.
     #[error("topic {topic} was recreated with another number of partitions")]
     TopicRecreated {
         /// The topic's name.
@@ -168,8 +167,8 @@ pub enum ProduceError {
 }
 
 impl ProduceError {
-    /// Whether sending the same record again may succeed. Without idempotence, and after
-    /// [`ProduceError::NotAcknowledged`], that may write a duplicate.
+    /// Whether sending the same record again may succeed. Resending may write a duplicate if idempotence is off, or if
+    /// the error is [`ProduceError::NotAcknowledged`].
     pub fn disposition(&self) -> Disposition {
         match self {
             Self::NotAcknowledged { .. }

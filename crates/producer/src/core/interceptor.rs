@@ -8,10 +8,9 @@ use headwater_protocol::records::RecordHeader;
 use std::borrow::Cow;
 use std::fmt;
 
-/// Sees records when they are sent and when their outcome is known. Interceptors are called in the
-/// order in which [`ProducerConfig::interceptors`](super::ProducerConfig::interceptors) has them, on
-/// the threads that send and that receive answers: they must be quick. Those of a `BlockingProducer` may
-/// block.
+/// A hook that is called when a record is sent, and again when its outcome is known. Interceptors run in the order of
+/// [`ProducerConfig::interceptors`](super::ProducerConfig::interceptors). They must be quick, because they run on the
+/// threads that send records and handle responses. Only those of a `BlockingProducer` may block.
 ///
 /// ```
 /// use headwater_producer::{Draft, ProducerConfig, ProducerInterceptor};

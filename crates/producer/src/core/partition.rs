@@ -113,7 +113,7 @@ impl<T> Partition<T> {
         self.batches.back().is_some_and(|batch| batch.has_capacity(bytes, batch_bytes))
     }
 
-    /// Closes the batch that is open, if there is one.
+    /// Closes the open batch. Returns false if there is none.
     pub fn close_last(&mut self) -> bool {
         let Some(last) = self.batches.back_mut().filter(|last| !last.closed) else { return false };
         last.closed = true;

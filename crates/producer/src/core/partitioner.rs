@@ -56,7 +56,7 @@ pub(super) fn partition_for_key(key: &[u8], partitions: usize) -> usize {
     positive.checked_rem(partitions).unwrap_or(0)
 }
 
-/// Where records without a key go at the moment.
+/// The partition that currently receives the records without a key.
 #[derive(Debug, Default)]
 pub(super) struct StickyPartition {
     /// The partition; `None` before the first record.

@@ -52,7 +52,7 @@ impl ProducerIdAndEpoch {
 pub struct Opening<T> {
     /// Identifies the callers that wait for the batch. The producer returns it with the batch's outcome.
     pub token: T,
-    /// The time, on the clock of [`Producer::poll`].
+    /// The current time, on the same clock as the times passed to [`Producer::poll`].
     pub now_ms: u64,
 }
 
@@ -63,7 +63,7 @@ pub struct Accepted<T> {
     pub token: T,
     /// The record's index within its batch.
     pub index: u32,
-    /// Whether there may be something to do: call [`Producer::poll`].
+    /// Whether the caller should call [`Producer::poll`], because there may be work to do.
     pub poll: bool,
 }
 
@@ -87,8 +87,8 @@ pub enum Refused {
 /// An action for the shell to perform.
 #[derive(Debug)]
 pub enum Action<T> {
-    /// Send this Produce request, and return it through [`Producer::handle_response`]. Requests for one broker must
-    /// arrive in the order of these actions.
+    /// Send this Produce request, then pass it with its outcome to [`Producer::handle_response`]. Requests for one
+    /// broker must arrive in the order of these actions.
     Send(Dispatch),
     /// Ask for the metadata of these topics, then call [`Producer::refreshed`].
     Refresh(Vec<String>),
@@ -436,7 +436,7 @@ impl<T: Clone> Producer<T> {
         }
     }
 
-    /// How often the cluster has answered a request for metadata.
+    /// The number of metadata responses received so far.
     #[cfg(feature = "net")]
     pub(crate) fn metadata_responses(&self) -> u64 {
         self.metadata_responses

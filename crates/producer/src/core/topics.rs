@@ -202,7 +202,8 @@ impl<T> Topic<T> {
             && self.partitions.iter().all(|partition| partition.batches.is_empty())
     }
 
-    /// Whether the partition is still missing after a metadata response that arrived since a record first named it.
+    /// Whether `partition` is confirmed not to exist: a metadata response has arrived since a record first targeted it,
+    /// and it is still missing.
     pub fn lacks_partition(&mut self, partition: i32, metadata_responses: u64) -> bool {
         match self.missing {
             Some((missing, since)) if missing == partition && since < metadata_responses => {

@@ -23,8 +23,8 @@ const TIMEOUT: &str = "transaction.timeout.ms";
 pub struct TransactionalConfig {
     /// All other settings. `delivery.timeout.ms` also limits each request to a coordinator, with its retries.
     pub producer: ProducerConfig,
-    /// `transactional.id`: a new producer with this id fences the one before. Give each instance of a program its own,
-    /// and keep it over restarts.
+    /// `transactional.id`: a new producer with this id fences the previous one. Give each application instance a unique
+    /// id that stays the same across restarts.
     pub transactional_id: String,
     /// `transaction.timeout.ms`: the coordinator aborts a transaction that is open for longer.
     pub timeout: Duration,
@@ -92,7 +92,7 @@ impl TransactionalConfig {
         self.producer.check()
     }
 
-    /// The timeout in milliseconds for a request, or 0 if it does not fit an `i32`.
+    /// The transaction timeout in milliseconds, as sent to the coordinator, or 0 if it does not fit an `i32`.
     pub(crate) fn timeout_ms(&self) -> i32 {
         i32::try_from(self.timeout.as_millis()).unwrap_or(0)
     }

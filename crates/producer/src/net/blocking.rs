@@ -41,7 +41,7 @@ impl BlockingProducer {
         Self::with_security(config, Security::default())
     }
 
-    /// A producer with TLS, a login or both.
+    /// Creates a producer that uses TLS, SASL authentication or both.
     ///
     /// # Errors
     /// As [`BlockingProducer::new`].
@@ -74,7 +74,7 @@ impl BlockingProducer {
         self.runtime.wait(self.producer.send(record))
     }
 
-    /// Waits for a record's delivery, or for any other future.
+    /// Blocks until `future` completes, e.g. a record's `Delivery`.
     pub fn wait<F: Future>(&self, future: F) -> F::Output {
         self.runtime.wait(future)
     }
@@ -142,7 +142,7 @@ impl BlockingTransactionalProducer {
         Self::with_security(config, Security::default())
     }
 
-    /// A producer with TLS, a login or both.
+    /// Creates a producer that uses TLS, SASL authentication or both.
     ///
     /// # Errors
     /// As [`BlockingTransactionalProducer::new`].
@@ -171,7 +171,7 @@ impl BlockingTransactionalProducer {
         Self::with_security(config, security)
     }
 
-    /// Begins a transaction. Use its methods that begin with `blocking`.
+    /// Begins a transaction. Use the transaction's `blocking_*` methods.
     pub fn begin(&mut self) -> Transaction<'_> {
         self.producer.begin()
     }

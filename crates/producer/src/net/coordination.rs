@@ -129,7 +129,7 @@ impl Task {
         }
     }
 
-    /// Waits for `until`, and has the coordinator add the partitions of new batches meanwhile.
+    /// Waits for `until`. Meanwhile, asks the coordinator to add the partitions of new batches to the transaction.
     async fn add_partitions_until<T>(&mut self, until: impl Future<Output = T>) -> T {
         let mut until = pin!(until);
         loop {
@@ -206,7 +206,7 @@ impl Task {
         }
     }
 
-    /// Whether the coordinator may know of the transaction.
+    /// Whether the transaction has any records or offsets, so that the coordinator may already consider it ongoing.
     fn has_begun(&self) -> bool {
         self.has_offsets || self.shared.read_core(|core| core.has_records_in_transaction())
     }

@@ -382,8 +382,8 @@ impl Producer {
                 }
                 Err(Refused::Full) => {}
                 Err(Refused::NotKnown { problem, answers }) => {
-                    // Leave the queue for buffer space, so that the senders behind this one need not wait for this
-                    // topic's metadata.
+                    // Give up this sender's place among those waiting for buffer space, so that the others need not
+                    // wait for this topic's metadata.
                     waiter = None;
                     self.check_authentication(trouble_before.as_ref())?;
                     // Ignore an error from old metadata, because the topic may have been created since.

@@ -86,7 +86,7 @@ pub(super) enum UnderlyingClient {
 /// Identifies which task is calling `poll_core`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Caller {
-    /// The timer task, which then sleeps until the core's next deadline.
+    /// The timer task. After the call, it sleeps until the core's next deadline.
     Timer,
     /// Any other caller. It wakes the timer task if the deadline has moved earlier.
     Other,
@@ -306,7 +306,8 @@ impl Shared {
         });
     }
 
-    /// Runs application code. On the producer's own runtime, that code may block or use another runtime.
+    /// Runs an application callback. On the producer's own runtime it runs in `block_in_place`, so it can safely block
+    /// or use another runtime.
     pub fn run_callback(&self, call: impl FnOnce()) {
         // Check that this thread belongs to the producer's own runtime. The producer may also be called from another
         // runtime, where `block_in_place` could panic.

@@ -79,7 +79,7 @@ impl TransactionalProducer {
         Self::with_transport(config, Box::new(TcpTransport)).await
     }
 
-    /// A producer with TLS, a login or both.
+    /// Creates a producer that uses TLS, SASL authentication or both.
     ///
     /// # Errors
     /// As [`TransactionalProducer::new`].
@@ -188,7 +188,8 @@ impl TransactionalProducer {
     /// Cancel-safe: the next call resumes the wait.
     ///
     /// # Errors
-    /// As [`Transaction::commit`]. Here [`ProduceError::CommitInDoubt`] is final: the producer has ended.
+    /// As [`Transaction::commit`]. Here [`ProduceError::CommitInDoubt`] is final, and the producer can no longer be
+    /// used.
     pub async fn settle_commit(&mut self) -> Result<(), ProduceError> {
         if let Some(order) = &mut self.open_commit {
             self.last_commit = match order.await {
@@ -309,7 +310,8 @@ async fn unless_outage<T>(
 #[must_use = "a transaction that is not committed is aborted"]
 pub struct Transaction<'a> {
     producer: &'a mut TransactionalProducer,
-    /// The outcome of the wait for all earlier transactions. After an error the transaction cannot be committed.
+    /// The result of waiting for the producer's earlier transactions to end. If it is an error, this transaction cannot
+    /// be committed.
     previous_ended: OnceLock<Result<(), ProduceError>>,
 }
 
@@ -335,7 +337,7 @@ impl Transaction<'_> {
     /// If the future is dropped, the offsets are added all the same.
     ///
     /// # Errors
-    /// The transaction cannot be committed, for instance because the group has given the member's partitions to others.
+    /// The transaction can no longer commit, for instance because the group has reassigned the member's partitions.
     pub async fn commit_offsets(
         &self,
         member: &GroupMember,

@@ -242,7 +242,7 @@ fn interceptors_of_a_blocking_producer_may_block() {
     let producer = BlockingProducer::new(config).unwrap();
     drop(producer.send(Record::to("t").value("1")).unwrap());
     producer.flush();
-    // This record is rejected, so the sending thread notifies the interceptor.
+    // This record is rejected up front, so `on_acknowledgement` runs on the thread that calls `send`.
     producer.send(Record::to("t").partition(7)).unwrap_err();
     assert_eq!(interceptor.0.load(Ordering::Relaxed), 4);
 }

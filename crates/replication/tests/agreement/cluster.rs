@@ -34,9 +34,9 @@ pub enum Action {
     Learn(usize),
     /// Time passes.
     Pass,
-    /// A replica decides which others are in sync, if it believes that it leads.
+    /// A replica that believes it is the leader recomputes the ISR.
     Review(usize),
-    /// A process dies and starts again. With `fsync` the machine loses its power, too.
+    /// A replica crashes and restarts. With `fsync` durability, its machine also loses power.
     Restart(usize),
 }
 
@@ -160,11 +160,11 @@ pub struct Cluster {
     leader: usize,
     partition_epoch: i32,
     in_sync: Vec<BrokerId>,
-    /// How often each process has started.
+    /// How many times each broker process has started, which serves as its broker epoch.
     broker_epochs: [i64; REPLICAS],
     /// The number of fetches by all replicas.
     fetches: u64,
-    /// Every record that was below the high watermark of a leader.
+    /// Every record that has ever been below any leader's high watermark.
     committed: Vec<Record>,
     values: u32,
 }
@@ -198,7 +198,7 @@ impl Cluster {
         self
     }
 
-    /// One fetch of a replica, answered at once.
+    /// Drops all messages in flight, then runs one complete fetch round trip for `replica`.
     pub fn exchange(&mut self, replica: usize) -> &mut Self {
         self.lose_all();
         self.run(&[Action::Fetch(replica), Action::Deliver(0), Action::Deliver(0)])

@@ -100,7 +100,8 @@ fn followers_truncate_even_if_the_new_leader_has_not_written_yet() {
     assert_eq!(cluster.lengths(), [1, 1, 1]);
 }
 
-/// KAFKA-18723: the response is read from a log that has since followed a new leader.
+/// KAFKA-18723: the former leader has already replicated from the new leader when the records of its delayed fetch
+/// response are read.
 #[test]
 fn a_late_fetch_response_appends_no_batch_of_a_newer_epoch() {
     let mut cluster = one_committed();

@@ -18,14 +18,14 @@ pub struct Ack<'a> {
     pub first: i64,
     /// The last offset, inclusive.
     pub last: i64,
-    /// One type for all offsets, or one for each.
+    /// The acknowledgement types: either a single one for the whole range, or one per offset.
     pub types: &'a [i8],
 }
 
 /// The error for acknowledgements that were rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Refusal {
-    /// Kafka's code.
+    /// The Kafka error code.
     pub code: ErrorCode,
     /// The reason, for the client.
     pub message: &'static str,
@@ -128,7 +128,7 @@ impl SharePartition {
         self.runs.iter().filter_map(Run::lock).map(|lock| lock.deadline_ms).min()
     }
 
-    /// Releases the locks that `has_ended` selects, and returns the number of their records.
+    /// Releases the locks for which `has_ended` is true, and returns how many records were released.
     fn unlock(&mut self, has_ended: impl Fn(&Lock) -> bool) -> u64 {
         let (mut records, write) = (0, self.next_write_number());
         for run in self.runs.iter_mut() {
@@ -145,8 +145,8 @@ impl SharePartition {
     }
 }
 
-/// Validates the structure of the batches. As in Kafka, a batch that begins at the previous one's last offset passes
-/// here, and fails the lock check.
+/// Validates the structure of the acknowledgement batches. As in Kafka, a batch that begins at the previous one's last
+/// offset passes here, but fails later when the record locks are checked.
 fn validate_batches(acks: &[Ack<'_>]) -> Result<(), Refusal> {
     let mut last = -1;
     for ack in acks {

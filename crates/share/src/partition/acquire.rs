@@ -22,7 +22,7 @@ pub struct LogBatch {
 pub struct AcquireRequest<'a> {
     /// The owner of the new locks.
     pub member: &'a Arc<str>,
-    /// The records that the response still has room for.
+    /// How many more records fit into the response.
     pub max_records: usize,
     /// A range of new records ends at the first batch boundary after this many records, unless `is_strict` is set.
     pub batch_size: usize,
@@ -33,7 +33,7 @@ pub struct AcquireRequest<'a> {
     pub is_response_empty: bool,
 }
 
-/// Records that a member has acquired.
+/// A range of records that a member has acquired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Acquired {
     /// The first offset.
@@ -51,7 +51,8 @@ pub struct Acquisition {
     pub ranges: Vec<Acquired>,
     /// The total number of offsets in the ranges.
     pub records: usize,
-    /// Whether the response must take no further records, because these are near or at their delivery limit.
+    /// Whether no more records may be added to the response, because the acquired ones are near or at their delivery
+    /// limit.
     pub ends_response: bool,
 }
 
@@ -82,8 +83,8 @@ impl SharePartition {
         }
     }
 
-    /// Locks the lowest available records in the consecutive `batches` of a read at `from`. The first batch may begin
-    /// earlier.
+    /// Locks the available records with the lowest offsets in `batches`, which are the consecutive batches of a log
+    /// read at `from`. The first batch may begin before `from`.
     ///
     /// It also archives available offsets that are missing from `batches` or belong to a skipped batch, but only up to
     /// the first record that it does not acquire. If `batches` is empty, nothing changes.
@@ -170,14 +171,14 @@ impl SharePartition {
 enum Step {
     /// Archive the available offsets.
     Skip,
-    /// Lock the offsets, which were all delivered `count` times.
+    /// Acquire the offsets. Each has been delivered `count` times so far.
     Acquire { count: i16 },
 }
 
 /// Limits how many records a fetch acquires if they have already been delivered many times.
 #[derive(Clone, Copy)]
 struct DeliveryCap {
-    /// The delivery includes only records with this delivery count.
+    /// The fetch acquires only records with this delivery count.
     count: i16,
     records_max: i64,
 }
@@ -249,13 +250,15 @@ impl Plan<'_> {
         signed(self.request.max_records) - self.records
     }
 
-    /// Without `is_strict`, a fetch that takes any record of a batch takes the rest of that batch too.
+    /// Lifts a positive record limit, so that a fetch that takes any record of a batch takes the rest of it too. With
+    /// `is_strict`, the limit stays as it is.
     fn round_up(&self, records: i64) -> i64 {
         if records > 0 && !self.request.is_strict { i64::MAX } else { records }
     }
 
-    /// Once records reach half the delivery limit, each redelivery has half as many of them as the previous one, and
-    /// the final attempt has a single record. So a poison record does not cause other records to be dropped.
+    /// Limits how many records are redelivered together, so that a poison record does not cause others to be dropped.
+    /// Once the delivery count reaches half the delivery limit, each attempt carries half as many records as the one
+    /// before. The final attempt carries a single record.
     fn delivery_cap(
         &self,
         count: i16,
@@ -263,8 +266,8 @@ impl Plan<'_> {
         is_released: bool,
     ) -> Option<DeliveryCap> {
         let limit = i32::from(self.delivery_limit);
-        // The final delivery attempt normally has a single record. With a delivery limit of 2, Kafka skips that rule.
-        // Skip it here too, but only for records that a member explicitly released, where that is harmless.
+        // A record is normally delivered alone on its final attempt. Kafka does not apply that rule if the delivery
+        // limit is 2. Here the exception covers only explicitly released records, for which it is harmless.
         let is_exempt = limit == 2 && count == 1 && is_released;
         if i32::from(count) + 1 >= limit && !is_exempt {
             return Some(DeliveryCap { count, records_max: 1 });

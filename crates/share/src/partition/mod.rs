@@ -15,8 +15,8 @@ use headwater_protocol::extension::share::{ShareLock, ShareProgress};
 use headwater_types::{LeaderEpoch, Offset};
 use runs::{Run, Runs, State};
 
-/// No new records are acquired while the state could split into this many runs (ranges of offsets with the same state),
-/// so that a snapshot always fits into one batch.
+/// The maximum number of runs (ranges of offsets with the same state), so that a snapshot always fits into one batch.
+/// No new records are acquired while the state could split into this many runs.
 pub const RUNS_MAX: usize = 24_000;
 
 /// The group's settings.
@@ -35,9 +35,9 @@ pub struct Limits {
 /// Why the broker stops delivering a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// A member has rejected it.
+    /// A member has rejected the record.
     Rejected,
-    /// It has reached the delivery limit.
+    /// The record has reached the delivery count limit.
     DeliveryLimit,
 }
 
@@ -48,9 +48,9 @@ pub struct Undeliverable {
     pub first: Offset,
     /// The last offset, inclusive.
     pub last: Offset,
-    /// How often each was delivered.
+    /// The delivery count of each record in the range.
     pub delivery_count: i16,
-    /// The reason.
+    /// Why delivery stopped.
     pub cause: Cause,
 }
 
@@ -62,16 +62,16 @@ impl Undeliverable {
     }
 }
 
-/// Numbers of records, for metrics.
+/// Record counters for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// All deliveries.
+    /// Records delivered, including redeliveries.
     pub acquired: u64,
-    /// Deliveries that were not a record's first.
+    /// How many times records were delivered again after their first delivery.
     pub redelivered: u64,
-    /// Accepted by a member.
+    /// The number of records that members have accepted.
     pub accepted: u64,
-    /// Released by an acknowledgement, or at the end of a session.
+    /// Records that a member released, either with an acknowledgement or by ending its share session.
     pub released: u64,
     /// Rejected by a member.
     pub rejected: u64,
@@ -90,9 +90,9 @@ pub struct Counts {
 /// The progress of the state writes to the share coordinator, which are numbered from 1.
 #[derive(Debug, Default)]
 struct Writes {
-    /// The number of the last write that was started.
+    /// The sequence number of the last write that was started.
     started: u64,
-    /// The number of the last one that succeeded.
+    /// The sequence number of the last write that succeeded.
     written: u64,
     is_in_flight: bool,
     is_due: bool,
@@ -176,7 +176,7 @@ impl SharePartition {
         }
     }
 
-    /// Archives the records that cannot be delivered any more, and moves the start.
+    /// Archives the records that can no longer be delivered, and advances the share partition's start offset.
     fn archive_and_advance(&mut self) {
         if self.log_start > self.runs.start() {
             self.runs.extend_to(self.log_start);
@@ -290,7 +290,8 @@ impl SharePartition {
         self.archive_and_advance();
     }
 
-    /// The records that were given up without a dead letter since the last call. The caller logs them.
+    /// Takes the records that were archived as undeliverable without going to a dead letter topic. The caller logs
+    /// them.
     pub fn take_dropped(&mut self) -> Vec<Undeliverable> {
         std::mem::take(&mut self.dropped)
     }
@@ -338,7 +339,7 @@ impl SharePartition {
     }
 }
 
-/// Converts an unsigned number, and saturates.
+/// Converts an unsigned number to `i64`, saturating at `i64::MAX`.
 fn signed(number: impl TryInto<i64>) -> i64 {
     number.try_into().unwrap_or(i64::MAX)
 }

@@ -7,9 +7,10 @@ use std::sync::Arc;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum State {
     Available {
-        /// The number of records in the range in which these offsets were first delivered.
+        /// How many records were acquired together in the first delivery of these offsets. It caps the size of
+        /// redeliveries near the delivery limit.
         delivery_size: i64,
-        /// Whether its last owner released it by an acknowledgement.
+        /// Whether the member that last held these records released them with an acknowledgement.
         is_released: bool,
     },
     Acquired(Lock),

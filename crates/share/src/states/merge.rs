@@ -1,9 +1,10 @@
-//! Merges a write into a stored state. No record goes back to an earlier state or count, whatever the order of writes.
+//! Merges a write into a stored share state. Whatever the order of writes, no record goes back to an earlier delivery
+//! state or a lower delivery count.
 
 use crate::state::{DeliveryState, ShareState, StateBatch};
 use headwater_types::Offset;
 
-/// Whether the batches ascend without overlaps, and hold only possible offsets and counts.
+/// Whether the batches are in ascending order, do not overlap, and have valid offsets and delivery counts.
 pub(super) fn are_valid(batches: &[StateBatch]) -> bool {
     let mut last = Offset(-1);
     batches.iter().all(|batch| {

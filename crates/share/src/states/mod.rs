@@ -19,7 +19,8 @@ use record::{Snapshot, initial_state};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-/// A snapshot with this many state batches still fits into a record batch of 1 MiB.
+/// The maximum number of state batches per share partition. A snapshot with this many still fits into a record batch of
+/// 1 MiB.
 const BATCHES_MAX: usize = 2 * RUNS_MAX;
 
 /// The wait before tombstones that could not be appended are tried again.
@@ -48,7 +49,7 @@ pub enum StateNotification {
 /// An event that the share coordinator reports to its broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StateEvent {
-    /// All records before this offset are redundant.
+    /// The `__share_group_state` records before this offset are superseded, and can be deleted.
     Prunable(Offset),
 }
 
@@ -134,14 +135,14 @@ fn initialize(
     let is_newer = order == Some(Ordering::Greater);
     match stored {
         _ if start.0 < -1 => Err(ErrorCode::InvalidRequest),
-        // The group expects no state, so replace one that no leader has read: a delayed reset created it after a
-        // deletion. A state that a leader has read is not replaced, because the group's log may have lost its record of
-        // it.
+        // The group expects no state here. If no leader has read the stored one, a delayed reset created it after a
+        // deletion, so replace it. If a leader has read it, keep it, because the group's log may just have lost track
+        // of it.
         Some(stored) if is_first && is_newer && stored.leader_epoch == LeaderEpoch::NONE => {
             Ok(Some(initial_state(state_epoch, start)))
         }
-        // A start of -1 keeps the existing state. Still write it again if the fencing token is newer, so that a delayed
-        // request cannot change a state that members may now use.
+        // A start offset of -1 keeps the existing state. If the fencing token is newer, write the state again to store
+        // that token, so that a delayed request cannot change a state that members may now use.
         Some(stored) if start.0 == -1 => Ok(is_newer.then(|| stored.clone())),
         // A request with a newer fencing token replaces the state regardless of its state epoch, because the stored
         // epoch may be that of a deleted group.

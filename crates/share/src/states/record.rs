@@ -17,7 +17,7 @@ const SNAPSHOT_KIND: i16 = 0;
 const UPDATE_KIND: i16 = 1;
 const VERSION: i16 = 0;
 
-/// An upper bound on a record's size without its group id and batches.
+/// An upper bound on a share state record's size in bytes, excluding its group id and state batches.
 const RECORD_BYTES: usize = 100;
 const BATCH_BYTES: usize = 20;
 

@@ -58,7 +58,7 @@ impl StateClusterView for Topics {
     }
 }
 
-/// A coordinator whose log commits at once.
+/// A share coordinator whose records are committed as soon as they are appended.
 struct Coordinator {
     shard: Shard<ShareStates>,
     topics: Topics,

@@ -95,7 +95,7 @@ const ACCEPTED: Cell = Cell::Unlocked(DeliveryState::Acknowledged);
 const ARCHIVING: Cell = Cell::Unlocked(DeliveryState::Archiving);
 const ARCHIVED: Cell = Cell::Unlocked(DeliveryState::Archived);
 
-/// The stored state and count of each offset. Those before the start count as archived.
+/// The stored delivery state and delivery count of each offset. Offsets below the start offset are treated as archived.
 type Image = Vec<(DeliveryState, i16)>;
 
 fn image_of(start: Offset, batches: &[StateBatch]) -> Image {
@@ -119,7 +119,7 @@ struct Model {
     writes: Vec<(u64, StateWrite)>,
     is_writing: bool,
     has_failed: bool,
-    /// The number and content of the current leader's newest state write that has reached the coordinator.
+    /// The current leader's newest state write that has reached the coordinator, as its sequence number and content.
     durable: (u64, Image),
     /// Accepted offsets, each with the number of the state write that makes the acceptance durable.
     accepted: Vec<(u64, usize)>,
@@ -370,7 +370,7 @@ impl Model {
         self.accepted.clear();
     }
 
-    /// One member accepts all that is left.
+    /// Lets all locks expire, then has one member fetch and accept all remaining records.
     fn drain(&mut self) {
         self.step(Op::Wait(LOCK_MS));
         for _ in 0..END + 4 {

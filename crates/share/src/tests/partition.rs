@@ -1,4 +1,4 @@
-//! A share partition, case by case.
+//! Unit tests of a single share partition.
 
 use super::{ACCEPT, GAP, REJECT, RELEASE, RENEW, data, skipped, stored};
 use crate::internal::DeliveryState::{Acknowledged, Archived, Archiving, Available};

@@ -1,4 +1,4 @@
-//! The share coordinator.
+//! Tests of the share coordinator.
 
 use super::{Coordinator, Topics, key, stored};
 use crate::internal::DeliveryState::{Acknowledged, Archived, Archiving, Available};

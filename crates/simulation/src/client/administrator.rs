@@ -81,7 +81,7 @@ enum Task {
 }
 
 impl Administrator {
-    /// An administrator of a cluster without topics.
+    /// Creates an administrator that still has to create all topics in `plan`.
     pub fn new(plan: AdminPlan) -> Self {
         let named = |(kind, count): &(TopicKind, u32)| {
             let prefix = kind.prefix();

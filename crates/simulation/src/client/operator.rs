@@ -1,5 +1,6 @@
-//! The operator of a cluster. It carries out the planned faults that are requests: elections, reassignments, their
-//! cancellation, and voter changes. It sends each request once, but retries until a removed voter is added back.
+//! The operator of a cluster. It carries out the planned faults that are admin requests: elections, reassignments,
+//! their cancellation, and voter changes. Each request is sent once, except that adding a removed voter back is retried
+//! until it succeeds.
 
 use super::administrator::{TIMEOUT_MS, check_error_code, draw_replica_count, send_request};
 use super::workload::{Role, Workload, WorkloadContext};

@@ -44,7 +44,7 @@ const ENDS_PER_MILLE: u64 = 100;
 pub struct ReaderPlan {
     /// The reader's process id in the history.
     pub process: Process,
-    /// The share of all partitions that the reader reads, per mille.
+    /// The fraction of all partitions that the reader reads, per mille.
     pub share_per_mille: u64,
     /// Whether the reader reads everything once, and then stops.
     pub is_final: bool,

@@ -61,13 +61,13 @@ pub(super) struct Host {
     program: Program,
     machines: usize,
     crash_every: Option<Micros>,
-    /// The time at which a program or check that has not ended fails.
+    /// A program or check fails if it is still running at this time.
     deadline: Micros,
     state: ProcessState,
     next_turn: Micros,
     has_cluster_begun: bool,
     are_faults_over: bool,
-    /// Connections that a process requested just before it ended.
+    /// Connections that a process requested just before it exited, and that the host must still close.
     orphans: Vec<PipeId>,
     traffic: Traffic,
     random: Random,

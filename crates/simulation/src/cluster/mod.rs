@@ -82,7 +82,7 @@ pub struct Cluster {
     compares: bool,
 }
 
-/// The faults of brokers and network.
+/// The broker and network faults to inject: either drawn at random, or listed explicitly.
 #[derive(Clone, Debug)]
 enum Faults {
     /// The seed generates the faults, and the function filters them.
@@ -118,7 +118,7 @@ impl Cluster {
         }
     }
 
-    /// Runs this seed.
+    /// Sets the single seed to run.
     pub fn seed(self, seed: u64) -> Self {
         self.seeds(seed..seed.saturating_add(1))
     }
@@ -150,7 +150,7 @@ impl Cluster {
         Self { faults: Faults::Listed(faults), ..self }
     }
 
-    /// Leaves out all faults, and the crashes of services.
+    /// Disables all faults and all service crashes.
     pub fn calm(self) -> Self {
         self.listed_faults(Vec::new()).crash_every(None)
     }
@@ -167,7 +167,8 @@ impl Cluster {
         self
     }
 
-    /// Sets how long programs and checks may go on after the faults, in simulated time: 10 minutes by default. Then they fail.
+    /// Sets the timeout for programs and checks, in simulated time from the end of the faults. Any that are still
+    /// running then fail. The default is 10 minutes.
     pub fn time_limit(mut self, time: Duration) -> Self {
         self.limits.after_faults = micros(time);
         self

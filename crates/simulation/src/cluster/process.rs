@@ -24,7 +24,7 @@ pub(super) struct Process {
     clock_ms: u64,
 }
 
-/// The way a process has ended by itself.
+/// How a process exited, if it was not killed.
 pub(super) enum Exit {
     Returned(Result<(), String>),
     Panicked(String),

@@ -31,7 +31,7 @@ pub struct Report {
     test: Option<String>,
 }
 
-/// A reason for which a run has failed. Times are simulated ones.
+/// Why a run failed. All times are in simulated time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Problem {
@@ -98,7 +98,8 @@ impl Report {
 
     /// The value for `SIMULATION_SEED` or [`Cluster::replay`](super::Cluster::replay) that repeats this run.
     pub fn replay(&self) -> String {
-        // Omit the hash if two runs diverged, because a different hash would then not indicate changed source code.
+        // The hash lets a replay detect changed source code. Omit it if two runs of this seed diverged, because it then
+        // varies anyway.
         let has_diverged = self.problems.iter().any(|one| matches!(one, Problem::Diverged { .. }));
         match self.outcome.as_ref().filter(|_| !has_diverged) {
             Some(outcome) => format!("{}:{:016x}", self.seed, outcome.hash),

@@ -82,7 +82,7 @@ impl System {
         self.wake_reader(pipe, |inbox| inbox.bytes.extend_from_slice(bytes));
     }
 
-    /// The connection has ended, or was refused.
+    /// Handles a connection that was closed or refused.
     pub fn closed(&self, pipe: PipeId) {
         self.wake_reader(pipe, |inbox| inbox.has_ended = true);
         let mut state = self.0.lock();
@@ -128,7 +128,7 @@ impl Environment for System {
 }
 
 impl Transport for System {
-    /// An unknown address leads to the first broker, so a program may keep its `localhost:9092`.
+    /// Connects to the first broker if the address is unknown, so that a program can keep using `localhost:9092`.
     fn connect<'a>(&'a self, address: &'a Address, timeout: Duration) -> ConnectFuture<'a> {
         Box::pin(async move {
             let (caller, socket) = oneshot::channel();

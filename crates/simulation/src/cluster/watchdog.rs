@@ -18,7 +18,7 @@ const STACK_BYTES: usize = 16 << 20;
 /// How often the caller's thread checks the run.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The real time that one event of the simulator may take, in an unoptimised build on a busy machine.
+/// The real-time limit for one simulator event. It allows for an unoptimised build on a busy machine.
 const EVENT_TIME_MAX: Duration = Duration::from_secs(600);
 
 /// Tracks which code is running (the setup, a program or the cluster), and since when.
@@ -31,9 +31,9 @@ struct Turn {
     began: Instant,
 }
 
-/// The owner of the code that runs.
+/// The part of the simulation whose code is currently running.
 pub(super) enum Actor {
-    /// The function that fills the scenario.
+    /// The user's function that sets up the scenario.
     Setup,
     Program(String),
     /// The brokers and the simulator.

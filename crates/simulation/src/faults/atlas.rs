@@ -39,8 +39,8 @@ pub struct Corruption {
 
 /// The extensions of files that can be rebuilt from the log.
 const REBUILDABLE: [&str; 5] = [".index", ".timeindex", ".txnindex", ".txncrc", ".snapshot"];
-/// Checkpoint files that may be damaged, because they are only an optimisation. The recovery point checkpoint is
-/// excluded, because a broker takes a value that is too high as a sign of missing records.
+/// Checkpoint files that the simulation may corrupt, because they are only an optimisation. The recovery point
+/// checkpoint is excluded, because a value that is too high makes the broker conclude that it has lost records.
 const OPTIONAL_CHECKPOINTS: [&str; 1] = ["replication-offset-checkpoint"];
 
 /// Flips bits, but only in rebuildable files and in topics whose readers expect losses.
@@ -81,8 +81,8 @@ const TARGETS: [Target; 10] = [
     Target::Segment,
 ];
 
-/// Flips bits in a log directory's own files, or in those of topics without unclean elections. It may remove segments
-/// instead.
+/// Simulates bit rot: flips bits in a log directory's checkpoints or journal, or in the files of topics that do not
+/// allow unclean elections. Sometimes it removes segments instead.
 pub fn decay(disk: &MemoryDisk, bits: u64, random: &mut Random) -> Corruption {
     let has_copy = |path: &Path| {
         partition_of(path).is_some_and(|of| {
@@ -168,8 +168,8 @@ fn tail_bit(disk: &MemoryDisk, path: &Path, random: &mut Random) -> Option<u64> 
     Some(random.between(bytes.start * 8, bytes.end * 8))
 }
 
-/// Returns `bit` or an earlier bit of a journal file, such that the journal detects its flip. Damage in the last commit
-/// is indistinguishable from a torn write. The log's own tests check that all other flips are detected.
+/// Picks a bit of a journal file, at or before `bit`, whose flip is detected as damage. A flip in the last commit is
+/// not, because it looks like a torn write. The log's own tests check that all other flips are detected.
 fn journal_bit(disk: &MemoryDisk, path: &Path, bit: u64) -> Option<u64> {
     let dir = path.parent()?;
     [bit, bit / 4, bit / 16].into_iter().find(|bit| {
@@ -258,14 +258,14 @@ fn partition_of(path: &Path) -> Option<Damage> {
     Some(Damage { topic: topic.to_owned(), partition: partition.parse().ok()? })
 }
 
-/// Whether a checksum or the position of the next batch protects this byte of a segment. Bytes that Kafka's format
-/// leaves unprotected are not damaged here, because the damage would be undetectable.
+/// Whether damage to this byte of a segment is detectable. A batch's base offset, length and leader epoch are excluded,
+/// because its checksum does not cover them.
 fn is_covered(disk: &MemoryDisk, path: &Path, byte: u64) -> bool {
     let is_within = |bytes: Range<u64>| (bytes.start + UNCOVERED_BYTES..bytes.end).contains(&byte);
     batches(disk, path).any(|(_, bytes)| is_within(bytes))
 }
 
-/// The base offset and the bytes of each batch of a segment.
+/// The base offset and the byte range of each batch in a segment file.
 fn batches(disk: &MemoryDisk, path: &Path) -> impl Iterator<Item = (i64, Range<u64>)> + use<> {
     let (file, mut at) = (disk.open(path, OpenMode::Read).ok(), 0);
     std::iter::from_fn(move || {

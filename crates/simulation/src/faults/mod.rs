@@ -43,7 +43,7 @@ pub enum FaultKind {
     Kill {
         /// The number of disk operations until the kill, or `None` for at once.
         operations: Option<u64>,
-        /// How long until it is started again.
+        /// How long the broker stays down before it is restarted.
         down: Micros,
         /// If set, the broker crashes again during its next startup, at this disk operation.
         again: Option<u64>,
@@ -52,7 +52,7 @@ pub enum FaultKind {
     PowerCut {
         /// The number of disk operations until the power cut, or `None` for at once.
         operations: Option<u64>,
-        /// How long until it is started again.
+        /// How long the machine stays down.
         down: Micros,
         /// If set, the broker crashes again during its next startup, at this disk operation.
         again: Option<u64>,
@@ -132,7 +132,7 @@ pub enum FaultKind {
     },
     /// Traffic from this machine to one other machine is blocked.
     Link {
-        /// An index into the other machines, modulo their number.
+        /// The destination: an index into the list of other machines, modulo its length.
         other: usize,
         /// The duration of the fault.
         time: Micros,
@@ -144,22 +144,22 @@ pub enum FaultKind {
     },
     /// All machines lose power.
     Blackout {
-        /// How long until the last of them is started again.
+        /// The time until the last machine restarts.
         down: Micros,
         /// The seed that decides which unsynced data survives.
         seed: u64,
     },
     /// A network partition separates a minority of the machines from the others. Clients reach all of them.
     Split {
-        /// The number of other machines on the same side as the affected machine. The number wraps around, so that the
-        /// side stays a minority.
+        /// How many other machines are cut off together with the affected one. It is taken modulo half the machine
+        /// count.
         further: usize,
         /// The duration of the fault.
         time: Micros,
     },
     /// All brokers are stopped and started again, one after the other.
     Roll {
-        /// How long each one is down.
+        /// How long each broker is down.
         down: Micros,
         /// Time from one start to the next stop.
         gap: Micros,
@@ -169,7 +169,7 @@ pub enum FaultKind {
     Emptied {
         /// Whether only the second log directory is emptied, if there is one.
         keeps_metadata: bool,
-        /// How long until it is started again.
+        /// How long the machine stays down.
         down: Micros,
     },
     /// The broker is killed, and a committed entry of its metadata log, a snapshot or its vote is damaged. If it
@@ -230,7 +230,7 @@ pub enum FaultKind {
 /// once, so a run leaves out the faults that would lose acknowledged records by design.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hazard {
-    /// Processes end, but no machine loses its power. Topics may have `durability=replicated`.
+    /// Processes are killed, but no machine loses power. Topics may have `durability=replicated`.
     Kills,
     /// Machines also lose their power. All topics have `durability=fsync`.
     PowerCuts,

@@ -8,7 +8,7 @@ use crate::agenda::{MS, Micros, SECOND};
 use crate::network::Side;
 use crate::random::Random;
 
-/// The kinds of faults, each with its rate per hour in a run that has it.
+/// Each kind of fault, and how often it occurs per hour in a run that enables it.
 const RATES: [(Kind, u64); 24] = [
     (Kind::Kill, 110),
     (Kind::PowerCut, 60),
@@ -36,8 +36,8 @@ const RATES: [(Kind, u64); 24] = [
     (Kind::DamagedMetadata, 45),
 ];
 
-/// The share of a cluster's faults, per mille, that strike before it has recovered from the previous one.
-/// `BURST_GAP_MAX` bounds the gap.
+/// The fraction of faults, per mille, that strike before the cluster has recovered from the previous fault. They follow
+/// it within `BURST_GAP_MAX`.
 const BURSTS_PER_MILLE: u64 = 400;
 const BURST_GAP_MAX: Micros = 1_500 * MS;
 
@@ -102,8 +102,8 @@ pub fn draw(seed: u64, machines: usize, from: Micros, until: Micros) -> Vec<Faul
         .filter(|(kind, _)| match kind {
             // These are the most important faults, so most runs have them.
             Kind::Kill | Kind::PowerCut => random.per_mille(850),
-            // Always generate these faults, because `Fault::within` later drops them unless the run has the matching
-            // hazard.
+            // Always enable these kinds of faults here. They are rare enough already, because `Fault::within` drops
+            // them unless the run has the matching hazard.
             Kind::Emptied | Kind::Decay | Kind::DamagedMetadata => true,
             _ => random.per_mille(550),
         })
@@ -119,7 +119,8 @@ pub fn draw(seed: u64, machines: usize, from: Micros, until: Micros) -> Vec<Faul
         let is_burst = machines > 1 && random.per_mille(BURSTS_PER_MILLE);
         at += if is_burst { random.below(BURST_GAP_MAX) } else { random.around(HOUR / all) };
         if at >= storm_until {
-            // Insert a quiet period. So the fault rate during storms is about 1.5 times the average.
+            // The storm of faults is over, so insert a quiet period before the next one. Because of these periods, the
+            // fault rate during storms is about 1.5 times the overall average.
             at = storm_until + random.between(5 * SECOND, 25 * SECOND);
             storm_until = at + random.between(15 * SECOND, 60 * SECOND);
         }

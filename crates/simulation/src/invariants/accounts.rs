@@ -12,9 +12,9 @@ use std::path::Path;
 pub struct ResourceUsage {
     /// The name of the resource.
     pub name: &'static str,
-    /// How much the broker holds.
+    /// How much of the resource the broker currently uses.
     pub held: u64,
-    /// How much it may hold.
+    /// The maximum amount that the broker may hold.
     pub bound: u64,
 }
 

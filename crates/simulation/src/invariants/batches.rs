@@ -45,7 +45,7 @@ impl Invariant for VerifiedFiles {
         // it.
         let is_torn = finding.file.extension().is_some_and(|is| is == "snapshot")
             && !finding.problem.contains("offset");
-        // `NoOrphans` checks for stray and leftover files.
+        // Ignore stray and leftover files, because the `NoOrphans` invariant checks those.
         (!is_torn && !matches!(finding.meaning, Meaning::Stray | Meaning::Leftover))
             .then(|| format!("broker {broker}: {finding}"))
     }

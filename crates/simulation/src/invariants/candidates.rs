@@ -2,8 +2,8 @@
 
 use super::{Invariant, Observation};
 
-/// Every replica that is in sync or eligible reaches the true high watermark, which is the highest one that any
-/// replica has ever known. So no such replica is truncated below it, and no leader commits without one of them.
+/// The log of every in-sync or eligible replica reaches the true high watermark, which is the highest that any replica
+/// has ever known. So no such replica is truncated below it, and a leader commits only records that all of them have.
 #[derive(Debug)]
 pub struct CompleteCandidates;
 

@@ -4,8 +4,8 @@ use super::{Invariant, Observation};
 use headwater_types::TopicPartition;
 use std::collections::BTreeSet;
 
-/// A partition of the offsets topic gets all its replicas as soon as enough brokers are active. The operator may take
-/// replicas away after that.
+/// Each partition of the offsets topic must reach its configured replication factor once enough brokers are active.
+/// Later reassignments may reduce it.
 #[derive(Debug, Default)]
 pub struct OffsetsReplicated {
     complete: BTreeSet<TopicPartition>,

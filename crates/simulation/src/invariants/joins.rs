@@ -5,8 +5,8 @@ use headwater_metadata::image::PartitionImage;
 use headwater_types::{BrokerId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A follower joins the ISR only if a leader requested that with the follower's current broker epoch (KIP-903). The
-/// leader knows nothing about the follower's log after a restart.
+/// A follower joins the ISR only if a leader proposed it with the follower's current broker epoch (KIP-903). Once the
+/// follower restarts, the leader's knowledge of its log is stale.
 #[derive(Debug, Default)]
 pub struct CurrentJoins {
     /// The ISR members that leaders have requested, each with its broker epoch.
@@ -15,7 +15,8 @@ pub struct CurrentJoins {
 }
 
 impl CurrentJoins {
-    /// Records a partition's ISR. Returns a follower that joined with a broker epoch that no leader requested.
+    /// Records a partition's ISR. Returns a new follower in it that no leader proposed with that follower's current
+    /// broker epoch, if there is one.
     fn unrequested_join(
         &mut self,
         id: TopicPartition,

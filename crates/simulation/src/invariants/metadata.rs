@@ -56,8 +56,8 @@ impl Invariant for RisingEpochs {
     }
 }
 
-/// The counters of producer ids and of broker epochs never fall, not even when a quorum is recovered from old metadata. So no id
-/// and no epoch is given twice.
+/// The producer id and broker epoch counters never decrease, even when a quorum is recovered from old metadata. So no
+/// id or epoch is assigned twice.
 #[derive(Debug, Default)]
 pub struct RisingCounters {
     newest: Arc<Image>,

@@ -168,7 +168,7 @@ pub enum Observation<'a> {
     Leading {
         /// The partition.
         partition: PartitionView<'a>,
-        /// The broker.
+        /// The broker that considers itself the leader.
         broker: BrokerId,
         /// The log.
         log: LedLog,
@@ -184,13 +184,13 @@ pub enum Observation<'a> {
         /// Whether the topic is in the broker's on-disk list of topics that may have unsynced committed records.
         is_listed: bool,
     },
-    /// The replicas that a leader waits for before it commits.
+    /// The replicas that a partition leader waits for before it advances the high watermark.
     Counts {
         /// The partition.
         partition: PartitionView<'a>,
         /// The leader's epoch.
         epoch: LeaderEpoch,
-        /// The replicas.
+        /// The replicas that the leader waits for.
         counted: &'a [BrokerId],
     },
     /// A reader received records.
@@ -211,11 +211,11 @@ pub enum Observation<'a> {
     Rests {
         /// Which broker.
         broker: BrokerId,
-        /// Its metadata.
+        /// The broker's metadata image.
         image: &'a Image,
         /// All files of its disk.
         files: &'a BTreeSet<PathBuf>,
-        /// Its parked requests.
+        /// The number of requests parked on the broker.
         parked: usize,
         /// The requests that it has not answered.
         in_flight: usize,
@@ -244,7 +244,7 @@ pub enum Observation<'a> {
     DiskLost(BrokerId),
     /// The quorum was recovered from one survivor. Its metadata may be older than what was seen before.
     QuorumRecovered,
-    /// All replicas of a partition were read from their disks.
+    /// The simulation has read all replicas of a partition from their disks.
     Stored(&'a StoredReplicas<'a>),
     /// A controller has sent a message.
     Raft(&'a RaftMessage),
@@ -278,12 +278,12 @@ pub enum Observation<'a> {
         group: &'a str,
         /// The partition.
         key: Key,
-        /// The offset, if there is one.
+        /// The group's committed offset, if there is one.
         found: Option<i64>,
-        /// The highest commit that was acknowledged before the request.
+        /// The highest offset whose commit was acknowledged before the request was sent.
         floor: i64,
     },
-    /// The checks of `headwater log verify` have found something in files that no fault has damaged, after a clean stop.
+    /// After a clean shutdown, `headwater log verify` reported a finding in files that no injected fault had damaged.
     Found {
         /// The broker that has written the files.
         broker: BrokerId,

@@ -1,12 +1,13 @@
-//! Checks the records of users' programs. The history checker cannot do that, because it needs unique values.
+//! Checks the records that user programs write and read. The history checker cannot do that, because it requires every
+//! record value to be unique.
 
 use super::StoredReplicas;
 use headwater_types::{TopicId, TopicPartition};
 use std::collections::BTreeMap;
 
-/// If a broker has acknowledged a record with `acks=all`, or has served it, that record keeps its offset. Every later
-/// response has it there, and so has the disk of every replica that may be elected. Compaction may remove it. The check
-/// trusts the log start offset, because retention and DeleteRecords move it.
+/// Once a broker has served a record, or acknowledged it with `acks=all`, the record keeps its offset: in every later
+/// response, and on the disk of every replica that may be elected. Compaction may still remove the record. Offsets
+/// before the log start offset are not checked, because retention and DeleteRecords move it.
 #[derive(Debug, Default)]
 pub struct KeptRecords {
     /// The digest of each record by its topic, partition and offset.

@@ -34,13 +34,13 @@ fn node_of(raft_id: u64) -> BrokerId {
     VoterStatus { raft_id, log_end: EndOffset(0) }.node()
 }
 
-/// The last entry that a controller's disk holds, in its log or in its snapshot.
+/// The index of the last Raft entry on a controller's disk, in its log or its snapshot.
 pub fn last_index_of(durable: &Restored) -> u64 {
     durable.entries.last().map_or(durable.snapshot.index, |last| last.index)
 }
 
-/// Whether the sender's disk lacks the vote that a message casts, or the entries that it acknowledges. A later term may
-/// replace both.
+/// Whether the sender's disk lacks the vote that a message casts, or the entries that it acknowledges. False if the
+/// disk has a later term, in which both may have been replaced.
 fn breaks_promise(message: &RaftMessage, durable: HardState, last_index: u64) -> bool {
     let is_held = vote_in(message).map_or(last_index >= message.index, |vote| vote == durable.vote);
     durable.term < message.term || durable.term == message.term && !is_held
@@ -67,7 +67,7 @@ impl Invariant for OneVote {
     }
 }
 
-/// One controller leads in a term.
+/// Each Raft term has at most one leader.
 #[derive(Debug, Default)]
 pub struct OneController {
     /// The Raft id of each term's leader.
@@ -141,7 +141,7 @@ impl Invariant for CompleteController {
     }
 }
 
-/// A vote or an acknowledged entry is on stable storage before the message leaves.
+/// A node makes a vote or an entry durable before it sends the message that grants the vote or acknowledges the entry.
 #[derive(Debug)]
 pub struct DurablePromises;
 
@@ -183,7 +183,8 @@ struct Promises {
     vote: Option<RaftMessage>,
     /// The voter's append response with the highest log index in its latest term.
     acknowledgement: Option<RaftMessage>,
-    /// The highest entry that the voter has acknowledged and known to be committed. No later term replaces it.
+    /// The highest log index that the voter has acknowledged and knew to be committed. No later term may overwrite that
+    /// entry.
     committed: u64,
 }
 

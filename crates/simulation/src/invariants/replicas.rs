@@ -14,7 +14,7 @@ pub struct StoredReplicas<'a> {
     pub partition: PartitionView<'a>,
     /// The replicas on the disks that could be read.
     pub replicas: Vec<(BrokerId, &'a Replica)>,
-    /// A broker or a producer knows that all records before this offset are committed.
+    /// The highest offset below which some broker or producer knows all records to be committed.
     pub committed: EndOffset,
     /// Whether compaction may have removed records.
     pub is_compacted: bool,
@@ -140,7 +140,7 @@ impl Invariant for SameTables {
     }
 }
 
-/// The leader epochs of a log never fall, and none is newer than the partition's.
+/// The leader epochs in a log never decrease, and none exceeds the partition's current leader epoch.
 #[derive(Debug)]
 pub struct EpochsInOrder;
 

@@ -16,13 +16,13 @@ impl Settles {
     /// The time limit for the cluster to recover once all machines are healed.
     const TIME_MAX: Micros = 120 * SECOND;
 
-    /// The deadline when a majority of the machines was healed at `since`.
+    /// The recovery deadline for a cluster in which a majority of the machines were healed at `since`.
     pub fn with_majority(since: Micros) -> Self {
         let deadline = since.saturating_add(Self::MAJORITY_TIME_MAX);
         Self { rule: "a majority of the machines is enough", deadline }
     }
 
-    /// The deadline when all machines were healed at `since`.
+    /// The deadline for the cluster to settle, given that all machines have been healthy from `since` on.
     pub fn with_all(since: Micros) -> Self {
         let deadline = since.saturating_add(Self::TIME_MAX);
         Self { rule: "everything comes to rest once faults are over", deadline }

@@ -41,7 +41,8 @@ impl Invariant for OneOutcome {
     }
 }
 
-/// The last stable offset is at most the first offset of each transaction whose marker is not committed.
+/// The last stable offset never passes the first offset of a transaction until that transaction's marker is committed,
+/// i.e. below the high watermark.
 ///
 /// As in Apache Kafka, a marker counts as committed if it precedes the producer snapshot that a restarted broker
 /// loaded. The transaction's outcome is already decided in any case.
@@ -55,7 +56,8 @@ impl Invariant for StableOffsets {
 
     fn see(&mut self, observation: &Observation<'_>) -> Option<String> {
         let Observation::Stored(stored) = *observation else { return None };
-        // Skip replicas whose disk ends below the high watermark, because they may lack an unsynced marker.
+        // Skip replicas whose on-disk log ends below the high watermark, because a transaction marker may not have been
+        // synced yet.
         let mut whole = stored.replicas.iter().filter(|(_, one)| one.end >= one.high_watermark);
         whole.find_map(|(broker, replica)| {
             let stable = replica.last_stable;
@@ -100,9 +102,9 @@ impl Invariant for SameEndings {
     }
 }
 
-/// Each replica's transaction index lists exactly the transactions that its markers abort. No entry has a last stable
-/// offset beyond the first offset of a later entry. A reader uses a follower's index only after an election, so it
-/// would rarely notice a wrong one.
+/// Each replica's transaction index lists exactly the transactions that have an abort marker in its log. No entry has a
+/// last stable offset beyond the first offset of a later entry. The indexes are checked directly, because consumers use
+/// a follower's index only after an election and would rarely notice an error.
 #[derive(Debug)]
 pub struct IndexedAborts;
 
@@ -167,8 +169,9 @@ impl Invariant for PreparedMarkers {
                     let committed = stored.committed_on(*broker, replica);
                     self.decisions
                         .extend(replica.decisions.range(..committed.0).map(|(_, one)| one));
-                    // The replica is complete if it holds every record from offset 0 and all are known to be committed.
-                    // That may be unknown: a broker that has not opened the log has no high watermark.
+                    // A replica is complete if it holds every record from offset 0 and all of them are known to be
+                    // committed. A broker that has not opened the log has no high watermark, so its replica may not
+                    // qualify.
                     is_whole |= committed == replica.end
                         && replica.end == stored.committed
                         && i64::try_from(replica.records.len()) == Ok(replica.end.0);

@@ -11,7 +11,7 @@ const BEGIN_WALL_MS: i64 = 1_700_000_000_000;
 pub struct Clock {
     /// How far the wall clock is ahead, in ms.
     offset_ms: i64,
-    /// How much too fast the monotonic clock runs, in parts per million.
+    /// The drift of the monotonic clock, in parts per million. A positive value makes it run fast.
     drift_ppm: i64,
 }
 

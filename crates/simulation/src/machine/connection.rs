@@ -55,7 +55,7 @@ impl ServerConnection {
         !self.outgoing.is_empty()
     }
 
-    /// Whether the socket is full.
+    /// Whether the socket's send buffer is full.
     pub fn is_blocked(&self) -> bool {
         self.blocked
     }
@@ -103,7 +103,7 @@ impl ServerConnection {
     }
 }
 
-/// Takes the first frame out of `bytes`, if it is complete and wanted.
+/// Takes the first frame out of `bytes`, if the frame is complete and `is_wanted` returns true for it.
 pub(crate) fn take_frame(
     bytes: &mut BytesMut,
     bytes_max: usize,

@@ -17,7 +17,7 @@ pub enum Waiter {
     Nobody,
     /// The parked request with this ticket.
     Request(Ticket),
-    /// This broker's partition leaders, which requested ISR changes.
+    /// This broker's replication logic, which waits for the result of its ISR changes.
     AlterPartition,
     /// The broker's startup.
     Start,

@@ -51,7 +51,7 @@ impl Machine {
         rotten
     }
 
-    /// Whether [`Machine::decay`] has ever damaged a replica.
+    /// Whether [`Machine::decay`] has ever damaged this machine's replica of the partition.
     pub fn has_decayed(&self, topic: &str, partition: PartitionIndex) -> bool {
         self.decayed.iter().any(|one| one.topic == topic && one.partition == partition.0)
     }
@@ -79,12 +79,12 @@ impl Machine {
         self.failing_sync.is_some()
     }
 
-    /// How many syncs have failed. A planned failure does not count if the broker has ended before it.
+    /// The number of failed fsyncs. A planned failure does not count if the broker stopped before reaching that fsync.
     pub(crate) fn failed_syncs(&self) -> u64 {
         self.failed_syncs + u64::from(self.failing_sync.is_some_and(|one| one < self.disk.syncs()))
     }
 
-    /// Makes a sync fail after `syncs` further ones, if a broker runs.
+    /// Lets the next `syncs` fsyncs succeed, and fails the one after them. Does nothing if no broker is running.
     pub fn fail_sync(&mut self, syncs: u64) {
         if self.process.is_none() {
             return;

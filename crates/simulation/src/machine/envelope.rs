@@ -21,7 +21,7 @@ pub struct Envelope {
     pub body: Body,
 }
 
-/// The content of a [`Envelope`].
+/// The content of an [`Envelope`].
 #[derive(Debug)]
 pub enum Body {
     /// A Raft message.
@@ -143,6 +143,7 @@ impl Envelope {
     }
 }
 
-/// The codes of session states, which share a field with error codes.
+/// The wire codes of the session states. A heartbeat response holds either one of these or a Kafka error code, in the
+/// same field.
 const ACTIVE: i16 = 0;
 const FENCED: i16 = i16::MAX;

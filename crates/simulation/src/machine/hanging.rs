@@ -19,7 +19,8 @@ impl Machine {
         Some(self.process.as_mut()?.member()?.leads_quorum())
     }
 
-    /// Holds a timer back if its work needs the hung disk, and returns whether it did. The node's disk probe hangs too.
+    /// Defers a timer if its task needs the hung disk, and returns whether it did. Also makes the node's disk health
+    /// probe hang for as long as the disk does.
     pub(super) fn defer_if_hung(&mut self, timer: Timer) -> bool {
         if let Some(member) = self.process.as_mut().and_then(|process| process.member()) {
             member.probe.hangs = self.held.is_some();

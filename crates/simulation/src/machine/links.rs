@@ -82,7 +82,7 @@ impl Links {
         Self { peers: peers.map(link).collect(), accepted: BTreeMap::new() }
     }
 
-    /// The other controllers.
+    /// The Raft ids of the other controllers.
     pub fn peers(&self) -> Vec<u64> {
         self.peers.keys().copied().collect()
     }

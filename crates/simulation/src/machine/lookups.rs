@@ -8,8 +8,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 impl Machine {
-    /// Reads the log that an index belongs to, with `restored_bit` flipped back. Returns the first offset that a read
-    /// of each offset returns, or `None` if the log cannot be read.
+    /// Reads a copy of the log that `index` belongs to, once from each offset. `restored_bit` is a flipped bit of the
+    /// index to restore first. Returns the offset at which each read began, or `None` if the log cannot be read.
     pub(crate) fn lookups(
         &self,
         index: &Path,

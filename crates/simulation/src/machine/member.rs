@@ -41,15 +41,15 @@ const FULL_RETRY: Micros = 500 * MS;
 const LEADER_WAIT: Micros = 10 * SECOND;
 /// How long a forwarded command may take, as in the shell.
 const FORWARD_TIME_MAX: Micros = 30 * SECOND;
-/// The timeout of all other requests to a peer, as in the shell.
+/// The timeout of all other requests to a peer, as in the real controller.
 const REQUEST_TIMEOUT: Micros = 2 * SECOND;
-/// How long a command's result waits for this node's own metadata to catch up, as in the shell.
+/// How long a command's result waits for this node's own metadata to catch up, as in the real controller.
 const APPLY_TIME_MAX: Micros = 5 * SECOND;
 /// The heartbeat interval while the broker is not active, as in the shell.
 const INACTIVE_HEARTBEAT_INTERVAL: Micros = 100 * MS;
 /// How long a stopping broker waits for other brokers to take over its partition leaderships, as in the real server.
 const CONTROLLED_SHUTDOWN_TIMEOUT: Micros = 3 * SECOND;
-/// How long an active controller that stops waits until another one is active, as in the shell.
+/// How long a stopping active controller waits for another one to become active, as in the real shell.
 const ELECTION_TIME_MAX: Micros = SECOND;
 
 /// The context in which a quorum member (one machine's controller) runs.
@@ -160,7 +160,8 @@ pub struct MemberStart {
 }
 
 impl Member {
-    /// Opens the metadata directory. A voter that has completed its first start votes at once.
+    /// Opens the metadata directory. If the node already belongs to a quorum, it skips the bootstrap and starts as a
+    /// voter.
     ///
     /// # Errors
     /// The directory cannot be used.
@@ -394,7 +395,7 @@ impl Member {
         }
     }
 
-    /// Runs a disk job for the metadata directory that is now due.
+    /// Runs one of the controller's disk jobs once its simulated delay has passed.
     pub fn run_job(&mut self, job: DiskJob, context: &mut MemberContext<'_>) {
         let ended = job.run();
         self.drive(context, |driver, environment| driver.job_ended(ended, environment));

@@ -67,7 +67,7 @@ const START_TIME: Micros = 30 * MS;
 /// How a machine and its broker are set up.
 #[derive(Clone, Debug)]
 pub struct MachineConfig {
-    /// Where others find the machine.
+    /// The machine's id, which is also its address in the simulated network.
     pub id: MachineId,
     /// The broker's configuration.
     pub server: Arc<ServerConfig>,
@@ -75,7 +75,7 @@ pub struct MachineConfig {
     pub workers: u16,
     /// The size of each of a log directory's two journal files, in bytes.
     pub journal_bytes: u64,
-    /// Entries of the metadata log after which a snapshot is due.
+    /// The number of metadata log entries between two snapshots.
     pub snapshot_entries: u64,
 }
 
@@ -88,7 +88,7 @@ pub type BackgroundTask = Box<dyn FnOnce(&mut Outbox) -> Option<(Ticket, Wake)>>
 pub enum ScheduledTask {
     /// The node's periodic tick.
     Tick,
-    /// Retention, deletions, checkpoints.
+    /// Periodic housekeeping: applies retention, deletes files and writes checkpoints.
     Housekeeping,
     /// A worker processes the wake-ups in its mailbox.
     Mail(usize),
@@ -106,7 +106,7 @@ pub enum ScheduledTask {
     Attend(i32),
     /// Other work that the node has scheduled.
     Due(headwater_node::Timer),
-    /// A task runs on another thread.
+    /// A background task, which a real broker runs on another thread.
     Errand(BackgroundTask),
     /// A tick of a controller that has peers.
     ControllerTick,
@@ -165,17 +165,17 @@ pub enum Timer {
     Todo {
         /// The incarnation that scheduled the work.
         life: u32,
-        /// The number of the `ScheduledTask`.
+        /// The number that identifies the `ScheduledTask`.
         number: u64,
     },
     /// The broker is started, if none runs.
     Start {
-        /// The incarnation after which the broker starts.
+        /// The machine's incarnation when the timer was set. The timer is ignored if that has changed.
         life: u32,
     },
 }
 
-/// How a broker ends.
+/// The way in which a broker's process stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
     /// The process is killed. The machine keeps running, so all written data survives.
@@ -225,7 +225,7 @@ pub struct Machine {
     config: MachineConfig,
     disk: MemoryDisk,
     clock: Clock,
-    /// Identifies the broker's incarnation. It rises with each start and each end.
+    /// Identifies the broker's incarnation. Incremented each time the process starts or exits.
     incarnation: u32,
     process: Option<Process>,
     /// The scheduled tasks by number. They are boxed, because a `BTreeMap` moves its values on insertion and removal.
@@ -263,7 +263,7 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// A machine with an empty disk; its broker is started by an [`Timer::Start`].
+    /// Creates a machine with an empty disk. Its broker starts when [`Timer::Start`] fires.
     pub fn new(config: MachineConfig, clock: Clock, random: Random) -> Self {
         Self {
             config,
@@ -317,7 +317,7 @@ impl Machine {
         self.process.as_ref().map(Process::node)
     }
 
-    /// Whether a broker runs that has joined its cluster, and whose controller votes.
+    /// Whether this machine's broker is running and has joined its cluster, and its controller is a voter.
     pub fn is_full_member(&self) -> bool {
         self.process.as_ref().is_some_and(|process| process.serves() && process.is_voter())
     }
@@ -609,7 +609,7 @@ impl Machine {
         self.has_reported_failure = false;
     }
 
-    /// Reports failures that a broker must not have while its disk is healthy.
+    /// Reports a broker's I/O failures as invariant violations, if no fault was injected into its disk.
     fn check_failures(&mut self, step: &Step, effects: &mut StepEffects) {
         if !self.is_disk_healthy() {
             return;

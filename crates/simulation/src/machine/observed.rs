@@ -82,7 +82,7 @@ pub struct LedLog {
     pub epoch: LeaderEpoch,
     /// The latest epoch in the log, with or without records.
     pub latest_epoch: Option<LeaderEpoch>,
-    /// How far the log is on stable storage.
+    /// The offset up to which the log is synced to disk.
     pub durable_end: EndOffset,
     /// The offset up to which the log is committed.
     pub high_watermark: EndOffset,
@@ -111,8 +111,8 @@ impl Machine {
     pub fn lists_unsynced(&self, topic: TopicId) -> bool {
         let disk: Arc<dyn Disk> = Arc::new(self.disk.crash(|_| Fate::Lost));
         self.config.server.log_dirs.iter().any(|path| {
-            // Treat the topic as listed if the log directory cannot be opened, because its replicas are then never
-            // elected either.
+            // A log directory that cannot be opened counts as listing the topic. The effect is the same: its replicas
+            // are not elected.
             let Ok(folder) = self.open_copy(&disk, path) else { return true };
             folder.unsynced_at_open().is_none_or(|list| list.contains(&topic))
         })

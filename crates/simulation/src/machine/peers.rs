@@ -1,5 +1,5 @@
-//! Sends requests to other brokers, like the shell's `peers`: one connection for each purpose, and one request at a
-//! time. A newer request replaces one that has no response yet.
+//! Sends requests to other brokers, like the real broker's `peers` module: one connection for each purpose, and one
+//! request at a time. A newer request replaces one that has no response yet.
 
 use super::process::{Line, Output, Step};
 use crate::compat::{Lane, lane_of};
@@ -10,7 +10,7 @@ use headwater_protocol::Request;
 use headwater_protocol::wire::Reader;
 use std::collections::BTreeMap;
 
-/// How long it may take to connect to another broker, as in the shell.
+/// The timeout for connecting to another broker, as in the real broker.
 const CONNECT_TIMEOUT_MS: u64 = 2_000;
 
 /// A request with its response, or with the error that prevented one.
@@ -65,8 +65,8 @@ impl Peers {
         key
     }
 
-    /// Advances a connection. `address` is the broker's machine according to the metadata. If this returns a response,
-    /// the caller must call it again.
+    /// Drives a connection to another broker. `address` is that broker's machine according to the metadata. After each
+    /// returned response, call `poll` again.
     pub fn poll(
         &mut self,
         key: ConnectionKey,

@@ -38,7 +38,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-/// The interval of the node's tick, as in the shell.
+/// The interval of the node's tick, as in the real broker.
 const TICK_EVERY: Micros = 500 * MS;
 /// How often the controller tries again while the disk is full, as in the shell.
 const FULL_RETRY: Micros = 500 * MS;
@@ -85,7 +85,7 @@ pub struct Process {
 enum Controller {
     /// This machine is the only voter.
     Alone(Box<Driver<Waiter>>),
-    /// A quorum of several machines.
+    /// This machine is one member of a quorum of several.
     Member(Box<Member>),
 }
 
@@ -118,7 +118,7 @@ pub enum Output {
     Connect(Line, MachineId, Port),
     /// The process cannot go on and ends by itself.
     Dies(String),
-    /// The process cannot join its cluster, and ends by itself.
+    /// The process exits because it cannot join its cluster.
     Refuses(String),
     /// The controlled shutdown has finished.
     Stopped,
@@ -673,7 +673,7 @@ impl Process {
         *free - now
     }
 
-    /// Shuts down cleanly, as the shell does. `left` is the work that was still scheduled.
+    /// Shuts down cleanly, as the real broker does. `left` holds the scheduled tasks that have not run yet.
     ///
     /// # Errors
     /// The logs or the controller could not be closed cleanly.
@@ -729,8 +729,8 @@ impl Process {
     }
 }
 
-/// The maximum number of tasks that may schedule more work while a broker stops. A limit is needed because one disk
-/// sync can trigger the next.
+/// During a broker shutdown, follow-up tasks are dropped once this many tasks have run. Otherwise each disk sync could
+/// trigger another, forever.
 const STOP_ROUNDS_MAX: usize = 10_000;
 
 const _: () = assert!(TICK_EVERY < SECOND);

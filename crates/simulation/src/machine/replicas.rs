@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 /// Bytes of a log that are read at once.
 const READ_BYTES: usize = 1 << 20;
-/// The size limit for decoding a batch's records. Those of a simulation are far smaller.
+/// The size limit for decoding a batch's records. Simulated batches are far smaller.
 pub(crate) const RECORDS_BYTES_MAX: usize = 1 << 24;
 
 /// One replica of a partition, as the broker would find it after a restart.
@@ -37,7 +37,7 @@ pub struct Replica {
     pub high_watermark: EndOffset,
     /// A digest of each record, by offset.
     pub records: BTreeMap<i64, u64>,
-    /// By offset, a digest of the key and the value. It is empty unless [`Reading::with_contents`] is set.
+    /// A digest of each record's key and value, by offset. Empty unless [`Reading::with_contents`] is set.
     pub contents: BTreeMap<i64, u64>,
     /// The offset of each key's newest record, keyed by a digest of the key. Keys whose newest record is a tombstone
     /// are absent. Transactional records count only once they are committed.
@@ -50,9 +50,10 @@ pub struct Replica {
     pub sequences: Vec<((ProducerId, ProducerEpoch), Range<i32>)>,
     /// The running broker's last stable offset, or 0 if no broker runs.
     pub last_stable: EndOffset,
-    /// The offset of the newest producer snapshot. A snapshot does not record which markers before it are committed.
+    /// The offset of the newest producer snapshot. A snapshot does not record which transaction markers were below the
+    /// high watermark, so all markers before this offset count as replicated.
     pub snapshot: i64,
-    /// The first offset of each transaction with records, and the offset of its marker.
+    /// Maps the first offset of each non-empty transaction to the offset of its commit or abort marker, if it has one.
     pub transactions: BTreeMap<i64, Option<i64>>,
     /// The transaction markers by offset, each with whether its producer epoch is above that of the transaction's
     /// records.
@@ -68,7 +69,7 @@ pub struct Replica {
 pub struct Reading {
     /// Whether a compaction may have rewritten the batches.
     pub is_compacted: bool,
-    /// Whether [`Replica::contents`] is needed, which takes time.
+    /// Whether to compute [`Replica::contents`], which is slow.
     pub with_contents: bool,
 }
 
@@ -121,7 +122,8 @@ impl Machine {
         let now_ms = self.clock.now(now).wall_ms;
         let mut replicas = BTreeMap::new();
         for path in &self.config.server.log_dirs {
-            // If a log directory cannot be opened, its replicas count as empty. `CommittedIsHeld` reports them.
+            // Skip a log directory that cannot be opened, so that its replicas count as empty. The `CommittedIsHeld`
+            // invariant then reports any missing records.
             let Ok(log_dir) = self.open_copy(&disk, path) else { continue };
             for found in log_dir.found() {
                 let Some(topic_id) = found.topic_id.filter(|_| !spared(&found.topic)) else {

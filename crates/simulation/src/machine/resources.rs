@@ -7,8 +7,8 @@ use headwater_node::IN_FLIGHT_MAX;
 /// The bytes by which a journal file may exceed its configured size, because it always accepts one whole commit after
 /// its initial `opening` bytes.
 const JOURNAL_EXCESS_BYTES: u64 = 1 << 20;
-/// The journal alternates between two files. This is the maximum factor by which the active one may grow while the
-/// other waits for many syncs before it can be reused.
+/// The maximum factor by which the active journal file may outgrow its configured size. It grows while the other
+/// journal file cannot be reused, because many syncs are outstanding.
 const JOURNAL_GROWTH_MAX: u64 = 8;
 /// The active journal file does not grow if at most this many syncs are needed before the other journal file can be
 /// reused.
@@ -40,9 +40,9 @@ impl Peaks {
 
     /// The largest factor by which a file of the journal may have grown.
     ///
-    /// The journal syncs open files, a replica's directory (two while it moves), and the log directory. The peaks are
-    /// sampled, so they may be too low. That causes no false alarm: a file of up to 1,000 KiB grows by
-    /// [`JOURNAL_EXCESS_BYTES`] only if the number of syncs is more than twice [`JOURNAL_SYNCS_FEW`].
+    /// The journal needs one sync per open file, up to two per replica (two directories during a move), and one for the
+    /// log directory. Sampling may underestimate the peaks, but there is a margin: a journal file of up to 1,000 KiB
+    /// outgrows [`JOURNAL_EXCESS_BYTES`] only at more than twice [`JOURNAL_SYNCS_FEW`] syncs.
     fn journal_growth(&self) -> u64 {
         let syncs = self.open_files + 2 * self.replicas + 1;
         if syncs > JOURNAL_SYNCS_FEW { JOURNAL_GROWTH_MAX } else { 1 }

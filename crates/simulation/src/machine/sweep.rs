@@ -18,7 +18,7 @@ struct ReportedLog {
 }
 
 impl Machine {
-    /// Returns the broken rules, except for the topics that `spared` names:
+    /// Checks the following invariants and returns the violations. Skips the topics for which `spared` returns true.
     ///
     /// * A log's start offset, last stable offset, high watermark and end offset are in order.
     /// * If a single machine lost power now, each log with `durability=fsync` would still reach its high watermark. In
@@ -61,7 +61,8 @@ impl Machine {
                 });
             }
         }
-        // Only a single machine needs this check. In a cluster, the replica comparison reads the disks.
+        // Only a single-machine simulation needs this check. In a cluster, comparing the replicas already verifies the
+        // data on disk.
         if self.is_alone() {
             self.check_after_power_cut(&reported, now_ms, &mut broken);
         }

@@ -18,7 +18,8 @@ use std::sync::Arc;
 const UNCLEAN_ELECTIONS: &str = "unclean.leader.election.enable";
 
 impl Oracle {
-    /// A machine has applied metadata. Returns the image that was the newest until now, if this one is newer.
+    /// Records that a machine has applied `image`. If it is the newest image seen so far, returns the one that it
+    /// supersedes.
     pub fn applied(&mut self, machine: MachineId, image: &Arc<Image>) -> Option<Arc<Image>> {
         let end = image.position().end;
         if self.applied.insert(machine, end) == Some(end) || end == EndOffset(0) {
@@ -57,7 +58,8 @@ impl Oracle {
         Some(before)
     }
 
-    /// Remembers the topics that have a cleanup policy, their own or a broker's.
+    /// Records the topics whose cleanup policy is set explicitly, by `cleanup.policy` or by any broker's
+    /// `log.cleanup.policy`.
     pub(crate) fn record_policies(&mut self, image: &Image) {
         let of_brokers = image.brokers().map(|broker| ConfigResource::broker(broker.id));
         let is_for_all = of_brokers.chain([ConfigResource::all_brokers()]).any(|resource| {
@@ -113,8 +115,8 @@ impl Oracle {
         let was_allowed =
             self.was_unclean(id) && before.is_some_and(|one| one.state.leader_recovering);
         if !was_allowed && !self.enables_unclean_elections(image, id.topic) {
-            // With `durability=replicated` a killed replica is not eligible, so the controller may have to elect the
-            // last known leader (KIP-966). That election counts as unclean, but must still lose nothing.
+            // With `durability=replicated`, a killed replica is not eligible to lead, so the controller may have to
+            // elect the last known leader (KIP-966). That election counts as unclean, but must not lose any records.
             if self.hazard != Some(Hazard::Kills) {
                 self.violated(
                     "an election is clean unless somebody allows another",
@@ -130,9 +132,9 @@ impl Oracle {
         }
     }
 
-    /// Records that the quorum was recovered from stale metadata. Coordinators may have written to their internal
-    /// topics after that metadata, driven by timers. Those records may be lost, so the topics are treated as after an
-    /// unclean election.
+    /// Records that the quorum was recovered from stale metadata. Timers may have made coordinators write to their
+    /// internal topics since that metadata was current. Those writes may be lost, so the topics are treated as if they
+    /// had an unclean election.
     pub(crate) fn record_recovery(&mut self) {
         self.observe(&Observation::QuorumRecovered);
         let all = self.image.iter().flat_map(|image| PartitionView::all(image));
@@ -169,7 +171,7 @@ impl Oracle {
         self.settled = machines.into_iter().map(since).collect();
     }
 
-    /// Whether a machine has belonged to a recovered majority for at least `time`.
+    /// Whether a machine has belonged, for at least `time`, to a majority that has recovered from its faults.
     pub(crate) fn is_settled_for(&self, machine: MachineId, time: Micros) -> bool {
         self.settled.get(&machine).is_some_and(|since| since.saturating_add(time) <= self.now)
     }
@@ -179,13 +181,13 @@ impl Oracle {
         self.hazard = Some(hazard);
     }
 
-    /// Whether a fetch may get `CORRUPT_MESSAGE` although a good copy exists. A damaged leader returns it while a fault
-    /// leaves it alone in the ISR.
+    /// Whether a fetch may get `CORRUPT_MESSAGE` although an intact replica exists. This happens when faults have
+    /// shrunk the ISR to just the damaged leader.
     pub fn may_report_damage(&self) -> bool {
         self.hazard == Some(Hazard::Decay) && !self.is_calm_for(0)
     }
 
-    /// Whether the clients of a topic expect to lose records in an unclean election.
+    /// Whether `topic` is one of the test topics that may lose records in an unclean leader election.
     pub fn allows_unclean_elections(topic: &str) -> bool {
         TopicKind::of(topic) == Some(TopicKind::Victim) || topic == UNCLEAN_TABLE
     }
@@ -195,7 +197,8 @@ impl Oracle {
         self.unclean_by_default = plan.setting(UNCLEAN_ELECTIONS).map(str::to_owned);
     }
 
-    /// A user's program has asked for an unclean election, which needs no setting.
+    /// Records that a user program has requested an unclean election, which is allowed even without
+    /// `unclean.leader.election.enable`.
     pub fn note_unclean_request(&mut self) {
         self.is_unclean_requested = true;
     }
@@ -222,7 +225,8 @@ impl Oracle {
         *highest
     }
 
-    /// The highest high watermark that any replica has known, unless an unclean election may have lost its records.
+    /// The largest high watermark seen on any replica. `None` after an unclean election, which may have lost committed
+    /// records.
     pub(crate) fn true_high_watermark(&self, id: TopicPartition) -> Option<EndOffset> {
         self.high_watermarks.get(&id).copied().filter(|_| !self.was_unclean(id))
     }

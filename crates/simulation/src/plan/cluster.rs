@@ -5,7 +5,7 @@ use crate::faults::Hazard;
 use crate::network::MachineId;
 use crate::random::Random;
 
-/// The share of runs, per mille, that end with a quorum recovery after the loss of the majority.
+/// The fraction of runs, per mille, that end with a quorum recovery after the majority is lost.
 const RECOVERY_PER_MILLE: u64 = 200;
 
 /// How a cluster is set up.
@@ -15,7 +15,8 @@ pub struct ClusterPlan {
     pub session: Micros,
     /// The class of faults that the cluster's topics are configured to survive.
     pub hazard: Hazard,
-    /// The minimum time for which a minority of the machines stays down after the faults. `None` if none does.
+    /// The minimum time for which a minority of the machines stays down after the other faults end. `None` if all
+    /// machines are healed together.
     pub minority_away: Option<Micros>,
     /// The machine from which the quorum is recovered at the end. `None` if the quorum keeps its majority.
     pub survivor: Option<MachineId>,

@@ -14,7 +14,7 @@ const FAULT_PHASES: u64 = 10;
 const SLOWDOWN: u64 = 10;
 
 impl Plan {
-    /// Runs the same machines for ten times as long, with as many faults an hour and a light load.
+    /// Makes the run ten times as long, with the same machines and fault rate but a lighter load.
     #[must_use]
     pub fn long(mut self) -> Self {
         let mut random = Random::named(self.seed, "long");
@@ -59,8 +59,8 @@ impl Plan {
         self.producer_programs.iter_mut().for_each(|program| program.every *= SLOWDOWN);
         self.readers.truncate(1);
         self.readers.iter_mut().for_each(|reader| reader.pause_ms *= SLOWDOWN);
-        // Group members cannot be slowed down, because their session timeouts are short. So keep at most one kind: the
-        // raw members or the consumer programs.
+        // Group members cannot be slowed down, because their session timeouts are short. To keep the run cheap, keep at
+        // most one kind: members that send raw requests, or programs that use the consumer library.
         let kind = random.below(3);
         self.members.retain(|member| kind == 0 && member.group == 0);
         self.consumer_programs.truncate(if kind == 1 { 3 } else { 0 });

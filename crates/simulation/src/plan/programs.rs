@@ -7,7 +7,7 @@ use headwater_consumer::{Assignor, GroupProtocol, GroupSettings};
 use headwater_history::Process;
 use headwater_producer::{Acks, Codec};
 
-/// Generates a seed's programs from a separate random stream.
+/// Generates the producer and consumer programs for a seed, using a separate random stream.
 pub(super) fn draw(
     seed: u64,
     machines: usize,

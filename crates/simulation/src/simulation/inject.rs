@@ -21,8 +21,8 @@ pub(super) struct SlowJoin {
 }
 
 impl Simulation {
-    /// Whether the cluster must survive a fault now. It need not survive the loss of records on two machines at
-    /// once, nor that of a disk before its first start is over.
+    /// Whether the cluster is expected to survive `fault` if it is injected now. The cluster need not survive data loss
+    /// on two machines at once, or the loss of a disk before all brokers have first registered.
     pub(super) fn is_survivable(&self, fault: &Fault) -> bool {
         let has_begun =
             self.oracle.image().is_some_and(|image| image.broker_count() == self.machines.len());
@@ -222,7 +222,7 @@ impl Simulation {
         }
     }
 
-    /// Ends a broker now, or at a later disk operation.
+    /// Stops a broker in the way that `end` specifies: immediately, or after `operations` more disk operations.
     fn end_at(
         &mut self,
         id: MachineId,

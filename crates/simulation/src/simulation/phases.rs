@@ -13,7 +13,7 @@ use crate::random::Random;
 use headwater_history::{Key, Process};
 use headwater_metadata::image::Vote;
 
-/// How long faults may hold up a request of the operator.
+/// The longest time by which faults can delay an admin command.
 const ADMIN_COMMAND_TIME_MAX: Micros = 40 * SECOND;
 /// How often the simulation checks whether the current phase has reached its goal.
 const PHASE_CHECK_INTERVAL: Micros = 200 * MS;
@@ -31,7 +31,8 @@ pub(super) enum Phase {
     Faults,
     /// The faults are over, but a removed voter may still have to be added back.
     AwaitingVoters,
-    /// Clients work with a majority of the machines. The minority stays unavailable at least until this time.
+    /// Clients keep running while only a majority of the machines is available. The others stay unavailable at least
+    /// until this time.
     Majority(Micros),
     /// Clients finish their work in progress.
     WindingDown,
@@ -44,7 +45,7 @@ pub(super) enum Phase {
         /// The current step.
         step: RecoveryStep,
     },
-    /// All is done.
+    /// The simulation has finished.
     Over,
 }
 
@@ -69,7 +70,8 @@ impl Simulation {
                 let unsettled = unsettled.or_else(|| self.uncommitted());
                 match unsettled.or_else(|| is_due.then(|| self.find_leak()).flatten()) {
                     None if is_due => {
-                        // Compare the replicas now, when records have the fewest copies.
+                        // Compare the replicas now, while only a majority of the machines is up and records have the
+                        // fewest copies.
                         self.compare_replicas(now);
                         self.wind_down(now);
                     }
@@ -126,8 +128,8 @@ impl Simulation {
         }
     }
 
-    /// Takes a minority of the machines out of service as soon as all machines are voters. If the plan has no majority
-    /// phase, it winds down instead.
+    /// Takes a minority of the machines out of service as soon as all machines are voters. If the plan has no such
+    /// phase, the simulation winds down instead.
     fn begin_majority(&mut self, now: Micros) {
         match self.plan.cluster.as_ref().and_then(|cluster| cluster.minority_away) {
             None => self.wind_down(now),
@@ -153,8 +155,8 @@ impl Simulation {
         self.injected.iter().any(is_recent) || members.any(|member| member.vote == Vote::Removed)
     }
 
-    /// Stops the brokers of the largest possible minority, or makes their disks hang. A machine that has lost records
-    /// is included, because it already counts as failed.
+    /// Stops the brokers of the largest possible minority, or makes their disks hang. Machines that have lost records
+    /// are chosen first, because they already count as failed.
     fn take_minority_away(&mut self, until: Micros, now: Micros) {
         let mut away: Vec<MachineId> = self.machine_ids().collect();
         let decays = |id: &MachineId| self.machines.get(id.0).is_some_and(Machine::decays);
@@ -187,8 +189,8 @@ impl Simulation {
         self.settles = Settles::with_majority(now);
     }
 
-    /// Whether no machine with a hung disk is still an active broker or the quorum's leader. Reports a violation if
-    /// that takes too long.
+    /// Returns true once every machine with a hung disk has stopped being an active broker and the quorum leader.
+    /// Reports a violation if that takes too long.
     fn check_hand_over(&mut self, now: Micros) -> bool {
         let keeper = self.away.iter().find(|id| {
             let leads = self.machines.get_mut(id.0).and_then(Machine::leads_while_hanging);
@@ -224,7 +226,8 @@ impl Simulation {
         }
     }
 
-    /// Whether all clients are done. Reports a violation if that takes too long.
+    /// Whether the cluster has settled and the clients of this phase are done. Reports a violation if that takes too
+    /// long.
     fn is_at_rest(&mut self, now: Micros) -> bool {
         let role = match self.phase {
             Phase::WindingDown => Role::Changes,
@@ -255,7 +258,7 @@ impl Simulation {
         is_at_rest
     }
 
-    /// Lists the partition name of each history key that a text mentions.
+    /// Builds a legend for `text` that gives the partition for each `key N` mentioned in it.
     pub(super) fn names_in(&self, text: &str) -> String {
         let mut names = String::new();
         let mut words = text.split(|letter: char| !letter.is_alphanumeric());
@@ -322,7 +325,8 @@ impl Simulation {
     }
 }
 
-/// Calls `see` with a machine's files and requests, if its broker runs.
+/// Calls `see` with a machine's files and its counts of parked and in-flight requests. Returns `None` if its broker is
+/// not running.
 fn observe_at_rest<T>(machine: &mut Machine, see: impl FnOnce(&Observation<'_>) -> T) -> Option<T> {
     let files = machine.disk().files().into_iter().map(|(path, _)| path);
     let nameless = machine.strays_without_topic_id();

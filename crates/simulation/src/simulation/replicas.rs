@@ -131,8 +131,8 @@ impl Simulation {
         }
     }
 
-    /// Reports a Raft message to the invariants. For votes and sampled acknowledgements, it also reports the sender's
-    /// disk.
+    /// Reports a Raft message to the invariants. For votes and sampled acknowledgements, also reports the sender's
+    /// durable Raft state.
     pub(super) fn observe_raft_message(&mut self, id: MachineId, message: &RaftMessage) {
         self.oracle.observe(&Observation::Raft(message));
         if DurablePromises::is_sampled(message)
@@ -143,8 +143,8 @@ impl Simulation {
         }
     }
 
-    /// Reports the disk of each running controller to the invariants. A stopped controller's disk may have been damaged
-    /// by a fault.
+    /// Reports the disk of each running controller to the invariants. Stopped controllers are skipped, because a fault
+    /// may have damaged their disks.
     fn observe_voters(&mut self) {
         for id in self.machine_ids() {
             if self.machines.get(id.0).and_then(Machine::node).is_some()
@@ -265,8 +265,8 @@ impl Simulation {
         conditions: Conditions,
         now: Micros,
     ) {
-        // The oracle tracks metadata only in a cluster, so use a single machine's own metadata. Its replicas are read
-        // only after the clients are done; until then the periodic `sweep` checks them.
+        // With a single machine the oracle has no metadata, so use that machine's. Its replicas are read only after the
+        // clients are done; until then the periodic `sweep` checks them.
         let alone = self.machines.first().and_then(Machine::node).filter(|_| conditions.is_at_rest);
         let of_alone = || Some(Arc::clone(&alone?.view().image));
         let Some(image) = self.oracle.image().cloned().or_else(of_alone) else { return };

@@ -34,8 +34,8 @@ impl Simulation {
         })
     }
 
-    /// Describes a replica that its broker has yet to remove or repair. A topic whose only good copy was damaged may be
-    /// beyond repair.
+    /// Describes a replica that its broker has yet to remove or repair. No repair is expected with `has_rotten`, which
+    /// means that the topic's only good copy was damaged.
     fn stale_replica(&self, partition: &PartitionView<'_>, has_rotten: bool) -> Option<String> {
         partition.state.leader?;
         let present = self.machines.iter().filter(|one| !self.away.contains(&one.config().id));

@@ -143,7 +143,8 @@ impl Cluster {
         match result {
             Ok(step) => step.has_more,
             Err(error) => {
-                // A frozen leader may also find that its upload was deleted as an orphan.
+                // Allow any error if the leader was deposed during the step, because its upload may have been deleted
+                // as an orphan.
                 let is_expected =
                     matches!(error.kind, ErrorKind::Conflict | ErrorKind::Unavailable);
                 assert!(is_expected || self.epoch != epoch, "{error}");

@@ -17,7 +17,7 @@ pub struct Log {
     /// The first offset of each segment. The last is that of the active one.
     pub bases: Vec<i64>,
     pub aborted: Vec<AbortedTxn>,
-    /// The number of unstable offsets at the end of the log.
+    /// How far the last stable offset lies behind the log end offset.
     pub unstable: i64,
     /// The start and end offsets, all epochs and the settings.
     pub local: LocalState,

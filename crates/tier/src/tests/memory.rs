@@ -108,7 +108,7 @@ pub enum Outcome {
     Succeeds,
     FailsWithoutEffect,
     FailsAfterEffect,
-    /// It fails, and has its effect at [`MemoryStore::apply_late_writes`].
+    /// The call fails, but takes effect later, when [`MemoryStore::apply_late_writes`] runs.
     ActsLate,
 }
 

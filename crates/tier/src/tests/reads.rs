@@ -21,7 +21,7 @@ fn chunk(store: &dyn Store, manifest: &Manifest, segment: usize, number: usize) 
 #[test]
 fn a_large_segment_is_read_in_chunks() {
     let (store, mut leader) = (new_store(), Leader::first(&[]));
-    // Four batches reach a chunk's size, and the last is larger than a chunk.
+    // The first four batches fill one chunk. The last batch is larger than a chunk on its own.
     for size in [8, 8, 8, 8, 8, 1] {
         leader.log.append(&vec![1; CHUNK_BYTES / size]);
     }

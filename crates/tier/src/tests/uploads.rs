@@ -121,7 +121,8 @@ fn two_unclean_elections_truncate_the_manifest_and_keep_the_objects() {
         assert_no_orphans(&store, &manifest);
     }
 
-    // If an even shorter log is elected, its next records must not count as deleted.
+    // A new leader's log ends below the remote start offset. That offset must move back, or the leader's next records
+    // would count as deleted.
     assert_eq!(Leader::new(4, first.log.replica(4)).settle(&store).start, Offset(4));
 }
 

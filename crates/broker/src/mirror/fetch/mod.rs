@@ -131,7 +131,7 @@ struct Shell {
     logs: NodeLogs,
     throttle: Throttle,
     calls: JoinSet<Event>,
-    /// The last client that has read the source's metadata.
+    /// The client that most recently succeeded in fetching the source cluster's metadata.
     client: Option<Client>,
     client_made_ms: u64,
     refreshes: RetryState,

@@ -21,7 +21,7 @@ const TOPICS_PER_COMMAND_MAX: usize = 200;
 /// change of that default could otherwise delete records.
 const ALWAYS_SET: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
 
-/// Whether a config depends on the cluster that holds the topic.
+/// Whether a topic config is specific to one cluster, and so is not mirrored.
 fn is_cluster_specific(name: &str) -> bool {
     ["min.insync.replicas", "unclean.leader.election.enable", "message.format.version"]
         .contains(&name)
@@ -117,8 +117,8 @@ pub(super) async fn read(
     }
     let (image, server, none) = (pass.image(), pass.shared.node.server(), Configs::new());
     let cluster_default = image.configs(&ConfigResource::all_brokers()).map_or(&none, |set| &**set);
-    // Compute the defaults without this broker's own dynamic configs, because another broker may take over copying the
-    // configs.
+    // Ignore this broker's own dynamic configs, so that the defaults do not change if another broker takes over the
+    // config sync.
     let defaults = defaults(Layers { server, cluster_default, broker: &none });
     let rules = TableRules::of((**server).clone());
     let mut all = BTreeMap::new();

@@ -52,7 +52,7 @@ impl Cutover {
     pub async fn fence(&mut self, pass: &Pass<'_>, image: &Image, findings: &mut Findings) -> bool {
         let resumed = fence::resumed(image, &pass.mirror.name);
         if !resumed.is_empty() {
-            // Forget which topics are fenced, so that the next cut-over checks the source's ACLs again.
+            // Clear the cached set of fenced topics, so that the next cut-over checks the source's ACLs again.
             self.fenced.clear();
             fence::remove(pass, &resumed, findings).await;
         }

@@ -129,7 +129,7 @@ pub(super) fn is_watched(topic: &MirrorTopic) -> bool {
     !topic.is_read_only() && topic.end_sum >= 0
 }
 
-/// The topics for which a warning was already logged that a producer still writes to the source after the cut-over.
+/// Warns of producers that still write to the source after the cut-over. Holds the topics that were already reported.
 #[derive(Default)]
 pub(super) struct StrayProducers(BTreeSet<String>);
 
@@ -149,7 +149,8 @@ impl StrayProducers {
         if grown.is_empty() {
             return;
         }
-        // Skip topics that the source now mirrors back from this cluster, because our own records make them grow.
+        // Skip topics that the source now mirrors back from this cluster. They grow at the source only because it
+        // copies this cluster's records.
         let names: Vec<String> = grown.keys().cloned().collect();
         let origins = pass.source.mirror_origins(&names).await.unwrap_or_default();
         let own_id = image.cluster_id().map_or("", |id| &**id);

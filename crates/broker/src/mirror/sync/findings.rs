@@ -20,7 +20,7 @@ pub(super) enum Side {
     Local,
 }
 
-/// Whether each finding blocks a cut-over, keyed by its kind, subject and message.
+/// A mirror's findings. The key is a finding's kind, subject and message. The value says whether it blocks a cut-over.
 #[derive(Default)]
 pub(super) struct Findings(BTreeMap<(&'static str, String, String), bool>);
 

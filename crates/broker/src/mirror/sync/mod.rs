@@ -94,7 +94,8 @@ impl Pass<'_> {
         Arc::clone(&self.shared.node.view().image)
     }
 
-    /// Whether the topic is still being copied. After a forced stop, this cluster's consumers own its offsets.
+    /// Whether the topic is still being copied. If not, its group offsets must not be overwritten, because after a
+    /// forced stop they belong to this cluster's consumers.
     fn is_copying(&self, topic: &str) -> bool {
         self.image().mirror_topic(topic).is_some_and(|it| it.state.is_copying())
     }
@@ -144,7 +145,7 @@ impl Task {
         }
         if let Err(problem) = self.try_pass(shared, mirror, &mut findings).await {
             self.cutover = Cutover::default();
-            // Report an unreadable source only if the mirror has not stopped. After that, the source is expected to be
+            // Do not report an unreadable source once the mirror has stopped, because the source is then expected to
             // shut down.
             if !has_stopped {
                 findings.block(

@@ -65,7 +65,8 @@ pub(super) struct Group {
 
 /// Returns the source's groups with committed offsets, and its share groups.
 ///
-/// With `require_stable` it waits for offsets in open transactions. Otherwise it reads the last committed offsets.
+/// With `require_stable`, it waits until pending transactional offset commits are resolved. Otherwise it reads the last
+/// committed offsets.
 pub(super) async fn read_source(
     pass: &Pass<'_>,
     require_stable: bool,
@@ -74,7 +75,7 @@ pub(super) async fn read_source(
 ) -> (BTreeMap<String, Group>, Vec<GroupListing>) {
     let (listed, error) = list(pass.source).await;
     copied.check(Side::Source, "list groups", error, findings);
-    // Check for members before reading offsets, because a group without members has made its last commit.
+    // Check for members before reading offsets, so that the offsets of a group found empty include its last commit.
     let (mut has_members, mut unknown, mut shares) = (BTreeMap::new(), Vec::new(), Vec::new());
     for one in listed.into_iter().filter(|one| pass.config.includes_group(&one.group)) {
         if one.kind == GroupType::Share {
@@ -155,8 +156,8 @@ pub(super) async fn copy(
     copied
 }
 
-/// Whether a local group's offsets must not be overwritten: it has members, or once had some and the mirror is not a
-/// reverse one. A protocol type shows that a group has had members.
+/// Whether the mirror must not overwrite this local group's offsets. An active group is always protected. Except in a
+/// reverse mirror, so is a group that once had members, which a non-empty protocol type shows.
 fn is_local(group: &GroupListing, is_reverse: bool) -> bool {
     !group.state.is_inactive() || (!is_reverse && !group.protocol_type.is_empty())
 }

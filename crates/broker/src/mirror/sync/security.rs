@@ -19,8 +19,8 @@ use std::net::IpAddr;
 
 pub(super) const ITEMS_PER_COMMAND_MAX: usize = 1_000;
 
-/// ACLs or quotas, indexed by the key with which the metadata records that the mirror created them. The keys are
-/// persisted, so their format must not change.
+/// ACLs or quotas by key. The metadata stores these keys to track which entries the mirror created, so their format
+/// must not change.
 type Entries<T> = BTreeMap<String, T>;
 type Quota = (QuotaEntity, QuotaKey, f64);
 
@@ -196,8 +196,8 @@ fn alter_quotas(quotas: &[Quota], is_set: bool) -> Extension {
     Extension::AlterQuotas { changes: changes.collect(), validate_only: false }
 }
 
-/// Makes the ACLs or quotas that this mirror manages equal to the source's. `command` builds a command that sets
-/// entries, or with `false` deletes them.
+/// Makes the ACLs or quotas that this mirror manages match the source's. `command(entries, true)` builds a command that
+/// sets the entries, and `command(entries, false)` one that deletes them.
 async fn apply<T: Clone + PartialEq>(
     pass: &Pass<'_>,
     prefix: &str,

@@ -57,7 +57,8 @@ pub(super) async fn copy(
         }
     }
     let ours = read(pass.local, Side::Local, &known, topics, copied, findings).await;
-    // Skip local groups that could not be read, because they may have had members in this cluster.
+    // Do not overwrite the offsets of a local group that could not be read, because consumers in this cluster may
+    // already have used it.
     for name in known.iter().filter(|name| !ours.contains_key(*name)) {
         groups.remove(name);
     }
@@ -85,8 +86,8 @@ fn was_fetched(offset: &ShareOffset) -> bool {
     offset.leader_epoch.is_some()
 }
 
-/// The share group start offsets to set in this cluster. If local members have fetched, even an unchanged offset is set
-/// again to reset the delivery state, because the records that they completed may be gone.
+/// The share group start offsets to set in this cluster. An unchanged offset is included if local members have fetched.
+/// Setting it resets their delivery state, which may refer to records that are gone.
 fn changes(source: Offsets, ours: &Offsets, ends: &EndOffsets) -> BTreeMap<PartitionKey, i64> {
     let changed = source.into_iter().filter_map(|(key, offset)| {
         let start = offset.start?.min(end_of(ends, &key)?);

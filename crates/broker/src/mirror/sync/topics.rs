@@ -65,8 +65,8 @@ pub(super) fn action_for(pass: &Pass<'_>, image: &Image, topic: &TopicListing) -
     decide(pass.mirror, topic, is_included, image.mirror_entry(&topic.name), local)
 }
 
-/// Chooses the action by the controller's rules for `AddTopics`. `local` has the id and the partition count of our
-/// topic of that name.
+/// Chooses the action for a source topic, using the same rules as the controller's `AddTopics`. `local` has the id and
+/// the partition count of the local topic with that name.
 fn decide(
     mirror: &Mirror,
     topic: &TopicListing,

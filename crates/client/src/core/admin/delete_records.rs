@@ -15,7 +15,8 @@ pub struct DeleteRecords {
     /// For each partition, the offset before which records are deleted. `None` deletes everything below the high
     /// watermark.
     pub before: BTreeMap<PartitionKey, Option<EndOffset>>,
-    /// How long the replicas may take, in milliseconds. With 0 the client chooses the timeout.
+    /// How long the leader waits for its followers to delete the records, in milliseconds. With 0 the client chooses
+    /// the timeout.
     pub timeout_ms: i32,
 }
 

@@ -91,7 +91,7 @@ impl Operation for DescribeCluster {
     }
 }
 
-/// Describes the cluster by Metadata, for brokers before Kafka 2.8.
+/// Describes the cluster with a Metadata request, for brokers before Kafka 2.8.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DescribeClusterByMetadata;
 

@@ -24,7 +24,7 @@ pub enum ConfigSource {
     StaticBroker,
     /// The default.
     Default,
-    /// Set on the broker's log levels.
+    /// A broker logger's level, set at runtime.
     DynamicBrokerLogger,
     /// Set on a client metrics subscription.
     DynamicClientMetrics,

@@ -17,9 +17,9 @@ pub struct ActiveProducer {
     pub epoch: i32,
     /// The sequence number of the last record that it wrote.
     pub last_sequence: i32,
-    /// The time of that record in milliseconds since 1970.
+    /// The timestamp of the producer's last record, in ms since the Unix epoch.
     pub last_timestamp_ms: i64,
-    /// The epoch of its transaction coordinator, or `None` if it has had none.
+    /// The coordinator epoch in the producer's last transaction marker, if it has one.
     pub coordinator_epoch: Option<i32>,
     /// The first offset of its open transaction, if there is one.
     pub transaction_start: Option<i64>,

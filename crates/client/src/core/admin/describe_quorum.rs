@@ -36,7 +36,7 @@ pub struct QuorumReplica {
     pub directory: Uuid,
     /// Its log end offset, or -1 if unknown.
     pub log_end: i64,
-    /// When it last fetched from the leader, in milliseconds since 1970.
+    /// When the replica last fetched from the leader, in milliseconds since the Unix epoch.
     pub last_fetch_ms: Option<i64>,
     /// When it was last caught up with the leader.
     pub last_caught_up_ms: Option<i64>,

@@ -61,7 +61,7 @@ pub struct PartitionDescription {
 pub struct PageCursor {
     /// The topic's name.
     pub topic: String,
-    /// The partition in it.
+    /// The index of the page's first partition in that topic.
     pub partition: i32,
 }
 
@@ -211,7 +211,7 @@ fn paged_partition(partition: &DescribeTopicPartitionsResponsePartition) -> Part
     }
 }
 
-/// Describes topics by Metadata, for brokers before Kafka 3.8.
+/// Describes topics with a Metadata request, for brokers before Kafka 3.8.
 #[derive(Clone, Debug, Default)]
 pub struct DescribeTopicsByMetadata {
     /// The topics' names.

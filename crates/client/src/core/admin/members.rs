@@ -53,7 +53,8 @@ pub struct AddRaftVoter {
     pub id: BrokerId,
     /// The `directory.id` of its metadata log directory.
     pub directory: Uuid,
-    /// Its controller listeners. Apache Kafka needs them; Headwater knows them already.
+    /// The new voter's controller listeners. Apache Kafka requires them in the request, whereas Headwater already knows
+    /// them.
     pub endpoints: Vec<VoterEndpoint>,
 }
 
@@ -140,7 +141,7 @@ impl Operation for RemoveRaftVoter {
 pub struct UpdateFeatures {
     /// The new levels by feature. Level 0 turns a feature off.
     pub levels: BTreeMap<String, i16>,
-    /// The direction in which the levels change.
+    /// Whether this is an upgrade, a safe downgrade or an unsafe downgrade.
     pub upgrade_type: UpgradeType,
     /// If true, the controller only validates the new levels and does not apply them.
     pub validate_only: bool,
@@ -155,7 +156,7 @@ pub enum UpgradeType {
     Upgrade = 1,
     /// Lowers the level only if no metadata is lost.
     SafeDowngrade = 2,
-    /// Lowers the level even if metadata is lost.
+    /// Lowers the level even if that loses metadata.
     UnsafeDowngrade = 3,
 }
 

@@ -16,8 +16,8 @@ use headwater_protocol::messages::list_partition_reassignments::{
 use headwater_types::BrokerId;
 use std::collections::BTreeMap;
 
-/// Starts or cancels partition reassignments. The copying continues after the response, and
-/// [`ListPartitionReassignments`] shows it.
+/// Starts or cancels partition reassignments. The response does not wait for the data to move.
+/// [`ListPartitionReassignments`] lists those still in progress.
 #[derive(Clone, Debug, Default)]
 pub struct AlterPartitionReassignments {
     /// The target replicas of each partition, the preferred leader first. `None` cancels its reassignment.

@@ -17,7 +17,8 @@ use std::time::Duration;
 pub struct QuotaEntity(BTreeMap<String, Option<String>>);
 
 impl QuotaEntity {
-    /// Adds a user. `None` is the default entity, for users without their own quota.
+    /// Sets the user component of this quota entity. `None` means the default user, whose quota applies to users
+    /// without their own.
     #[must_use]
     pub fn user(self, name: Option<&str>) -> Self {
         self.with("user", name)
@@ -35,7 +36,7 @@ impl QuotaEntity {
         self.with("ip", address)
     }
 
-    /// The entity type and name of each part.
+    /// The (entity type, name) pairs that make up this quota entity. A `None` name means the default for that type.
     pub fn parts(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
         self.0.iter().rev().map(|(kind, name)| (kind.as_str(), name.as_deref()))
     }
@@ -60,7 +61,7 @@ impl fmt::Display for QuotaEntity {
 pub struct NewDelegationToken {
     /// An owner other than the caller (KIP-373).
     pub owner: Option<Principal>,
-    /// Principals that may renew it besides the owner.
+    /// The principals, besides the owner, that may renew the token.
     pub renewers: Vec<Principal>,
     /// The maximum lifetime, which no renewal can extend.
     pub lifetime_max: Option<Duration>,

@@ -214,7 +214,7 @@ fn a_created_topic_has_only_the_values_that_the_broker_reported() {
         let answers = call.answered(&[], response.clone(), version);
         answers.into_iter().next().unwrap().1.unwrap()
     };
-    // Before version 5, the values are the decoder's defaults and do not come from the broker.
+    // Before version 5 the response has no partition count, so the decoder's default must not be reported.
     assert_eq!(created(4).partitions, None);
 }
 

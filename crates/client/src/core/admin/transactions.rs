@@ -18,7 +18,7 @@ use headwater_protocol::messages::write_txn_markers::{
 use headwater_types::{BrokerId, ErrorCode, ProducerEpoch, ProducerId};
 use std::collections::BTreeMap;
 
-/// Lists the transactional ids that some brokers coordinate. An id is listed if it passes all filters.
+/// Lists the transactional ids that the given brokers coordinate. An id is listed only if it passes all filters.
 #[derive(Clone, Debug, Default)]
 pub struct ListTransactions {
     /// The brokers to ask.
@@ -41,7 +41,7 @@ pub struct TransactionListing {
     pub id: String,
     /// Its current producer id.
     pub producer: ProducerId,
-    /// Kafka's name of its state.
+    /// The transaction's state, under the name that Kafka uses.
     pub state: String,
 }
 
@@ -98,7 +98,8 @@ impl Operation for ListTransactions {
     }
 }
 
-/// Finds the coordinators of transactional ids. A cluster without `__transaction_state` creates that topic.
+/// Finds the coordinators of transactional ids. As a side effect, the cluster creates `__transaction_state` if it does
+/// not exist.
 #[derive(Clone, Debug, Default)]
 pub struct FindTransactionCoordinators {
     /// The transactional ids.
@@ -162,13 +163,13 @@ pub struct DescribeTransactions {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TransactionDescription {
-    /// The broker that has answered.
+    /// The transaction coordinator that returned this description.
     pub coordinator: BrokerId,
     /// Kafka's name of the state.
     pub state: String,
     /// The current producer id.
     pub producer: ProducerId,
-    /// Its epoch.
+    /// The current producer epoch.
     pub epoch: ProducerEpoch,
     /// How long a transaction may stay open, in ms.
     pub timeout_ms: i32,

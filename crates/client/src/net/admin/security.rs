@@ -65,7 +65,8 @@ impl AdminClient {
         Ok(users.collect())
     }
 
-    /// Creates a user, or changes its password for one mechanism. The broker gets only a salted hash of it.
+    /// Creates a user, or changes the user's password for one SCRAM mechanism. The broker gets only a salted hash of
+    /// the password.
     ///
     /// # Errors
     /// The password is empty, the iterations are not from 4096 to 16384, or the cluster rejects the request or does not
@@ -107,7 +108,7 @@ impl AdminClient {
         .await
     }
 
-    /// Deletes a user's password for one mechanism. Its open connections last until their sessions end.
+    /// Deletes a user's password for one mechanism. The user's open connections last until their sessions end.
     ///
     /// # Errors
     /// The user has no such password, or the cluster rejects the request or does not respond.

@@ -16,8 +16,8 @@ impl AdminClient {
         self.client.run(ListShareOffsets::new(groups)).await
     }
 
-    /// Sets start offsets of a share group without members, and creates the group if it is missing. All records from there on
-    /// are delivered again, with new delivery counts.
+    /// Sets the start offsets of a share group, which must have no members. Creates the group if it is missing. All
+    /// records from these offsets on are delivered again, with their delivery counts reset.
     ///
     /// If the future is dropped, some or all of the offsets may still be set.
     pub async fn alter_share_group_offsets(

@@ -11,7 +11,8 @@ use headwater_types::BrokerId;
 
 #[doc(hidden)]
 impl AdminClient {
-    /// Sends one request with retries. The broker may take almost all of the client's timeout.
+    /// Sends a tiered storage admin request to `broker`, with retries. The request's broker-side timeout is set
+    /// slightly below the client's.
     ///
     /// If the future is dropped, a restore may still take effect.
     ///

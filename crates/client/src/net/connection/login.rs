@@ -1,7 +1,8 @@
 //! The SASL login of a connection: the first one, and those that renew its session (KIP-368).
 //!
-//! The connection's task performs the login, so dropping a caller cannot leave it half finished. No other request may
-//! come between its steps. Callers therefore wait from `login_due_ms` on, and only a finished login advances that time.
+//! The connection's task performs the login, so dropping a caller cannot leave the login half finished. No other
+//! request may be sent during a login. Callers therefore wait once `login_due_ms` is reached, and only a finished login
+//! advances that time.
 
 use super::{Connection, Shared, State, Waiter, setup_error};
 use crate::core::{CallError, ConnectionError, SendError};
@@ -161,8 +162,8 @@ impl Connection {
         !state.has_responded && state.core.close_reason() == Some(&ConnectionError::ClosedByPeer)
     }
 
-    /// Probes whether the listener requires SASL. Such a listener closes the connection on any other request, which
-    /// looks like a broker shutting down.
+    /// Probes whether the listener requires SASL. The probe is needed because such a listener just disconnects an
+    /// unauthenticated client, which looks the same as a broker shutting down.
     pub(in crate::net) async fn check_needs_no_login(&self) -> Result<(), CallError> {
         if self.version::<SaslHandshakeRequest>().is_err() {
             return Ok(());

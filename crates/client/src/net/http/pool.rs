@@ -58,8 +58,8 @@ impl Pool {
         Self { tls, idle_time: idle_time.min(IDLE_TIME_MAX), entries: Mutex::default() }
     }
 
-    /// Sends a request on a pooled connection. It must be safe to repeat, because a server can close an idle connection
-    /// at any moment.
+    /// Sends a request on a pooled connection. The request must be safe to repeat, because a server can close an idle
+    /// connection at any moment.
     pub async fn send(&self, request: Request) -> io::Result<RawResponse> {
         let (runtime, tls) = (Handle::current().id(), self.tls.tls_config());
         let server = request.uri().authority().cloned();

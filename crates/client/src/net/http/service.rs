@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 use std::{fmt, io, mem};
 
-/// A TLS setting whose name ends like this names a key store or a trust store.
+/// The name suffixes of the TLS settings that specify a key store or a trust store.
 const STORE_SUFFIXES: [&str; 5] = ["location", "certificates", "chain", "key", "pem"];
 
 /// A client for the servers of one service. Clones share their connections.
@@ -44,7 +44,7 @@ impl ServiceClient {
     }
 
     /// Parses comma-separated URLs and the `ssl.*` settings of Kafka's clients. If the settings name a key store or
-    /// trust store, or include `security.protocol`, all URLs must use TLS, and `HOST:PORT` defaults to it.
+    /// trust store, or include `security.protocol`, all URLs must use TLS, and a bare `HOST:PORT` means HTTPS.
     ///
     /// # Errors
     /// A URL is malformed, or the TLS settings cannot be applied. The caller should add the name of its URL setting to
@@ -108,7 +108,7 @@ impl ServiceClient {
         self.current.store((self.current.load(Relaxed) + steps) % self.servers.len(), Relaxed);
     }
 
-    /// Returns the first complete response.
+    /// Tries each server in turn, and returns the first complete response.
     ///
     /// # Errors
     /// The error from the last server tried. An HTTP error status is returned as `Ok`.

@@ -18,7 +18,7 @@ const UNKNOWN_LIFETIME: Duration = Duration::from_secs(30);
 
 pub(super) struct Endpoint {
     url: String,
-    /// The server's address, for error messages. The rest of the URL may hold a secret.
+    /// The server's address. Error messages show only this part of the URL, because the rest may hold a secret.
     server: String,
     login: Authorization,
     form: String,
@@ -57,8 +57,8 @@ impl Endpoint {
             });
             ms.unwrap_or(Ok(TIMEOUT_MS)).map(|ms| Duration::from_millis(ms.into()))
         };
-        // The key store and trust store for brokers do not apply here. Java reads those for the token server from the
-        // JAAS options.
+        // The key store and trust store for broker connections do not apply to the token server. As in Java, its TLS
+        // settings come from the JAAS options. librdkafka's `https.ca.*` settings are accepted too.
         let of_https = |name: &str| match name {
             "ssl.ca.location" => lookup("https.ca.location"),
             "ssl.truststore.certificates" => lookup("https.ca.pem").or_else(|| option(name)),

@@ -62,7 +62,7 @@ impl Security {
     /// Reads the TLS and SASL settings, and the files that they name. Ignores all other settings.
     ///
     /// # Errors
-    /// A setting is unknown or cannot be honoured, or a file cannot be used.
+    /// A TLS or SASL setting is unknown or cannot be honoured, or a file cannot be used.
     pub fn from_properties<K: AsRef<str>, V: AsRef<str>>(
         properties: impl IntoIterator<Item = (K, V)>,
     ) -> Result<Self, ConfigError> {
@@ -83,9 +83,9 @@ impl Security {
         Ok((Self::of(&Settings::new(&own)?)?, others))
     }
 
-    /// Reads properties that several kinds of clients share, like the files that cloud providers supply. `config` gets
-    /// the non-security settings. A name that it does not know is ignored with a warning, unless the name looks
-    /// misspelt or security-related.
+    /// Reads properties that several kinds of clients share, like the files that cloud providers supply. The
+    /// non-security settings are passed to `config`. A setting that `config` does not know is ignored with a warning,
+    /// unless its name looks misspelt or security-related.
     ///
     /// ```
     /// use headwater_client::{ClientConfig, Security};

@@ -37,8 +37,8 @@ const IMPLY_SECURITY: &[&str] = &[
     "ssl.truststore.password",
 ];
 
-/// Security settings that do not imply TLS or a login, because config templates include them even for unsecured
-/// clusters.
+/// Security settings whose presence does not mean that the user wants TLS or SASL. Config templates include them even
+/// for unsecured clusters.
 const TUNING: &[&str] = &[
     "sasl.login.connect.timeout.ms",
     "sasl.login.read.timeout.ms",
@@ -106,7 +106,7 @@ const REFUSED: &[(&str, &str, &str)] = &[
     ("ssl.sigalgs.list", "", NO_OPENSSL),
 ];
 
-/// The setting for host name verification. Unlike with other settings, an empty value does not select the default.
+/// The setting for host name verification. An empty value turns verification off instead of selecting the default.
 const ENDPOINT_IDENTIFICATION: &str = "ssl.endpoint.identification.algorithm";
 
 /// The user's settings, with librdkafka's aliases mapped to Java's names. If a setting is repeated, the last value
@@ -134,8 +134,8 @@ impl Settings {
                     ENDPOINT_IDENTIFICATION if value.eq_ignore_ascii_case("none") => {
                         values.insert(name, String::new())
                     }
-                    // Keep an empty `security.protocol`, so that it is rejected later. It comes from an unset variable,
-                    // and must not default to PLAINTEXT.
+                    // Keep an empty `security.protocol`, so that it is rejected later. An empty value may come from an
+                    // unset variable, and must not default to PLAINTEXT.
                     ENDPOINT_IDENTIFICATION | "security.protocol" => {
                         values.insert(name, value.to_owned())
                     }

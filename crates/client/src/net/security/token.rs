@@ -101,7 +101,8 @@ impl Tokens {
         Ok(held.credentials.clone())
     }
 
-    /// Expires the token soon after a broker has rejected it, because its signing key may have been revoked.
+    /// Shortens the cached token's lifetime. Call this when a broker rejects the token, because its signing key may
+    /// have been revoked.
     pub fn expire_soon(&self) {
         if let Ok(mut cache) = self.cache.try_lock()
             && let Some(held) = &mut cache.token

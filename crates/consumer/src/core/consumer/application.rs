@@ -272,8 +272,8 @@ impl Consumer {
         Ok(Some(told))
     }
 
-    /// Seeks in the given partitions. Does nothing if the assignment was lost meanwhile, because other members may have
-    /// committed further.
+    /// Seeks in the given partitions. Does nothing if the assignment was lost meanwhile, because the new owners may
+    /// have committed later offsets.
     pub fn seek_unless_lost(
         &mut self,
         positions: impl IntoIterator<Item = (TopicPartition, StartAt)>,
@@ -322,8 +322,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// The partitions, with the offset of the next record that the application gets, where that is
-    /// known.
+    /// The assigned partitions, each with the offset of the next record that the application will get, if known.
     pub fn assignment(&self) -> BTreeMap<TopicPartition, Option<i64>> {
         let next = |position: Option<Position>| position.map(|position| position.offset);
         self.positions.iter().map(|(at, assigned)| (at.clone(), next(assigned.next))).collect()

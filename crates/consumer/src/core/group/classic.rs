@@ -34,7 +34,7 @@ pub(crate) struct ClassicMember {
     member: classic::Member,
     phase: Phase,
     in_flight: bool,
-    /// After a failed heartbeat the member sends no JoinGroup before that time.
+    /// The earliest time at which the member may send a JoinGroup after a failed heartbeat.
     resume_ms: u64,
     assignor: Assignor,
     owned: BTreeSet<TopicPartition>,
@@ -52,7 +52,7 @@ pub(crate) struct ClassicMember {
 
 #[derive(Debug)]
 enum Phase {
-    /// Joins as soon as possible.
+    /// The member has not joined, and sends JoinGroup as soon as it can.
     Unjoined,
     /// An eager member waits until the consumer has revoked all partitions.
     Revoking,
@@ -75,7 +75,7 @@ enum Phase {
         rejoin: bool,
     },
     Stable,
-    /// The partitions are lost, and the consumer must be notified.
+    /// The member was fenced and has lost its partitions. The consumer has yet to be notified.
     Fenced,
     Failed(Option<Box<ConsumerError>>),
 }
@@ -230,7 +230,8 @@ impl ClassicMember {
         }
         self.assignment_snapshot.as_ref().is_some_and(|shared| {
             shared.iter().any(|(topic, &count)| {
-                // Ignore a missing topic, because the broker that answered may not know it yet.
+                // A missing topic does not count as a change, because the broker that supplied the metadata may not
+                // know it yet.
                 let now = partitions_of(cluster, topic);
                 now != count && now != 0
             })

@@ -63,7 +63,7 @@ pub(crate) struct ConsumerMember {
 #[derive(Debug)]
 enum Phase {
     Member,
-    /// The coordinator has reassigned the partitions, and the consumer must be notified.
+    /// The coordinator has fenced this member. The consumer must be told that it has lost its partitions.
     Fenced,
     Unsupported,
     Failed(Option<Box<ConsumerError>>),

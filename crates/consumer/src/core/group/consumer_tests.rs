@@ -1,4 +1,4 @@
-//! Heartbeats of KIP-848, step by step.
+//! Step-by-step tests of consumer group heartbeats (KIP-848).
 
 use super::*;
 use headwater_client::core::{MetadataRequestFor, Unsupported};

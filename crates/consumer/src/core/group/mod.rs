@@ -43,14 +43,14 @@ pub enum GroupCall {
     Join {
         /// The request.
         request: JoinGroupRequest,
-        /// How long the coordinator may take, in milliseconds.
+        /// How long the coordinator may hold the request before it responds, in ms.
         wait_ms: u64,
     },
     /// SyncGroup. The coordinator holds it until the leader has sent the assignments, at most `wait_ms`.
     Sync {
         /// The request.
         request: SyncGroupRequest,
-        /// How long the coordinator may take, in milliseconds.
+        /// How long the coordinator may hold the request before it responds, in ms.
         wait_ms: u64,
     },
     /// The classic protocol's heartbeat.
@@ -175,7 +175,7 @@ pub(crate) trait Member: std::fmt::Debug + Send {
     /// Notifies the member that the consumer now owns exactly these partitions.
     fn set_owned(&mut self, now_ms: u64, owned: &BTreeSet<TopicPartition>);
 
-    /// Subscribed topics that this member, as the leader, would assign if they existed.
+    /// The subscribed topics that do not exist, and that this member would otherwise assign as the group leader.
     fn missing_topics(&self, _cluster: &Cluster) -> Vec<String> {
         Vec::new()
     }
@@ -206,8 +206,7 @@ pub(crate) fn coordinator_error(
         )
         .then(|| refused(answer.api(), group, answer.code(), None)),
         Err(error @ CallError::Unroutable(_)) => Some(error.clone().into()),
-        // Other errors, such as connection failures, are not coordinator errors, because the client reports unreachable
-        // brokers separately.
+        // Ignore other errors, such as connection failures, because the client reports unreachable brokers separately.
         Err(_) => None,
     }
 }

@@ -62,7 +62,7 @@ pub struct StreamsMember {
 }
 
 impl StreamsMember {
-    /// A member that joins with this request. The member fills in the epochs and the tasks.
+    /// Creates a member that uses `join` as the template for its heartbeats. It fills in the epochs and tasks itself.
     pub fn new(join: StreamsGroupHeartbeatRequest, backoff: Backoff) -> Self {
         Self {
             join,

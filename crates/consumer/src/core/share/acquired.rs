@@ -43,9 +43,9 @@ pub(super) fn read(source: &TopicPartition, bytes: Bytes, ranges: &[AcquiredReco
         }
     }
     let damage = first_damage.or(damage.map(|cause| (reader.next, cause)));
-    // Below `proven_end`, an acquired offset without a decoded record is known to be absent from the log, and is
-    // acknowledged as a gap. Later ones are released instead, because the broker never redelivers a gap. If any batch
-    // is damaged, all are released, because its header's offsets cannot be trusted.
+    // Handle acquired offsets that have no decoded record. Those below `proven_end` are known to be absent from the
+    // log, and are acknowledged as gaps. The rest are released, because a record wrongly reported as a gap is never
+    // redelivered. If any batch is damaged, its offsets cannot be trusted, so all of them are released.
     let proven_end = match (&damage, is_cut) {
         (Some(_), _) => 0,
         (None, true) => reader.next,

@@ -57,7 +57,7 @@ pub enum Action {
         /// The deadline, on the clock of `now_ms`.
         until_ms: u64,
     },
-    /// The consumer was closed and has left.
+    /// The consumer was closed and has left its group.
     Finished,
 }
 

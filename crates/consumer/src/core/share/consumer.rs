@@ -28,7 +28,7 @@ pub struct Options {
     pub renews: bool,
 }
 
-/// A member of a share group. Call [`Consumer::poll`] until it says to wait, after every input.
+/// A member of a share group. After every input, call [`Consumer::poll`] until it says to wait.
 #[derive(Debug)]
 pub struct Consumer {
     settings: Settings,
@@ -125,7 +125,7 @@ impl Consumer {
         Ok(records)
     }
 
-    /// Whether [`Consumer::take`] may have something new.
+    /// Whether records or errors are queued for [`Consumer::take`].
     pub fn has_something(&self) -> bool {
         !self.records.is_empty() || !self.out.errors.is_empty()
     }
@@ -325,8 +325,9 @@ impl Consumer {
         // If the application wants fewer records than there are brokers, not all brokers can be fetched from at once.
         // Divide `fetch.max.wait.ms` by the number of rounds needed to reach them all.
         let turns = i32::try_from(self.sessions.len().div_ceil(self.demand)).unwrap_or(i32::MAX);
-        // If this broker's last fetch was empty, ask it for no more than an equal share of the wanted records.
-        // Otherwise its long poll could tie up the share of another broker that is still handling acknowledgements.
+        // If this broker's last fetch was empty, ask it for no more than an equal part of the wanted records. Otherwise
+        // its long poll could reserve the whole demand, and leave none for a broker that is still handling
+        // acknowledgements.
         let leaders = self.sessions.values().filter(|session| !session.wanted.is_empty()).count();
         let parts = if self.sessions.get(&broker)?.has_records { 1 } else { leaders };
         let limits = FetchLimits {

@@ -28,7 +28,7 @@ pub(super) struct Member {
     pub assignment: BTreeSet<Key>,
     rack: Option<Str>,
     epoch: i32,
-    /// Whether the coordinator may know this member.
+    /// Whether the member has sent a heartbeat to join and none to leave since, so the coordinator might list it.
     has_joined: bool,
     /// The member epoch of the heartbeat in flight.
     in_flight: Option<i32>,

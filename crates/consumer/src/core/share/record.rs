@@ -17,7 +17,8 @@ pub enum Acknowledgement {
     Release = 2,
     /// The work can never succeed. The group does not get the record again.
     Reject = 3,
-    /// The work continues, so the lock's timer restarts. This needs Headwater or Apache Kafka 4.2.
+    /// The record is still being processed, so its acquisition lock timer restarts. Requires Headwater, or Apache Kafka
+    /// 4.2 or later.
     Renew = 4,
 }
 
@@ -34,8 +35,8 @@ pub struct ShareRecord {
 }
 
 impl ShareRecord {
-    /// How often the group has been given the record, this time included. It starts at 1, and may
-    /// miss deliveries from before a broker failed.
+    /// How many times the record has been delivered to the group, including this delivery. Deliveries from before a
+    /// broker failure may be missing from the count.
     pub fn delivery_count(&self) -> u16 {
         self.delivery_count
     }

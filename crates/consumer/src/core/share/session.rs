@@ -596,7 +596,8 @@ fn has_moved(code: i16) -> bool {
     )
 }
 
-/// Whether a fetch may succeed later, even if the code is not retriable elsewhere.
+/// Whether a fetch that failed with this error code may succeed later. This includes codes that are not normally
+/// retriable.
 fn is_transient(code: i16) -> bool {
     has_moved(code)
         || matches!(

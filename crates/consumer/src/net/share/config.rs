@@ -131,8 +131,8 @@ impl ShareConfig {
         self
     }
 
-    /// Has the broker lock no more than `max.poll.records` (`share.acquire.mode=record_limit`).
-    /// Apache Kafka 4.1 cannot do that, and the consumer logs a warning there.
+    /// Asks the broker to lock at most `max.poll.records` records (`share.acquire.mode=record_limit`). Apache Kafka 4.1
+    /// does not support this, so with such a broker the consumer logs a warning.
     #[must_use]
     pub fn strict_record_limit(mut self) -> Self {
         self.options.is_strict = true;

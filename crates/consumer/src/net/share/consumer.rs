@@ -82,10 +82,10 @@ impl ShareCommit {
         self.0.iter().map(|(partition, outcome)| (partition, outcome.as_ref().copied()))
     }
 
-    /// Succeeds if everything was confirmed.
+    /// Succeeds if the acknowledgements for all partitions were confirmed.
     ///
     /// # Errors
-    /// The error of the first partition that has one.
+    /// The error of the first partition that failed.
     pub fn into_result(self) -> Result<(), ConsumerError> {
         self.0.into_values().collect()
     }
@@ -133,8 +133,8 @@ impl ShareConsumer {
         Self::with_security(config, security)
     }
 
-    /// Replaces the subscription. Without topics the consumer leaves its group. Records that it has
-    /// handed out can still be acknowledged.
+    /// Replaces the subscription. With an empty list the consumer leaves its group. Records already delivered to the
+    /// application can still be acknowledged.
     pub fn subscribe(&mut self, topics: impl IntoIterator<Item = impl Into<String>>) {
         let topics: Vec<String> = topics.into_iter().map(Into::into).collect();
         self.shared.change(|core, now_ms| core.subscribe(now_ms, topics));
@@ -155,10 +155,10 @@ impl ShareConsumer {
 
     /// As [`ShareConsumer::poll`], with every key read as a `K` and every value as a `V`.
     ///
-    /// A record in another format is an [`Unreadable`] among the others. It is released, so it comes
-    /// again until it reaches the group's delivery limit. To reject it at once, use
-    /// [`Record::value_as`](crate::Record::value_as) after a plain poll. If the format's registry is
-    /// unavailable, the record comes again only when its lock expires.
+    /// A record that cannot be deserialized is returned as an [`Unreadable`] among the others. It is released, and so
+    /// redelivered until it reaches the group's delivery limit. To reject it at once, use
+    /// [`Record::value_as`](crate::Record::value_as) after a plain poll. If the schema registry is unavailable, the
+    /// record is redelivered only when its lock expires.
     ///
     /// # Errors
     /// As [`ShareConsumer::poll`].
@@ -172,8 +172,8 @@ impl ShareConsumer {
             let parts = record.key_as::<K>().and_then(|key| Ok((key, record.value_as::<V>()?)));
             match &parts {
                 Ok(_) => {}
-                // The schema registry is unavailable, so leave the record locked. Releasing it would use up all its
-                // delivery attempts right at the start of the outage.
+                // The schema registry is unavailable, so keep the record locked. If it were released, redeliveries
+                // would quickly use up its delivery attempts.
                 Err(error) if error.cause.is_unavailable() => {
                     self.shared.change(|core, _| core.exempt(&record));
                 }

@@ -125,8 +125,8 @@ async fn drive(shared: &Shared) {
     let connections = Connections {
         plain: client.clone(),
         fetching: client.with_own_connections(),
-        // Heartbeats share the plain connections, because a share group's coordinator responds at once and so blocks no
-        // other request.
+        // Heartbeats need no connection of their own. A share group's coordinator responds immediately, so they never
+        // block other requests.
         group: client.clone(),
         group_id: None,
     };

@@ -42,7 +42,7 @@ impl Counts {
     }
 }
 
-/// Reads the metrics of a [`ShareConsumer`](super::ShareConsumer) from any task, also while it works.
+/// Reads the metrics of a [`ShareConsumer`](super::ShareConsumer) from any task, even while the consumer is in use.
 #[derive(Clone)]
 pub struct ShareMeter {
     pub(super) shared: Arc<Shared>,

@@ -56,15 +56,15 @@ impl ShareConsumer {
     ///
     /// - At most `concurrency` handlers run at a time (0 counts as 1), and records are fetched only for the free slots.
     /// - `Ok` accepts the record, and a [`JobError`] releases or rejects it. A panic releases it.
-    /// - A release follows [a delay](super::ShareConfig::retry_delay) that grows with the delivery count. The record
-    ///   stays locked meanwhile. Up to `max.poll.records` such records occupy no slot.
-    /// - Locks are renewed for as long as a handler runs. Give work that may hang a timeout.
+    /// - A record is released after [a delay](super::ShareConfig::retry_delay) that grows with its delivery count, and
+    ///   stays locked meanwhile. Up to `max.poll.records` such records do not count against `concurrency`.
+    /// - Locks are renewed for as long as a handler runs, so a handler that may hang needs its own timeout.
     /// - At shutdown the running handlers finish and are acknowledged, and the consumer closes.
     ///   That releases the delayed records. Dropping the future aborts the handlers instead,
     ///   and releases their records.
     ///
-    /// Apache Kafka 4.1 neither renews locks nor splits batches. There a whole batch must be done
-    /// within the lock's duration.
+    /// Apache Kafka 4.1 neither renews locks nor splits batches. With that version, a whole batch must be processed
+    /// within the lock duration.
     ///
     /// ```no_run
     /// # async fn send(_: &str) -> std::io::Result<()> { Ok(()) }
@@ -104,8 +104,8 @@ impl ShareConsumer {
         let mut running = BTreeMap::new();
         let mut delayed = JoinSet::<ShareRecord>::new();
         let outcome = loop {
-            // Delayed records beyond `records_max` occupy slots, so that an outage cannot pull the whole queue into
-            // memory.
+            // Each delayed record beyond `records_max` counts against `concurrency`. Otherwise a handler that keeps
+            // failing would pull the whole queue into memory.
             let busy = tasks.len() + delayed.len().saturating_sub(self.records_max);
             let free = concurrency.max(1).saturating_sub(busy).min(self.records_max);
             tokio::select! {

@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-/// Milliseconds of a tick, as in the shell.
+/// The length of a tick in ms, as in the shell.
 const TICK_MS: u64 = 100;
 
 /// `FAULTS_MS` is how long faults are injected. The cluster then gets `CONVERGE_MS` to converge.
@@ -529,7 +529,7 @@ impl Cluster {
         lost
     }
 
-    /// Whether all machines vote, as far as the active controller knows.
+    /// Whether the active controller's voter set consists of exactly the cluster's machines.
     pub(super) fn all_vote(&self) -> bool {
         let Some(leader) = self.leader() else { return false };
         let quorum = self.machines[&leader].driver.as_ref().unwrap().quorum();

@@ -24,7 +24,7 @@ pub(super) struct InvariantChecker {
     led: BTreeSet<u64>,
     /// Committed entries by index: term, and a hash of the content.
     entries: BTreeMap<u64, (u64, u64)>,
-    /// Hashes of images by position.
+    /// The hashes of the metadata images, by their position in the metadata log.
     images: BTreeMap<i64, u64>,
     /// The index of the last checked entry of each node.
     last_checked: BTreeMap<u64, u64>,

@@ -204,7 +204,7 @@ fn a_voter_with_a_truncated_log_does_not_start() {
 
 #[test]
 fn a_member_without_its_voter_set_file_is_not_treated_as_a_single_node() {
-    // These machines never write the file `voter-set`.
+    // The test cluster does not write `voter-set` files, so each disk looks as if it had lost that file.
     let open = |nodes| {
         let disk = healthy_cluster(1, nodes).machines[&1].disk.crash(|_| Fate::Kept);
         MetadataDir::open(
@@ -240,7 +240,8 @@ fn a_recovered_node_advances_its_counters_and_ignores_the_old_quorum() {
         panic!()
     };
     cluster.first = set;
-    // The former quorum's majority keeps running, and its messages reach the recovered node.
+    // Drop only the recovered node's outgoing messages. The old quorum's majority keeps running, and its messages still
+    // reach that node.
     cluster.cut.extend([(1, 2), (1, 3)]);
     cluster.after(0, Event::Start(1));
     cluster.run_for(4_000);
@@ -315,7 +316,8 @@ fn invalid_snapshots_are_rejected_and_counted() {
     let mut cluster = healthy_cluster(3, 3);
     let from = cluster.leader().unwrap();
     let to = from % 3 + 1;
-    // The first chunk is longer than its snapshot, and the second is a complete file of garbage.
+    // Both cases send 100 bytes of garbage. In the first, that exceeds the announced snapshot size. In the second, the
+    // size matches but the content is invalid.
     for (refused, total_bytes) in [(1, 10), (2, 100)] {
         cluster.with(to, |driver, env| {
             let term = driver.core.leadership().0;

@@ -17,7 +17,7 @@ pub(crate) struct MemberSpec<'a> {
     pub(crate) id: &'a str,
     /// `group.instance.id` of a static member.
     pub(crate) instance_id: Option<&'a str>,
-    /// The topics that it subscribes to and that exist, ascending.
+    /// The existing topics that the member subscribes to, in ascending order.
     pub(crate) topics: &'a [TopicId],
     /// The member's previous target assignment.
     pub(crate) previous: &'a BTreeSet<TopicPartition>,

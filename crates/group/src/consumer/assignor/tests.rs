@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 type Assignment = BTreeSet<TopicPartition>;
 
-/// A member that a test can change and assign to again.
+/// A mutable group member, which a test can pass to the assignor repeatedly.
 #[derive(Clone, Debug, Default)]
 struct Member {
     id: String,
@@ -196,7 +196,8 @@ proptest! {
         assign(Assignor::Uniform, &mut members, &sizes);
         let all = sizes_of(&members).iter().sum::<usize>();
         members.resize_with(after, || member("new", topics.clone()));
-        // New members need this many partitions. The existing members give up no more than that.
+        // The new members need at least this many partitions. The existing members may give up only these, plus one per
+        // new member if the division leaves a remainder.
         let lacking = all / after * after.saturating_sub(before);
         let lost = assign(Assignor::Uniform, &mut members, &sizes);
         prop_assert!(lost <= lacking + after.saturating_sub(before).min(all % after));

@@ -8,8 +8,8 @@ use super::{MemberSpec, PartitionCounts, partitions_of};
 use headwater_types::{PartitionIndex, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// The maximum number of passes over all topics when subscriptions differ. Usually one pass balances, and a second
-/// finds nothing to move. Overlapping subscriptions can need more, and each pass halves the imbalance.
+/// The maximum number of balancing passes over all topics when subscriptions differ. Usually the first pass is enough,
+/// and the second finds nothing to move. Overlapping subscriptions can need more, and each pass halves the imbalance.
 const ROUNDS_MAX: usize = 16;
 
 pub(super) fn assign(
@@ -36,7 +36,7 @@ pub(super) fn assign(
 
 /// The planned owner of each partition. Members are identified by their index in the input.
 struct Plan {
-    /// Every partition of every subscribed topic.
+    /// The planned owner of every partition of every subscribed topic, or `None` if it has none yet.
     owners: BTreeMap<TopicPartition, Option<usize>>,
     /// How many partitions each member has.
     loads: Vec<usize>,

@@ -124,8 +124,8 @@ impl PartitionCheck<'_> {
         let end = self.report.end.0;
         self.compare_snapshots(end);
         for at in std::mem::take(&mut self.unchecked_snapshots).into_keys() {
-            // A snapshot beyond the log end is not always wrong, because a running broker may have written it after
-            // this check read the last segment.
+            // Report a snapshot beyond the log end only after a clean shutdown, or if the log ends below its recovery
+            // point. Otherwise a running broker may have written the snapshot after this check read the last segment.
             if self.checkpointed_state.clean_stop || self.was_durable(end) {
                 let path = file_path(&self.dir, at, FileKind::Snapshot);
                 let problem = format!("it is of offset {at}, the log ends at {end}");

@@ -183,7 +183,7 @@ struct PartitionCheck<'a> {
     derived: DerivedState,
     /// The offset from which the producer state is known.
     known_from: i64,
-    /// There is no offset gap since `known_from`.
+    /// Whether the offsets from `known_from` on have no gap.
     is_contiguous: bool,
     first_gap: Option<Offset>,
     missing: Vec<(Range<i64>, Finding)>,

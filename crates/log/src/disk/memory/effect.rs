@@ -10,13 +10,13 @@ use std::sync::Arc;
 pub enum Fate {
     /// It reached the disk.
     Kept,
-    /// It did not reach the disk.
+    /// The change did not reach the disk.
     Lost,
-    /// Only this many bytes of a write reached the disk. Other effects are lost.
+    /// A partial write: only this many leading bytes reached the disk. A change that is not a write is lost.
     Cut(usize),
-    /// A torn write: the file's new length reached the disk, but only the 512-byte sectors whose bits are set. The
-    /// lowest bit is the first sector, and the highest bit covers all remaining ones. The other sectors hold their old
-    /// content, or zeros. Effects other than writes are lost.
+    /// A torn write. The file's new length is persisted, but only some of the write's 512-byte sectors: those set in
+    /// this bit mask. The lowest bit is the first sector, and the highest bit covers all remaining ones. The other
+    /// sectors hold their old content, or zeros. Effects other than writes are lost.
     Sectors(u64),
 }
 

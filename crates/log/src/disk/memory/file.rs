@@ -77,7 +77,7 @@ impl DiskFile for MemoryFile {
 
     fn reserve(&self, length: u64) -> Result<(), DiskError> {
         let state = self.state.lock();
-        // This only checks for free space. Other files may still use that space.
+        // Only check that there is enough free space. Nothing is reserved, so other files can still use it up.
         let missing = length.saturating_sub(state.length(self.file) as u64);
         match missing > state.free_bytes() {
             true => Err(DiskError::new("reserve", &self.path, io::ErrorKind::StorageFull)),

@@ -9,7 +9,7 @@ use super::image::{Image, Node, ROOT};
 use super::state::State;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The minimum number of removals between two collections.
+/// The minimum number of removed directory entries between two garbage collections.
 const NAMES_MIN: usize = 32;
 
 impl State {

@@ -30,7 +30,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// A disk in memory; clones are the same disk.
+/// An in-memory disk. Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryDisk {
     state: Arc<Mutex<State>>,
@@ -53,7 +53,7 @@ impl MemoryDisk {
         self.state.lock().syncs_file_system = true;
     }
 
-    /// Operations seen so far: the ordinal of the next one.
+    /// How many operations have run so far, which is also the index of the next one.
     pub fn operations(&self) -> u64 {
         self.state.lock().operations
     }
@@ -63,7 +63,7 @@ impl MemoryDisk {
         self.state.lock().syncs
     }
 
-    /// Files that are open now.
+    /// The number of files that are currently open.
     pub fn open_files_count(&self) -> usize {
         self.state.lock().open_files().count()
     }

@@ -11,7 +11,7 @@ pub enum OperationKind {
     Open,
     /// Reading.
     Read,
-    /// Writing.
+    /// A write to a file.
     Write,
     /// Syncing a file.
     Sync,
@@ -56,6 +56,6 @@ pub struct Misdirect {
     /// The file in which the misdirected write lands; `None` for the intended file. If the file does not exist, nothing
     /// is written.
     pub file: Option<PathBuf>,
-    /// Its position in that file, in sectors of 512 bytes. Nothing is written beyond the file's end.
+    /// The position at which the write lands, in sectors of 512 bytes. Nothing is written beyond the file's end.
     pub sector: u64,
 }

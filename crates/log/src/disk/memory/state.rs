@@ -150,7 +150,7 @@ impl State {
         capacity.saturating_sub(self.current.used_bytes())
     }
 
-    /// How much of a write fits: overwriting takes no room.
+    /// How many bytes of a write fit on the disk. Overwriting existing bytes needs no free space.
     pub fn writable_bytes(&self, file: u64, position: usize, bytes: usize) -> usize {
         let room = usize::try_from(self.free_bytes()).unwrap_or(usize::MAX);
         let end_max = self.length(file).saturating_add(room);

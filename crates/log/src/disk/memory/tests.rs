@@ -242,7 +242,7 @@ fn a_flipped_bit_survives_every_crash_outcome() {
     assert!(!disk.flip_bit(&dir.join("g"), 0), "no such file");
 }
 
-/// A disk with two synced files of ones and of twos, 1024 bytes each.
+/// A disk with two synced files of 1024 bytes each. The first is filled with the byte 1, the second with the byte 2.
 fn disk_with_two_files() -> (MemoryDisk, [PathBuf; 2]) {
     let (disk, dir) = disk_with_dir();
     let paths = [dir.join("f"), dir.join("g")];

@@ -10,15 +10,15 @@ use std::sync::Arc;
 /// The part of a log that can be compacted now.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Cleanable {
-    /// Everything before it was compacted.
+    /// The offset before which the log has already been compacted.
     pub first_dirty: Offset,
-    /// Everything from here on stays as it is for now.
+    /// The first offset that cannot be compacted yet.
     pub first_uncleanable: EndOffset,
     /// Size of the segments that were compacted.
     pub clean_bytes: u64,
     /// The size of the segments that can be compacted now.
     pub cleanable_bytes: u64,
-    /// Size of the rest.
+    /// The size of the segments that cannot be compacted yet.
     pub uncleanable_bytes: u64,
     /// By how many ms the oldest record that was not compacted is past `max.compaction.lag.ms`.
     pub compaction_delay_ms: u64,
@@ -38,8 +38,8 @@ impl Log {
         self.cleaned_to
     }
 
-    /// Whether compaction may have removed records in favour of newer ones at or after `end`. A truncation there would
-    /// leave their keys without any value.
+    /// Whether records at or after `end` may have superseded older records that compaction has removed. Truncating to
+    /// `end` would then leave those keys without any value.
     pub fn may_be_compacted_behind(&self, end: EndOffset) -> bool {
         // Assume that any closed segment may be compacted, because `cleaned_to` may be too low after a crash. Only the
         // active segment is never compacted.
@@ -82,8 +82,8 @@ impl Log {
         Ok(cleanable)
     }
 
-    /// Whether a log may lack records at an offset: Kafka's compaction leaves gaps, and they stay when a
-    /// topic is not compacted any more.
+    /// Whether an offset gap at `offset` may be legitimate. Kafka's compaction leaves gaps, which remain even after
+    /// compaction is disabled for the topic.
     pub(in crate::log) fn may_have_gap_at(&self, offset: i64) -> bool {
         self.config.cleanup_compact && !self.quarantine.has_lost_frames
             || offset < self.cleaned_to.0
@@ -154,7 +154,7 @@ impl Log {
         now_ms: i64,
     ) -> Result<Option<Cleaning>, ReadError> {
         let may_write = self.failure.is_none() && self.damage().is_none();
-        // Two concurrent compactions would write the same files.
+        // Start only if no other compaction of this log is running, because both would write the same files.
         let is_alone = self.cleaning.strong_count() == 0;
         if !self.config.cleanup_compact || !may_write || !is_alone || self.is_removing() {
             return Ok(None);
@@ -187,7 +187,8 @@ impl Log {
         cleaning.dirty = first_dirty..first_uncleanable;
         cleaning.producers = self.producers.last_batches();
         cleaning.epochs = Arc::new(self.epochs.clone());
-        // Collect the aborted transactions of the whole log, because a marker may follow the compacted range.
+        // Collect the aborted transactions of the whole log, because a transaction in the compacted range may have its
+        // abort marker beyond that range.
         let mut aborted = Vec::new();
         for (base, _) in self.segments() {
             aborted.extend_from_slice(&self.aborted_in(base)?);

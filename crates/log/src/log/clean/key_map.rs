@@ -1,4 +1,4 @@
-//! The newest offset of each key, in memory that is bounded however many keys there are.
+//! Maps each key to its newest offset. The map's memory is bounded, regardless of the number of keys.
 //!
 //! The map stores only a 92-bit hash of each key. A collision would lose the records of one key, and with ten million
 //! keys it happens once in 10^14 maps. Producers must not be able to force one, so the hash is SipHash with a random
@@ -21,16 +21,16 @@ pub(super) type KeyHash = u128;
 /// A hash, with `offset - from + 1` of the key's newest record in the low bits. 0 marks a free slot.
 type Slot = u128;
 
-/// The bits for a relative offset. Offsets further apart do not fit into one map.
+/// How many low bits of a slot hold the relative offset. This limits the offset range that one map can cover.
 const OFFSET_BITS: u32 = 36;
 const OFFSET_MASK: u128 = (1 << OFFSET_BITS) - 1;
 
-/// Bytes that a key takes.
+/// The size of one key's slot in the map, in bytes.
 const SLOT_BYTES: usize = size_of::<Slot>();
-/// The most extra slots at the end of the table, for entries that collisions push past the last slot that a hash maps
-/// to.
+/// The maximum number of overflow slots at the end of the hash table. No key hashes to them; they hold only entries
+/// displaced by collisions.
 const OVERFLOW_MAX: usize = 4096;
-/// The most offsets in the superseded bitmap (8 MB). Later offsets need a key lookup.
+/// The maximum number of offsets that the `superseded` bitmap covers (8 MB). Records beyond them are looked up by key.
 const SUPERSEDED_MAX: u64 = 64 << 20;
 /// The maximum size of a map, as in Kafka.
 const BYTES_MAX: usize = 2 << 30;
@@ -40,7 +40,7 @@ const SLOTS_MIN: usize = 16;
 /// A cleaner thread's map from keys to their newest offsets (`log.cleaner.dedupe.buffer.size`). It is reused for one
 /// [`Cleaning`](super::Cleaning) after another.
 pub struct KeyMap {
-    /// Sized for the current compaction.
+    /// The hash table, sized for the current compaction.
     slots: Vec<Slot>,
     slots_max: usize,
     hasher: SipHasher13,
@@ -162,7 +162,8 @@ impl KeyMap {
         self.from.wrapping_add((slot & OFFSET_MASK) as i64).wrapping_sub(1)
     }
 
-    /// Whether a newer record supersedes an inserted one; `None` if that needs a key lookup.
+    /// Whether the record at `offset` has a newer record with the same key. Returns `None` if the caller must look up
+    /// the key to find out.
     pub(super) fn is_superseded(&self, offset: i64) -> Option<bool> {
         let (word, bit) = self.superseded_bit(offset)?;
         Some(self.superseded.get(word).is_some_and(|word| word & bit != 0))
@@ -183,7 +184,8 @@ impl KeyMap {
         (index < SUPERSEDED_MAX).then_some(((index / 64) as usize, 1 << (index % 64)))
     }
 
-    /// Prefetches the slots of many keys, so that their cache misses overlap and the following lookups are fast.
+    /// Prefetches the slots of many keys, so that the CPU loads them in parallel and the following lookups hit its
+    /// cache.
     pub(super) fn prefetch(&self, hashes: impl Iterator<Item = KeyHash>) {
         let slots = hashes.filter_map(|hash| self.slots.get(self.home_slot(hash)));
         std::hint::black_box(slots.fold(0, |seen, slot| seen ^ slot));

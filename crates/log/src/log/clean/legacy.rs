@@ -12,7 +12,7 @@ use headwater_types::LeaderEpoch;
 /// A new batch begins once the collected messages reach this size.
 const BATCH_BYTES: usize = 64 * 1024;
 
-/// Messages that go into one batch.
+/// Collects legacy messages (from before Kafka 0.11) to convert them into one record batch.
 #[derive(Debug, Default)]
 pub(super) struct LegacyMessages {
     records: Vec<Record>,

@@ -57,11 +57,11 @@ pub enum CleanError {
     /// A file operation failed. If the disk was full, the compaction may be retried later.
     #[error(transparent)]
     Disk(#[from] DiskError),
-    /// A batch or its records are damaged, or not what their header says: the log cannot be compacted
-    /// until they are gone.
+    /// A batch is damaged, or its records do not match its header. The log cannot be compacted until that batch is
+    /// removed.
     #[error("{} cannot be compacted from byte {position}, offset {offset}, on: {problem}", file.display())]
     Unreadable {
-        /// The file.
+        /// The segment file with the unreadable batch.
         file: PathBuf,
         /// Where the batch begins.
         position: u64,
@@ -70,7 +70,7 @@ pub enum CleanError {
         /// A description of the problem.
         problem: String,
     },
-    /// The map was used for another compaction before this one was over.
+    /// Another compaction reused the key map before this one had finished.
     #[error("the map of keys was used for another compaction meanwhile")]
     OtherMap,
 }
@@ -78,11 +78,11 @@ pub enum CleanError {
 /// The statistics of a compaction so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CleaningStats {
-    /// Bytes that were read to find the keys.
+    /// The bytes read while building the map from keys to offsets.
     pub map_bytes_read: u64,
-    /// Records that were read to find the keys.
+    /// The number of records read to build the key map.
     pub map_records_read: u64,
-    /// Keys that were found.
+    /// The number of keys in the key map.
     pub keys: usize,
     /// The capacity of the key map.
     pub map_slots: usize,
@@ -130,7 +130,8 @@ impl LogLocation {
             {
                 Err(DiskError::new("compact", &self.dir, io::ErrorKind::StorageFull))
             }
-            // If the free space is unknown, the writes will report a full disk.
+            // There is enough free space, or the amount is unknown. In the latter case, the writes themselves will
+            // detect a full disk.
             _ => Ok(()),
         }
     }
@@ -186,12 +187,12 @@ enum Phase {
         segment: usize,
         reader: Option<Reader>,
     },
-    /// Between two groups of segments.
+    /// Choosing the next group of segments to rewrite.
     Grouping,
     Copying(Box<GroupCopy>),
-    /// A group is rewritten, and waits for the log to take it.
+    /// A group of segments has been rewritten, and waits to be swapped into the log.
     Cleaned(Box<CleanedGroup>),
-    /// A group is being swapped into the log.
+    /// A compacted group of segments is being swapped into the log.
     Swapping(SwapHandle),
     /// All groups of compacted segments have been swapped into the log, or the compaction was aborted.
     Done,
@@ -240,13 +241,14 @@ impl Cleaning {
         self.chunk_bytes = bytes.max(4096);
     }
 
-    /// Disables throttling. By default the compaction leaves the disk to concurrent syncs most of the time.
+    /// Disables I/O throttling. By default, compaction yields most of the disk's time to concurrent syncs.
     #[doc(alias = "hurry")]
     pub fn disable_throttle(&self) {
         self.location.throttle.disable();
     }
 
-    /// Lets expired tombstones and transaction markers stay, because another replica has yet to copy them.
+    /// Keeps expired tombstones and transaction markers in this compaction, because another replica has not copied them
+    /// yet.
     pub fn keep_markers(&mut self) {
         self.keeps_markers = true;
     }
@@ -262,11 +264,11 @@ impl Cleaning {
         self.stats
     }
 
-    /// Runs until about `budget_bytes` were read and written, or the log must take a result. Pass the same map until
-    /// the compaction ends. Tombstones expire relative to `now_ms`.
+    /// Runs until about `budget_bytes` were read and written, or a result is ready for `take_cleaned`. Pass the same
+    /// `map` until the compaction ends. Tombstones expire relative to `now_ms`.
     ///
     /// # Errors
-    /// A file cannot be read or written, or its records are malformed. Drop the compaction then.
+    /// If a file cannot be read or written, or its records are malformed. The caller must then drop the compaction.
     pub fn step(
         &mut self,
         map: &mut KeyMap,
@@ -383,7 +385,7 @@ impl Cleaning {
         self.phase = Phase::Grouping;
     }
 
-    /// Starts the output segment for the next group.
+    /// Starts the output segment for the next group of segments to merge.
     fn begin_group(&mut self) -> Result<(), CleanError> {
         let Some(first) = self.sources.front() else {
             self.phase = Phase::Done;
@@ -493,12 +495,13 @@ impl Cleaning {
         Ok(())
     }
 
-    /// Whether the log has removed segments without this compaction's knowledge.
+    /// Whether the log has removed segments, other than those that this compaction replaced, since the compaction
+    /// began.
     fn is_outdated(&self) -> bool {
         self.removals.load(Ordering::SeqCst) != self.removals_seen
     }
 
-    /// Aborts the compaction, so that the log takes no further results.
+    /// Aborts the compaction and marks it outdated, so that the log rejects any further results from it.
     fn abort(&mut self) {
         self.removals_seen = u64::MAX;
         self.phase = Phase::Done;

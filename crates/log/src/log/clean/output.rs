@@ -26,7 +26,7 @@ use std::sync::Arc;
 pub(super) struct SegmentWriter {
     files: TempFiles,
     file: BulkWriter,
-    /// Its indexes and size so far.
+    /// The new segment's indexes and size so far.
     segment: ActiveSegment,
     config: Arc<LogConfig>,
     epochs: Arc<EpochCache>,
@@ -44,10 +44,10 @@ pub(super) struct SegmentWriter {
 /// The compacted form of a group of segments, durable under temporary names.
 #[derive(Debug)]
 pub(super) struct CleanedGroup {
-    /// Usually one, but several if a segment's offsets were too far apart. The first has the base offset of the first
-    /// replaced segment.
+    /// The new segments: usually one, but several if the offset range is too wide for one segment. The first has the
+    /// base offset of the first replaced segment.
     pub parts: Vec<CleanedSegment>,
-    /// Bases of the segments that they replace.
+    /// The base offsets of the segments that `parts` replace.
     pub replaces: Vec<i64>,
     /// The end offset of the last replaced segment.
     pub end: i64,
@@ -120,7 +120,7 @@ impl SegmentWriter {
         self.copy(&head, batch)
     }
 
-    /// Leaves a batch out.
+    /// Drops a batch from the compacted output, and marks its offsets as removed.
     pub fn discard(&mut self, head: &ParsedHeader) -> Result<(), DiskError> {
         // Dropping an empty placeholder batch from an earlier compaction does not count as a change, because a new
         // placeholder covers the same offsets.
@@ -128,13 +128,13 @@ impl SegmentWriter {
         self.mark_removed_to(head.last.saturating_add(1), head.epoch)
     }
 
-    /// Notes an aborted transaction whose marker was added.
+    /// Adds an aborted transaction to the new segment's transaction index, after its abort marker was copied.
     pub fn add_aborted(&mut self, aborted: Option<AbortedTransaction>) {
         self.aborted.extend(aborted);
     }
 
-    /// Marks the offsets from the last batch up to `to` as removed. `epoch` is the fallback if the leader epoch cache
-    /// has no entry for them.
+    /// Marks the offsets between the end of the output so far and `to` (exclusive) as removed. `epoch` is used for
+    /// offsets that the leader epoch cache does not cover.
     fn mark_removed_to(&mut self, to: i64, epoch: i32) -> Result<(), DiskError> {
         while self.end < to {
             let from = Offset(self.end);
@@ -154,8 +154,8 @@ impl SegmentWriter {
     fn write_placeholder(&mut self) -> Result<(), DiskError> {
         let Some((first, epoch)) = self.removed_from.take() else { return Ok(()) };
         let last = Offset(self.end - 1);
-        // The range always fits into one batch, because it is within one segment. Otherwise fail, because a gap would
-        // look like damage.
+        // The offset range lies within one segment, so it always fits into one batch. If it ever does not, fail rather
+        // than leave a gap, which would look like damage.
         let batch = ValidBatch::placeholder(Offset(first), last, LeaderEpoch(epoch));
         let head = batch.as_ref().ok().and_then(|batch| ParsedHeader::parse(batch.bytes()));
         let (Ok(batch), Some(head)) = (batch, head) else {
@@ -184,12 +184,12 @@ impl SegmentWriter {
         self.segment.size
     }
 
-    /// Whether its indexes can hold an offset.
+    /// Whether `offset` is close enough to the segment's base offset to fit in its indexes.
     pub fn can_index(&self, offset: i64) -> bool {
         self.segment.relative(offset).is_some()
     }
 
-    /// Writes placeholders for all remaining offsets before `end`.
+    /// Writes empty placeholder batches that cover all remaining offsets before `end`.
     fn write_placeholders_to(&mut self, end: i64) -> Result<(), DiskError> {
         // Stop at the largest offset that this segment's index can hold, because the next segment may begin beyond it.
         let end = end.min(self.files.base.saturating_add(i64::from(i32::MAX) + 1));
@@ -251,7 +251,8 @@ impl SegmentWriter {
             (FileKind::OffsetIndex, self.segment.offsets.to_bytes()),
             (FileKind::TimeIndex, self.segment.times.to_bytes()),
         ];
-        // An existing transaction index must be replaced, even by an empty one.
+        // If the old segment has a transaction index, write a new one even if it is empty, so that the swap replaces
+        // the old entries.
         let had_aborted = location.disk.open(&live(FileKind::TxnIndex), OpenMode::Read).is_ok();
         if had_aborted || !self.aborted.is_empty() {
             let index = txn_index::to_bytes(&self.aborted);

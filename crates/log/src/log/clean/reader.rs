@@ -14,7 +14,7 @@ use headwater_types::Offset;
 
 /// The default read size, as in Kafka.
 pub(super) const CHUNK_BYTES: usize = 512 * 1024;
-/// A batch length above this is trusted only after the checksum is verified.
+/// A larger batch is read into memory only after its checksum is verified, because its length field may be corrupt.
 const TRUSTED_LENGTH_MAX: usize = 4 << 20;
 
 /// A validated batch and its file position.
@@ -32,10 +32,11 @@ pub(super) struct ReadBatch {
 pub(super) struct Reader {
     file: BulkReader,
     size: u64,
-    /// The end offset of the previous batch. `end` is that of the segment.
+    /// The end offset of the previous batch. The next batch's offsets must lie between this and `end`, the segment's
+    /// end offset.
     next: i64,
     end: i64,
-    /// Leader epoch of the batch before.
+    /// The leader epoch of the previous batch.
     epoch: i32,
 }
 
@@ -46,8 +47,8 @@ impl Reader {
         chunk_bytes: usize,
     ) -> Result<Self, DiskError> {
         let SourceSegment { base, end, size, .. } = *segment;
-        // Do not use a shared handle. Renames do not wait for the cleaner, so it could leave a stale handle in the
-        // cache for the next reader.
+        // Bypass the shared handle cache. The file may be renamed concurrently, and the cleaner would then cache a
+        // stale handle for the next reader.
         let path = file_path(&location.dir, base, FileKind::Log);
         let file = location.disk.open(&path, OpenMode::Read)?;
         let file = BulkReader::new(file, size, chunk_bytes, location.throttle.clone());

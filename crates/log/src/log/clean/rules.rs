@@ -20,10 +20,10 @@ use std::ops::Range;
 /// The batches that must be kept to preserve a producer's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LastBatches {
-    /// Batches of records.
+    /// The producer's state comes from its latest data batches.
     Records {
         epoch: i16,
-        /// The first offset of the newest one.
+        /// The base offset of the producer's newest batch.
         newest: i64,
         /// The base offset of the oldest batch to keep. `None` if the producer was loaded from a snapshot, which has
         /// only its newest batch.
@@ -75,14 +75,14 @@ pub(super) struct RecordFilter<'a> {
     pub delete_retention_ms: u64,
 }
 
-/// Memory for the records of one batch, used again for the next.
+/// Buffers for one batch's records, reused from batch to batch.
 #[derive(Debug, Default)]
 pub(super) struct Scratch {
     records: Vec<Candidate>,
     kept: Selection,
 }
 
-/// A record that may stay.
+/// A record that compaction may retain.
 #[derive(Clone, Debug)]
 struct Candidate {
     span: Range<usize>,
@@ -201,7 +201,8 @@ impl RecordFilter<'_> {
         batch: &ValidBatch,
     ) -> Result<BatchRetention, BatchError> {
         match self.producers.get(&head.producer).is_some_and(|last| last.contain(head)) {
-            // Keep a marker whole, because without its record it would not set the producer's epoch.
+            // Never empty a control batch, because without its transaction marker it would not set the producer's
+            // epoch.
             true if head.count == 0 || head.is_control() => Ok(BatchRetention::Retain),
             true => batch.emptied().map(BatchRetention::Rewrite),
             false => Ok(BatchRetention::Delete),

@@ -16,8 +16,8 @@
 //! A segment whose offsets are too far apart for an index is split. The later parts are renamed to `.swap` before the
 //! first, and are not valid until the first is renamed too.
 //!
-//! Readers of an old file can continue, because it exists as long as it is open. From step 4 on, the log uses the new
-//! segment under its current name.
+//! Readers of an old file can continue, because it exists as long as it is open. From step 4 on, the log reads the new
+//! segment, even while it still has its `.swap` name.
 
 use super::output::CleanedGroup;
 use super::{Cleaning, LogLocation, Phase};
@@ -35,7 +35,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
-/// The state of a compaction after the log has taken its result.
+/// The state of a compaction after the log has applied the result of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Taken {
     /// The compaction has more steps.
@@ -63,9 +63,9 @@ pub(in crate::log) struct Swap {
 
 #[derive(Clone, Debug)]
 enum Stage {
-    /// Nothing was done.
+    /// The swap has not changed any file yet.
     Begun,
-    /// Recovery would use the new segment, but the log still uses the old ones.
+    /// The swap is committed on disk, so recovery would use the new segment. The open log still uses the old ones.
     Committed,
     /// The log uses the new segment, under its `.swap` name.
     Installed,
@@ -110,7 +110,7 @@ impl Swap {
             Stage::Installed => (self.sync_dir(), Stage::Synced),
             _ => return,
         };
-        // The log sees a failure in its next `take_cleaned`.
+        // Store any error, so that the log's next `take_cleaned` call sees it.
         *stage = done.map_or_else(Stage::Failed, |()| next);
     }
 
@@ -150,7 +150,8 @@ impl Swap {
         for kind in INDEXES {
             let live = file_path(dir, base, kind);
             match disk.rename(&cleaned_path(&live), &swap_path(&live)) {
-                // Remove any `.swap` index left by an earlier compaction, which would be mistaken for this segment's.
+                // The cleaned segment has no index of this kind. Remove any `.swap` index left by an earlier
+                // compaction, which would be mistaken for this segment's.
                 Err(error) if error.is_not_found() => {
                     disk.run(&DiskTask::Unlink(swap_path(&live)))?
                 }
@@ -172,8 +173,8 @@ impl Swap {
                 self.sync_dir()?;
             }
         }
-        // Also sync the removal of a split segment's later parts. Recovery ignores them only while the old segment
-        // overlaps them, and a truncation could end that overlap.
+        // If there were several new segments, also sync the removal of the later ones. Recovery ignores them only while
+        // the old segment overlaps them, and a truncation could end that overlap.
         if self.cleaned.parts.len() > 1 { self.sync_dir() } else { Ok(()) }
     }
 }
@@ -187,8 +188,9 @@ fn remove_swapped(disk: &dyn Disk, dir: &Path, base: i64) -> Result<(), DiskErro
 }
 
 impl Log {
-    /// Takes a compaction's result whenever it is [`Ready`](super::CleaningStep::Ready). This does not sync: a segment
-    /// is swapped in over three calls, and the compaction syncs between them.
+    /// Applies a compaction's output to the log. Call it each time the compaction is
+    /// [`Ready`](super::CleaningStep::Ready). Swapping in a segment takes three calls, and the compaction does the disk
+    /// syncs between them.
     ///
     /// # Errors
     /// A file cannot be renamed or synced. The log is then offline, unless the disk was only full.
@@ -245,7 +247,7 @@ impl Log {
                 self.install_cleaned(&swap.cleaned, now_ms).map(|()| Stage::Installed)
             }
             Stage::Synced => self.remove_swap_suffix(&swap).map(|()| Stage::Done),
-            // If the disk was full, the old segments remain valid.
+            // A full disk only abandons the swap. The log stays online, because the old segments are still valid.
             Stage::Failed(error) if error.is_retriable_full() => {
                 let error = error.clone();
                 self.swap = None;
@@ -384,7 +386,7 @@ pub(crate) fn finish_swaps(
         }
         for kind in INDEXES {
             rename_if_exists(disk, &swap_path(&live(kind)), &live(kind))?;
-            // The index may still be `.cleaned` if the crash came between the renames of one step.
+            // An index still has the suffix `.cleaned` if the crash interrupted the renames to `.swap`.
             rename_if_exists(disk, &cleaned_path(&live(kind)), &live(kind))?;
         }
         disk.run(&DiskTask::SyncFolder(dir.to_owned()))?;
@@ -397,9 +399,9 @@ pub(crate) fn finish_swaps(
 /// Compacted segments that still have their `.swap` names.
 #[derive(Default)]
 struct SwapFiles {
-    /// The base offsets and sizes of the committed ones.
+    /// The base offset and size of each `.swap` segment whose swap was committed.
     committed: Vec<(i64, u64)>,
-    /// The base offsets of the uncommitted ones.
+    /// The base offsets of the segments whose swap was not committed.
     uncommitted: Vec<i64>,
 }
 

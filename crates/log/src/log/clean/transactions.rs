@@ -10,7 +10,7 @@ use crate::log::types::AbortedTransaction;
 use headwater_types::{EndOffset, Offset, ProducerId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The transactions of a log, as its batches are read from front to back.
+/// Tracks the state of transactions while compaction reads the log's batches in offset order.
 #[derive(Debug, Default)]
 pub(super) struct Transactions {
     /// The first offset of each aborted transaction, by producer id and marker offset.
@@ -25,7 +25,7 @@ pub(super) struct Transactions {
 /// and a consumer would then skip all later records of that producer.
 #[derive(Debug, Default)]
 struct OutputTransactions {
-    /// First offset of each producer's open transaction, and the other way round.
+    /// The first offset of each open transaction, by producer id. `producer` is the reverse map.
     first: BTreeMap<i64, i64>,
     producer: BTreeMap<i64, i64>,
 }

@@ -28,12 +28,12 @@ impl BatchMetadata {
     }
 }
 
-/// At most [`BATCHES_MAX`] batches, oldest first, without an allocation of their own.
+/// A producer's most recent batches, oldest first. Up to [`BATCHES_MAX`] are stored inline, without a heap allocation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RecentBatches {
     /// The newest batch is last, and unused slots are at the front.
     slots: [BatchMetadata; BATCHES_MAX],
-    /// `<= BATCHES_MAX`.
+    /// The number of slots in use, at most `BATCHES_MAX`.
     count: usize,
 }
 
@@ -58,7 +58,7 @@ impl RecentBatches {
         self.count == 0
     }
 
-    /// Adds a newer batch; the oldest makes room for it.
+    /// Adds the newest batch. If all slots are in use, the oldest batch is dropped.
     pub fn push(&mut self, batch: BatchMetadata) {
         self.slots.rotate_left(1);
         if let Some(last) = self.slots.last_mut() {
@@ -84,7 +84,7 @@ impl RecentBatches {
 /// A producer's latest batches, all of one epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ProducerEntry {
-    /// Latest epoch; -1 before the first.
+    /// The latest producer epoch, or -1 if none has been seen.
     pub epoch: i16,
     pub batches: RecentBatches,
     /// The coordinator epoch of the last transaction marker, or -1.
@@ -93,8 +93,8 @@ pub(crate) struct ProducerEntry {
     pub last_timestamp: i64,
     /// Where the open transaction begins.
     pub transaction_first: Option<i64>,
-    /// The oldest batch came from a snapshot, which holds only one: the log may have up to four
-    /// older ones.
+    /// Whether the oldest of `batches` came from a producer snapshot. A snapshot keeps one batch per producer, so up to
+    /// four older batches may be in the log but missing here.
     pub history_unknown: bool,
     /// The offset of the last transaction marker that this log appended as leader without a producer epoch bump, or -1.
     /// Snapshots do not store it.
@@ -137,7 +137,7 @@ impl ProducerEntry {
         }
     }
 
-    /// The batch that has exactly these sequences.
+    /// Returns the recent batch that `head` duplicates: it has the same producer epoch and sequence range.
     pub fn duplicate_of(&self, head: &ParsedHeader) -> Option<BatchMetadata> {
         if self.epoch != head.producer_epoch {
             return None;
@@ -153,7 +153,7 @@ impl ProducerEntry {
     pub fn check_sequence(&self, head: &ParsedHeader) -> Result<(), i32> {
         let last = self.last_sequence();
         let follows = if self.epoch == -1 {
-            // Accept any sequence, because retention may have removed all of the producer's batches.
+            // Accept any sequence from an unknown producer, because retention may have removed all of its batches.
             true
         } else if self.epoch != head.producer_epoch {
             head.base_sequence == 0

@@ -32,8 +32,8 @@ pub(crate) struct ProducerStateManager {
     /// Entries of `unreplicated` that start before this offset have their markers below `committed`, so scans can skip
     /// them.
     committed_front: AtomicI64,
-    /// The cutoff offset and producer id bound from the last [`ProducerStateManager::forget_before`]. For producers
-    /// below that id, batches before that offset were dropped and must not be reloaded from the log.
+    /// The `(offset, ids_end)` of the last [`ProducerStateManager::forget_before`] call. For producer ids below
+    /// `ids_end`, the batches before `offset` were dropped and must not be reloaded from the log.
     forgotten: (i64, i64),
 }
 
@@ -50,9 +50,9 @@ pub(crate) struct CompletedTxn {
 /// The producer state changes of an append, held back until its batches are written.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StagedUpdates {
-    /// Sorted by producer id. Usually there is only one.
+    /// The updated entry of each producer, sorted by producer id. An append usually changes only one.
     changed: Vec<(i64, ProducerEntry)>,
-    /// In the order of their markers.
+    /// The transactions that this append completes, in log order.
     completed: Vec<CompletedTxn>,
 }
 
@@ -89,7 +89,7 @@ impl ProducerStateManager {
         Self { by_id, ongoing, ..Self::default() }
     }
 
-    /// The bytes of a snapshot.
+    /// Serializes the producer state as a snapshot.
     pub fn to_snapshot(&self) -> Vec<u8> {
         snapshot::to_bytes(&self.by_id)
     }
@@ -104,7 +104,7 @@ impl ProducerStateManager {
         (!idle.is_empty()).then(|| snapshot::to_bytes(&idle))
     }
 
-    /// How many bytes a snapshot has.
+    /// The size of the entries in a producer snapshot, in bytes.
     pub fn snapshot_bytes(&self) -> usize {
         self.by_id.len().saturating_mul(snapshot::ENTRY_BYTES)
     }
@@ -146,7 +146,7 @@ impl ProducerStateManager {
             return self.complete_txn(ended);
         }
         let was_open = entry.transaction_first;
-        // This cannot fail, because a batch without an origin is not validated.
+        // This cannot fail, because passing `None` as the origin skips validation.
         let _ = add_batch(entry, head, None);
         if let Some(first) = entry.transaction_first.filter(|_| was_open.is_none()) {
             self.ongoing.insert(first, head.producer);
@@ -185,7 +185,7 @@ impl ProducerStateManager {
             });
         }
         if head.is_control() {
-            // An emptied control batch (of a compacted log) ends nothing.
+            // A control batch that compaction has emptied has no transaction marker, so it ends no transaction.
             let Some(marker) = marker else { return Ok(Verdict::New) };
             if let Some(ended) = end_transaction(&mut entry, head, marker, origin)? {
                 staged.completed.push(ended);
@@ -212,8 +212,8 @@ impl ProducerStateManager {
             }
             self.by_id.insert(producer, entry);
         }
-        // A follower's append may contain whole transactions. Register them all as open first, so that each counts as
-        // open while earlier markers are processed.
+        // A follower's append may both begin and end several transactions. Register them all as open first, so that the
+        // last stable offset at each marker accounts for those that end later.
         self.ongoing.extend(staged.completed.iter().map(|ended| (ended.first, ended.producer)));
         staged.completed.into_iter().filter_map(|ended| self.complete_txn(ended)).collect()
     }
@@ -244,7 +244,7 @@ impl ProducerStateManager {
         self.committed.fetch_max(high_watermark.0, Ordering::Relaxed);
     }
 
-    /// The last stable offset under a high watermark.
+    /// Returns the last stable offset for the given high watermark, and records that high watermark.
     pub fn last_stable(&self, high_watermark: EndOffset) -> EndOffset {
         self.update_high_watermark(high_watermark);
         let ongoing = self.ongoing.keys().next().copied();
@@ -257,7 +257,8 @@ impl ProducerStateManager {
         unstable.map_or(high_watermark, |first| high_watermark.min(EndOffset(first)))
     }
 
-    /// The first offset and marker offset of each completed transaction whose marker may not be below `high_watermark`.
+    /// The first offset and marker offset of each completed transaction whose marker might be at or above
+    /// `high_watermark`.
     fn maybe_uncommitted(&self, high_watermark: EndOffset) -> impl Iterator<Item = (&i64, &i64)> {
         let front = self.committed_front.load(Ordering::Acquire);
         let is_latest = high_watermark.0 >= self.committed.load(Ordering::Relaxed);
@@ -282,9 +283,9 @@ impl ProducerStateManager {
         });
     }
 
-    /// For producer ids below `ids_end`, drops the batches before `offset`. A producer with no later batch and no open
-    /// transaction is removed. The remaining ones lose their coordinator epoch, because a marker before `offset` may
-    /// have set it.
+    /// For producer ids below `ids_end`, forgets the batches before `offset`. A producer left with no batch and no open
+    /// transaction is removed. The others have their coordinator epoch reset, because it may come from a transaction
+    /// marker before `offset`.
     pub fn forget_before(&mut self, offset: i64, ids_end: i64) {
         self.forgotten = (offset, ids_end);
         self.by_id.retain(|producer, entry| {
@@ -311,7 +312,7 @@ impl ProducerStateManager {
             .collect()
     }
 
-    /// The batches that a compaction must leave of each producer.
+    /// For each producer, the latest batches that compaction must keep.
     pub fn last_batches(&self) -> BTreeMap<i64, LastBatches> {
         let last = |entry: &ProducerEntry| match entry.batches.newest() {
             None => LastBatches::Marker { epoch: entry.epoch },
@@ -329,7 +330,7 @@ impl ProducerStateManager {
         self.by_id.iter().map(|(producer, entry)| (*producer, last(entry))).collect()
     }
 
-    /// The producer whose open transaction has begun first.
+    /// The producer with the oldest open transaction.
     pub fn oldest_open(&self) -> Option<ActiveProducer> {
         self.by_id.get_key_value(self.ongoing.values().next()?).map(describe)
     }

@@ -9,9 +9,9 @@ use headwater_types::Offset;
 use std::collections::BTreeMap;
 
 const VERSION: i16 = 1;
-/// Version, CRC and count.
+/// The size of the header: version, CRC and entry count.
 const HEADER_BYTES: usize = 10;
-/// What the CRC covers begins here.
+/// The position of the first byte that the CRC covers.
 const CRC_COVERS_FROM: usize = 6;
 /// The size of one producer's entry.
 pub(crate) const ENTRY_BYTES: usize = 46;

@@ -1,4 +1,4 @@
-//! The syncs of a clean stop.
+//! Tests of how logs and the journal are synced to disk during a clean shutdown.
 
 use super::*;
 
@@ -22,7 +22,7 @@ fn no_sync_begins_during_the_closing_sync() {
     assert!(world.logs.iter().all(|log| log.damage().is_none()));
 }
 
-/// Only Linux can sync a whole file system and report errors.
+/// Runs only on Linux, because no other OS can sync a whole file system and report errors.
 #[cfg(target_os = "linux")]
 #[test]
 fn a_clean_stop_syncs_all_journaled_files_at_once() {

@@ -359,7 +359,7 @@ fn a_recovery_begins_at_the_last_checkpoint() {
     let world = world.after(Fate::Kept);
     assert_eq!(world.ends(), [40]);
     let recovered = world.logs[0].recovered().unwrap();
-    // The checkpoint was after 32 MiB, and the scan begins with the batch before it.
+    // The recovery point advanced after 32 of the 40 MiB, so recovery scans only the rest plus one earlier batch.
     assert!(recovered.walked_bytes < 10 << 20, "{recovered:?}");
     let found = world.logs[0].offset_for_timestamp(T0, EndOffset(40)).unwrap().unwrap();
     assert_eq!(found.offset, Offset(0));
@@ -549,7 +549,8 @@ fn a_truncation_on_a_full_disk_does_not_fail_the_log() {
             world.commit();
             assert_eq!(world.after(Fate::Lost).ends(), [end + 1], "{room}");
         }
-        // Truncating an empty log needs no disk space.
+        // Every change must fail at least once on the full disk, except truncating an empty log to offset 0, which
+        // needs no space.
         assert_eq!(refusals > 0, (end, records) != (0, 0), "the disk was full");
     }
 }
@@ -566,7 +567,7 @@ fn a_rejected_truncation_leaves_the_log_as_durable_as_before() {
     let mut world = World::new(1, LogDirOptions::JOURNAL_BYTES);
     (0..3).for_each(|_| world.append(0, 100));
     world.commit();
-    // After a restart, the log has no open file handle.
+    // Restart, so that the log has no open file handle.
     let mut world = world.after(Fate::Lost);
     refuse_a_truncation(&mut world);
     world.commit();

@@ -1,7 +1,7 @@
 //! Commands and their outcomes as bytes, so that any broker can forward them to the active controller.
 //!
-//! The messages are those of `proto/headwater/command.proto`. Each type has one [`Wire`] that writes and
-//! reads it; a test sends every command and every reply through both.
+//! The messages are defined in `proto/headwater/command.proto`. Each type implements [`Wire`] to encode and decode
+//! itself, and a test round-trips every command and every reply.
 
 mod commands;
 mod extensions;

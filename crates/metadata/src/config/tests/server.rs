@@ -522,7 +522,8 @@ fn sources_that_cannot_be_read_are_refused() {
     assert!(matches!(set, ServerConfigError::Source(_)), "{set}");
 }
 
-/// The warnings about suspicious settings in a file with these variables, or all errors if it is invalid.
+/// Builds a config from properties text and environment variables. Returns its lint warnings, or all errors if it is
+/// invalid.
 fn diagnostics(file: &str, variables: &[(&str, &str)]) -> String {
     let variables = variables.iter().map(|&(name, value)| (name.to_owned(), value.to_owned()));
     let builder = ServerConfig::builder().properties("f", file).unwrap().environment(variables);

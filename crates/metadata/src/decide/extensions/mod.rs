@@ -81,8 +81,8 @@ pub(super) fn decide(
     }
 }
 
-/// Emits an extension record. The image applies its encoded form, so a record that cannot be decoded never reaches the
-/// metadata log.
+/// Emits an extension record. It is encoded first and decoded again to update the image, so a record that cannot be
+/// decoded never reaches the metadata log.
 pub(super) fn emit(out: &mut Emitter, record: &Record) -> Result<(), CommandError> {
     features::require(out, record.level())?;
     out.emit(record.wrap())
@@ -137,7 +137,8 @@ fn create_acl(image: &Image, acl: &Acl) -> ItemResult<Option<Record>> {
     Ok(Some(Record::Acl(acl.clone())))
 }
 
-/// As in Kafka, each filter lists all ACLs that it matches, even those that an earlier filter has matched.
+/// Deletes the matching ACLs. As in Kafka, each filter's result lists all of its matches, including those that an
+/// earlier filter also matched.
 fn delete_acls(out: &mut Emitter, filters: &[AclFilter]) -> Result<Reply, CommandError> {
     check_item_count(filters.len())?;
     let before = out.image().acls().clone();

@@ -31,7 +31,8 @@ pub(super) fn remove_expired(out: &mut Emitter, now_ms: i64) -> Result<(), Comma
         .try_for_each(|token| emit(out, &Record::RemoveToken(token.id.clone())))
 }
 
-/// A change of a token's expiry time. Renewal and expiry make the same checks, each in Kafka's order.
+/// A request to renew or expire a token. Both operations make the same checks, each in the order that Kafka uses for
+/// it.
 pub(super) struct Change {
     pub id: String,
     pub by: String,

@@ -118,8 +118,8 @@ fn session_id(plan: &SessionPlan) -> i32 {
     }
 }
 
-/// Continues the fetch once background tasks have opened its logs and read their cold data (not read since the log was
-/// opened). It waits for such tasks at most `disk_waits` times.
+/// Continues the fetch once background tasks have opened its logs and loaded any cold data, meaning data not read since
+/// its log was opened. Waits for such tasks at most `disk_waits` times.
 fn when_readable(
     call: &mut Call<'_>,
     fetch: ConsumerFetch,

@@ -10,7 +10,7 @@ use crate::waiting::{Condition, PartitionCondition};
 use headwater_types::{BrokerId, ErrorCode, PartitionIndex};
 use std::sync::Arc;
 
-/// First version that a follower serves (KIP-392).
+/// The first Fetch version in which a consumer may fetch from a follower (KIP-392).
 const FOLLOWERS_SERVE_FROM: i16 = 11;
 
 /// Looks up a partition on this broker, and checks that the consumer may read it.

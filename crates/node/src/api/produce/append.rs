@@ -130,7 +130,8 @@ fn topic_error(
     request_error.or_else(|| is_closed.then_some(ErrorCode::InvalidTopicException))
 }
 
-/// Appends a batch, unless it would overtake one that was just rejected: see [`crate::clients::refused_batches`].
+/// Appends a batch, unless the same producer's first batch was just rejected and this one would be written ahead of its
+/// retry. See [`crate::clients::refused_batches`].
 fn append_in_sequence(
     call: &mut Call<'_>,
     produce: &mut Produce,
@@ -174,7 +175,8 @@ fn append_batch(
         return Err(refused_by_mirror(entry));
     }
     if bounds.is_spent() {
-        // Clients retry the batch after this error, and the new request has fresh limits.
+        // Return a retriable error. The client resends the batch in a new request, which has its own decompression
+        // limit.
         let message = format!(
             "the batches before it in this request decompress to {DECOMPRESSED_BYTES_MAX} bytes or more"
         );

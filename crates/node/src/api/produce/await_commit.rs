@@ -13,7 +13,7 @@ use headwater_protocol::messages::produce::ProduceResponse;
 use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, Ticket};
 
-/// Responds if no commit is outstanding, and otherwise parks the request.
+/// Responds at once if no appended batch still waits to be committed. Otherwise parks the request.
 pub(super) fn start(
     call: &mut Call<'_>,
     results: AppendResults,
@@ -87,8 +87,8 @@ impl Parked for AwaitCommit {
     type Response = ProduceResponse;
 
     fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<ProduceResponse> {
-        // Remember that the timeout has passed, because the deadline wakes the request only once. A slow replica may
-        // join the ISR later, and the request must not wait for it.
+        // Remember the timeout, because the deadline fires only once. The request may go on waiting for the local
+        // fsync, but not for a replica that joins the ISR meanwhile.
         self.timed_out |= matches!(wake, Wake::Deadline);
         if self.poll() {
             return Progress::Done(self.respond(call));

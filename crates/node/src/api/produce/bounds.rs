@@ -12,8 +12,8 @@ pub(super) const DECOMPRESSED_BYTES_MAX: u64 = 256 << 20;
 /// The maximum number of per-record errors in a response.
 pub(super) const RECORD_ERRORS_MAX: usize = 1000;
 
-/// Tracks how much of its limits a Produce request has used in one stage. Do not keep it while the request is parked,
-/// because decompressed bytes are counted per thread, and would include other requests.
+/// Tracks a Produce request's resource usage against its limits, within one stage. Do not keep it while the request is
+/// parked: the counter of decompressed bytes is per thread, so other requests would add to it.
 pub(super) struct ProduceBounds {
     /// This thread's count of decompressed bytes when the stage began.
     decompressed_before: u64,
@@ -44,8 +44,8 @@ impl ProduceBounds {
     }
 }
 
-/// Whether a request names a partition more than once. Apache Kafka appends the last of its batches and
-/// loses the others without an error.
+/// Whether a request names a partition more than once. Headwater rejects such a request, whereas Apache Kafka appends
+/// the partition's last batch and silently drops the others.
 pub(super) fn repeats_a_partition(request: &ProduceRequest) -> bool {
     let named: usize = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
     if named < 2 {

@@ -42,7 +42,7 @@ pub(super) fn handle(
 #[derive(Default)]
 struct Produce {
     request: ProduceRequest,
-    /// `None` if the request's value is invalid.
+    /// The request's `acks`, or `None` if that value is invalid.
     acks: Option<Acks>,
     checks: Checks,
 }
@@ -150,7 +150,8 @@ impl Parked for ParkedProduce {
         if !is_over {
             return Progress::Pending;
         }
-        // Unregister first, because a later stage may wait for the same partitions.
+        // Unregister the finished wait before running the next stage, which may register the same ticket with the same
+        // partitions.
         self.unregister(call.node, ticket);
         Progress::Handled(self.produce.run(call, self.next))
     }

@@ -16,7 +16,7 @@ pub(super) const BY_ID_FROM: i16 = 13;
 pub(super) enum Acks {
     /// The client expects no response.
     None,
-    /// The leader has appended.
+    /// `acks=1`: respond once the leader has appended the records.
     Leader,
     /// All in-sync replicas have the records.
     All,

@@ -21,7 +21,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 
 /// First version that knows TRANSACTION_ABORTABLE.
 const ABORTABLE_FROM: i16 = 11;
-/// First version that adds its partitions to the transaction itself (KIP-890).
+/// The first version in which Produce implicitly adds its partitions to the transaction (KIP-890).
 const TRANSACTION_V2_FROM: i16 = 12;
 
 /// Verifies the transaction in each partition where it is not open yet.
@@ -98,7 +98,8 @@ fn producer_of(data: &PartitionProduceData) -> Option<Producer> {
 /// The producer of a request's transactional batches, if it has any.
 ///
 /// # Errors
-/// The whole request must be rejected.
+/// The transactional id is missing or not authorized, or the batches do not share one valid producer id and epoch. The
+/// caller must reject the whole request.
 fn transactional_producer(
     call: &Call<'_>,
     request: &ProduceRequest,
@@ -118,7 +119,8 @@ fn transactional_producer(
     Ok(Some(first))
 }
 
-/// Looks for the transaction in each partition's log. Also returns the partitions that the coordinator must confirm.
+/// Checks whether the producer's transaction is already open in each partition's log. Returns the results, and the
+/// partitions that still need verification by the transaction coordinator.
 fn verify_locally(
     call: &Call<'_>,
     request: &ProduceRequest,

@@ -7,8 +7,8 @@
 use headwater_metadata::config::BrokerConfig;
 use headwater_metadata::extension::QuotaKey;
 
-/// The longest throttle time. Usage beyond it is ignored, or a tiny quota would keep a dead client's socket open for
-/// days.
+/// The maximum throttle time. Without this cap, a tiny quota could mute a connection for days, and so keep a dead
+/// client's socket open. Usage beyond the cap is not counted.
 const DELAY_MS_MAX: f64 = 300_000.0;
 
 /// A quota's rate, with the burst and throttle limits that follow from the broker's quota window settings.
@@ -118,7 +118,7 @@ impl Bucket {
         Ok(())
     }
 
-    /// The amount that the client may use now: the unused part of its burst, but at least the quota of one sample.
+    /// How much the client may use now: its remaining burst allowance, but at least the quota for one sample window.
     pub fn capacity(&self) -> f64 {
         let Limit { per_ms, burst_ms, sample_ms, .. } = self.limit;
         (per_ms * burst_ms - self.level).max(per_ms * sample_ms)

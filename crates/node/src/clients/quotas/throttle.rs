@@ -36,8 +36,8 @@ pub(crate) struct Throttle {
     until_ms: u64,
     /// When throttling for the `request_percentage` quota ends. `None` if the latest request is exempt from that quota.
     time_until_ms: Option<u64>,
-    /// Whether the last fetch was throttled. The next fetch is then served, or other clients that share the quota could
-    /// starve this connection.
+    /// Whether the last fetch was throttled. If so, the next fetch is always served. Otherwise other clients that share
+    /// the quota could starve this connection.
     has_fetch_waited: bool,
 }
 
@@ -106,8 +106,8 @@ impl Throttle {
         self.until_ms.max(self.time_until_ms.unwrap_or(0)).saturating_sub(now.monotonic_ms)
     }
 
-    /// If the connection is throttled, parks a placeholder until the throttle time ends, and returns its ticket. The
-    /// shell then needs no extra timer.
+    /// If the connection is throttled, parks a placeholder request until the throttle time ends, and returns its
+    /// ticket. The placeholder's deadline unmutes the connection, so the shell needs no extra timer.
     pub fn mute(
         &self,
         id: ConnectionId,
@@ -152,13 +152,14 @@ pub(crate) enum Excess {
     Refuse,
     /// Allow the mutation but throttle the client, which is too old to know THROTTLING_QUOTA_EXCEEDED.
     Delay,
-    /// Reject the mutation without throttling the client, because the client did not explicitly request it.
+    /// Reject the mutation without throttling the client. This is for automatic topic creation, which the client did
+    /// not explicitly request.
     Skip,
 }
 
 impl Excess {
-    /// Returns `Refuse` if the request has at least `version`, the first that knows THROTTLING_QUOTA_EXCEEDED, and
-    /// `Delay` otherwise.
+    /// Returns `Refuse` if the request's version is at least `version`, and `Delay` otherwise. Pass the API's first
+    /// version that supports THROTTLING_QUOTA_EXCEEDED.
     pub fn refused_from(version: i16, call: &Call<'_>) -> Self {
         if call.api_version >= version { Self::Refuse } else { Self::Delay }
     }
@@ -172,7 +173,8 @@ impl Call<'_> {
         }
     }
 
-    /// The bytes that a consumer's fetch may read. `None` if it gets an empty response and a delay.
+    /// The number of bytes that the quota allows a consumer's fetch to read. `None` if the fetch is throttled and must
+    /// get an empty response.
     pub(crate) fn fetch_quota(&mut self) -> Option<usize> {
         let Some(Throttle { fetch: Some(meter), has_fetch_waited, until_ms, .. }) =
             self.throttle.as_deref_mut()
@@ -193,7 +195,7 @@ impl Call<'_> {
         }
     }
 
-    /// Counts partitions that the controller is asked to create or delete.
+    /// Charges partition creations or deletions against the client's controller mutation quota.
     pub(crate) fn charge_mutation(
         &mut self,
         partitions: usize,

@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-/// Once a confirmed schema id has been cached this long, its next use triggers another lookup, in ms. The record is
-/// accepted without waiting for it.
+/// The age in ms after which a cached valid schema id is looked up again on its next use. Records are accepted without
+/// waiting for that lookup.
 const REFRESH_MS: u64 = 60_000;
 
 /// For this long after a registry lookup fails, requests with that schema id fail at once, in ms. Waiting for another
@@ -27,7 +27,8 @@ const RESULTS_MAX: usize = 100_000;
 /// there is room.
 const QUEUED_MAX: usize = 1_000;
 
-/// The queue limit for one topic, so that a producer of random ids does not hold up the other topics.
+/// The maximum number of queued schema lookups per topic, so that a producer that sends random schema ids does not
+/// delay other topics.
 const QUEUED_OF_TOPIC_MAX: usize = 32;
 
 /// A logical clock that counts the schema registry lookups begun so far. It shows whether a lookup began before or
@@ -40,7 +41,7 @@ pub(crate) struct LookupSequence(u64);
 pub(crate) enum Verdict {
     Registered,
     NotRegistered,
-    /// The registry has not answered.
+    /// The last lookup in the schema registry failed.
     Unavailable,
     /// The request must wait for a schema registry lookup.
     Pending,

@@ -11,9 +11,9 @@ const LOG_EVERY_MS: u64 = 60_000;
 /// Why a batch was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RejectionReason {
-    /// A record names no registered schema.
+    /// A record does not carry the id of a registered schema.
     Invalid,
-    /// The broker could not ask a registry.
+    /// The broker could not query a schema registry.
     Unavailable,
 }
 
@@ -28,14 +28,14 @@ pub struct Rejection {
     pub records: u64,
     /// The number of rejected records since the last log line.
     pub unlogged: u64,
-    /// The producer of the last batch.
+    /// The client that sent the most recently rejected batch.
     pub client: String,
     /// The error message that this producer got.
     pub message: String,
     next_log_ms: u64,
 }
 
-/// All rejections since the start, of the topics that still exist.
+/// The schema validation rejections since startup, for the topics that still exist.
 #[derive(Default)]
 pub struct Rejections(Mutex<BTreeMap<(Arc<str>, RejectionReason), Rejection>>);
 

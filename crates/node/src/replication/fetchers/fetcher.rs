@@ -22,14 +22,15 @@ use headwater_types::{BrokerId, Now, PartitionIndex, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A partition's backoff after its first error, in ms. After an election both brokers need a moment to learn of it.
+/// A partition's backoff after its first error, in ms. It is short, because the usual cause is a leader change that one
+/// of the two brokers has not seen yet.
 const BACKOFF_MIN_MS: u64 = 20;
 
 /// How long a leader must be unreachable before that is logged, in ms. A clean restart causes shorter failures.
 const OUTAGE_LOGGED_MS: u64 = 1_000;
 
-/// The minimum number of fetches that an idle follower sends per broker session timeout. A silent follower leaves the
-/// ISR.
+/// The minimum number of fetches that an idle follower sends per broker session timeout, so that its leader does not
+/// remove it from the ISR for being silent.
 const FETCHES_PER_SESSION_MIN: u64 = 3;
 
 /// A partition's backoff while another thread uses it, in ms.
@@ -47,8 +48,8 @@ const IN_FLIGHT_MS_MIN: u64 = 20;
 /// The bytes by which a response may exceed the requested maximum, because the leader returns the first batch whole.
 const BATCH_BYTES_MAX: usize = 512 << 20;
 
-/// How long the follower waits for a response beyond the fetch's maximum wait time, in ms: the default, and then the
-/// minimum.
+/// The default time that a follower waits for a response beyond the fetch's maximum wait, in ms. A configured
+/// `replica.socket.timeout.ms` replaces it, but cannot go below `RESPONSE_TIMEOUT_MS_MIN`.
 const RESPONSE_TIMEOUT_MS: u64 = 10_000;
 const RESPONSE_TIMEOUT_MS_MIN: u64 = 1_000;
 
@@ -82,7 +83,7 @@ enum Reachability {
 struct FollowedPartition {
     partition: PartitionRef,
     backoff: Backoff,
-    /// Whether no fetch has included it yet.
+    /// Whether this partition has not been part of any fetch yet.
     is_new: bool,
     /// Whether the response to its last fetch counts against the throttle.
     is_throttled: bool,
@@ -142,7 +143,7 @@ pub(crate) struct Fetcher {
     backoff: Backoff,
     reachability: Reachability,
     backoff_max_ms: u64,
-    /// See [`RESPONSE_TIMEOUT_MS`].
+    /// How long to wait for a response beyond the fetch's maximum wait time. See [`RESPONSE_TIMEOUT_MS`].
     response_timeout_ms: u64,
     /// The replication throttle, which all fetchers share.
     throttle: Arc<ReplicationThrottle>,
@@ -161,7 +162,8 @@ impl Fetcher {
         }
     }
 
-    /// Follows a partition, or includes it in the next fetch again because its metadata has changed.
+    /// Starts following a partition. If it is already followed, resets its backoff and includes it in the next fetch,
+    /// as needed after a metadata change.
     pub fn add(&mut self, id: TopicPartition, partition: &PartitionRef) {
         if self.followed.is_empty() && self.reachability != Reachability::Lost {
             // Forget earlier connection failures. They date from the last time that this broker followed that leader.
@@ -320,7 +322,8 @@ impl Fetcher {
         matches!(self.reports, RequestState::InFlight(number) if was_held || number < self.last_number)
     }
 
-    /// Whether the fetch in flight may lack a new partition. Starts opening the logs of new partitions.
+    /// Whether a newly followed partition may be missing from the in-flight fetch. As a side effect, starts opening the
+    /// logs of such partitions.
     fn lacks_new_partition(&self, now: Now, out: &mut Outbox) -> bool {
         let due = self.due.iter().filter_map(|id| self.followed.get(id));
         let new = due.filter(|followed| followed.is_new);
@@ -427,7 +430,7 @@ impl Fetcher {
             for data in topic.partitions {
                 let partition = PartitionIndex(data.partition_index);
                 let id = TopicPartition { topic: topic.topic_id, partition };
-                // Ignore duplicates of a partition.
+                // If the response lists a partition more than once, use only the first entry.
                 if let Some((fetch, followed)) = positions.remove(&id).zip(self.followed.get(&id)) {
                     if let Some(records) = data.records.as_ref().filter(|_| followed.is_throttled) {
                         self.throttle.take(records.length());

@@ -83,7 +83,7 @@ impl Node {
     }
 }
 
-/// Checks permissions at one position of the metadata log.
+/// Checks permissions against one metadata image.
 pub(crate) struct Check<'a> {
     authorization: &'a Authorization,
     view: &'a View,
@@ -91,7 +91,7 @@ pub(crate) struct Check<'a> {
 }
 
 impl<'a> Check<'a> {
-    /// A check that leaves no trace in the audit log.
+    /// Creates a permission checker that writes nothing to the audit log.
     pub fn silent(authorization: &'a Authorization, view: &'a View) -> Self {
         Self { authorization, view, audit_mode: AuditMode::Neither }
     }
@@ -166,7 +166,7 @@ impl Call<'_> {
         self.check(AuditMode::Both).acls_allow(&access(self.context, operation, (kind, name)))
     }
 
-    /// Like `allows_acl`, without the audit log.
+    /// Like `allows_acl`, but does not write to the audit log.
     pub fn would_allow_acl(
         &self,
         operation: acl::Operation,
@@ -194,8 +194,8 @@ impl Call<'_> {
                 || topics.any(|topic| embedded(Operation::Write, Resource::Topic(&topic.name))))
     }
 
-    /// The bit field of the sender's permissions on a resource (KIP-430). It is empty for a cluster that the sender may
-    /// not describe.
+    /// The bit field of the operations that the sender may perform on a resource (KIP-430). For the cluster resource,
+    /// it is 0 unless the sender has Describe permission.
     pub(crate) fn authorized_operations(&self, resource: Resource<'_>) -> i32 {
         if resource == Resource::Cluster && !self.would_allow(Operation::Describe, resource) {
             return 0;

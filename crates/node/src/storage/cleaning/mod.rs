@@ -32,8 +32,8 @@ use throttle::are_behind;
 pub const CLEANERS_MAX: usize = 16;
 /// The approximate number of bytes that one task reads. A larger batch is read whole.
 const STEP_BYTES: u64 = 8 << 20;
-/// How long a requested compaction is retried while nothing in the log is cleanable, in ms. The latest writes must
-/// become durable first. Anything that blocks it for longer may do so forever, so the request is then dropped.
+/// How long a requested compaction is retried while nothing in the log is cleanable, in ms. This gives the latest
+/// writes time to become durable. The request is then dropped, because whatever still blocks it may do so forever.
 pub(crate) const REQUEST_RETRY_MS_MAX: u64 = 10_000;
 
 /// Why a requested compaction of a topic was rejected.
@@ -66,7 +66,7 @@ struct State {
     now: Now,
     view: Option<Arc<View>>,
     throttle: Throttle,
-    /// Cleaners that work or wait for the throttle.
+    /// The number of cleaners that are compacting or waiting for the throttle.
     working: usize,
     /// Cleaners that wait for the throttle.
     waiting: Vec<Cleaner>,
@@ -74,7 +74,7 @@ struct State {
     in_progress: BTreeSet<PathBuf>,
     /// The end of the cleaners' backoff, on the monotonic clock.
     backoff_until_ms: u64,
-    /// When a cleaner last found no log due, or else when the broker started.
+    /// When a cleaner last found no log to compact. Initially the broker's start time.
     nothing_due_ms: Option<u64>,
     /// Until this time, cleaners look for work at every tick, because a compaction was requested.
     requested_until_ms: u64,
@@ -101,7 +101,7 @@ pub struct CleanerMetrics {
     pub looked_ms: u64,
     /// The longest time by which a log exceeds `max.compaction.lag.ms`, in ms.
     pub overdue_ms_max: u64,
-    /// The longest of the last cleanings, in ms.
+    /// The longest duration among the most recent cleanings, in ms.
     pub took_ms_max: u64,
     /// The highest utilization of the dedupe buffer in the last cleanings, 0 to 1.
     pub buffer_use_max: f64,

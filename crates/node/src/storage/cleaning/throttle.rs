@@ -1,7 +1,7 @@
 //! The I/O limit of all cleaners together (`log.cleaner.io.max.bytes.per.second`), and how long they yield to other
 //! I/O.
 
-/// How long cleaners keep yielding the disk to other I/O, in ms.
+/// Cleaners that have been busy for longer than this many ms stop yielding the disk to other I/O.
 const YIELDS_MS_MAX: u64 = 600_000;
 
 /// A token bucket of bytes.
@@ -32,8 +32,8 @@ impl Throttle {
     }
 }
 
-/// Whether the cleaners are falling behind the writes: one log takes very long, or they have had a backlog for a long
-/// time. All times are in ms on the monotonic clock.
+/// Whether the cleaners are falling behind the writes: one compaction, or the backlog as a whole, has lasted more than
+/// `YIELDS_MS_MAX`. All times are in ms on the monotonic clock.
 pub(super) fn are_behind(now_ms: u64, began_ms: u64, nothing_due_ms: Option<u64>) -> bool {
     let since_ms = began_ms.min(nothing_due_ms.unwrap_or(began_ms));
     now_ms.saturating_sub(since_ms) > YIELDS_MS_MAX
@@ -83,7 +83,8 @@ mod tests {
         // This cleaning has just begun, but the cleaners have had a backlog all along.
         assert!(are_behind(late + 1, late, Some(began)));
         assert!(!are_behind(late + 1, late, Some(began + 1)));
-        // One slow cleaning counts as behind, even if another cleaner has just found no work.
+        // The cleaners count as behind if one compaction has run too long, even if another cleaner has just found no
+        // work.
         assert!(are_behind(late + 1, began, Some(late)));
     }
 }

@@ -1,4 +1,5 @@
-//! The copy of a replica in another log directory: a [`Follower`] whose leader is the replica itself.
+//! The future replica of a move to another log directory. It acts as a [`Follower`] of the current replica on the same
+//! broker.
 
 use super::MoveError;
 use crate::partition::{PartitionError, epoch_end};
@@ -58,8 +59,8 @@ impl FutureReplica {
             ReadLimit { max_bytes: CHUNK_BYTES, at_least_one: true, upper: source.log_end() };
         match source.read(own.map_or(log_start, |own| own.log_end().next()), limit) {
             Ok(read) if read.bytes == 0 => Ok(None),
-            // The high watermark can be 0 here, because the future replica gets the source's high watermark and log
-            // start when the move finishes.
+            // Pass 0 as a placeholder for the high watermark. The future replica gets the source's high watermark and
+            // log start offset when the move finishes.
             Ok(read) => Ok(piece(
                 LeaderResponse::Records { high_watermark: EndOffset(0), log_start },
                 Some(read),
@@ -171,7 +172,8 @@ mod tests {
     use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord};
     use headwater_types::{BrokerId, PartitionIndex, Uuid};
 
-    /// Appends batches of one size, each so large that a chunk holds only one, as a slice of the file.
+    /// Appends `count` batches of equal size. They are so large that each copied chunk is a file slice with a single
+    /// batch.
     fn append(log: &mut Log, epoch: i32, count: usize) {
         for _ in 0..count {
             let (mut batch, value) = (BatchBuilder::new(BatchOptions::default()), vec![0; 600_000]);

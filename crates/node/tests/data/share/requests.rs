@@ -1,4 +1,4 @@
-//! Bad requests, limits and permissions.
+//! Tests of invalid share requests, limits and authorization.
 
 use super::*;
 use crate::broker_with_topic;

@@ -1,4 +1,4 @@
-//! A remote tier in memory, and the steps of an uploader.
+//! An in-memory remote tier, and helpers that simulate the steps of an uploader.
 
 use crate::support::{Broker, Options};
 use bytes::Bytes;
@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::io::Read;
 use std::sync::Arc;
 
-/// The configs of a topic that keeps one second on disk.
+/// The configs of a tiered topic with a local retention of one second.
 pub const TIERED: [(&str, &str); 3] =
     [("remote.storage.enable", "true"), ("local.retention.ms", "1000"), ("retention.ms", "-1")];
 
@@ -41,7 +41,7 @@ pub enum Mode {
 pub struct Fake {
     pub batches: Mutex<Vec<ValidBatch>>,
     pub aborted: Mutex<Vec<AbortedTxn>>,
-    /// The end of the last uploaded segment, and its snapshot.
+    /// The end offset of the last uploaded segment, and the producer snapshot at that offset.
     pub last: Mutex<(Offset, Option<Bytes>)>,
     pub attended: Mutex<Vec<TopicPartition>>,
     pub requests: Mutex<Vec<Ticket>>,
@@ -162,7 +162,8 @@ pub fn mark_uploaded(broker: &mut Broker) {
     broker.command(Command::from(Extension::Tier(TierChange::Uploaded(vec![(id, tier_id, 0)]))));
 }
 
-/// Lets the active segment close, uploads all segments, and moves the local start past them.
+/// Advances time until the active segment rolls, uploads all closed segments, and moves the local log start offset past
+/// them.
 pub fn upload(broker: &mut Broker, fake: &Fake, before: Option<Manifest>) -> Manifest {
     broker.advance_time(1_001);
     let (lead, partition) = (lead(broker), partition(broker));

@@ -21,7 +21,7 @@ fn replicated(replicas: [i32; 2]) -> (Broker, Arc<Fake>) {
     (broker, fake)
 }
 
-/// A single replica to which only producer 7 has written. Its offsets 0 and 1 have left the disk.
+/// A single-replica partition written only by producer 7. Offsets 0 and 1 have been uploaded and deleted locally.
 fn with_idle_producer() -> (Broker, Arc<Fake>) {
     let (mut broker, fake) = start(&[]);
     create(&mut broker, "t", 1, &TIERED);

@@ -180,7 +180,7 @@ impl<T: Clone> Producer<T> {
         }
     }
 
-    /// Fails all pending records with `error`, and returns their number.
+    /// Fails all pending records with `error`, and returns how many there were.
     pub(super) fn fail_all(&mut self, error: &ProduceError) -> u64 {
         let mut given_up = 0;
         for slot in self.topics.slots() {

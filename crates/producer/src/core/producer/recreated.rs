@@ -22,8 +22,8 @@ impl<T: Clone> Producer<T> {
         }
         let error = ProduceError::TopicRecreated { topic: known.name.to_string() };
         if self.settings.transactional {
-            // Fail the transaction instead of moving its records. Moved records need new sequence numbers and so a new
-            // epoch, which only the coordinator can assign.
+            // Fail the transaction instead of moving its records to the recreated topic. They would need new sequence
+            // numbers and so a new producer epoch, which only the coordinator can assign.
             return self.fail_transaction(ProduceError::Abortable { cause: Arc::new(error) });
         }
         let mut batches = Vec::new();

@@ -161,7 +161,8 @@ impl<T: Clone> Producer<T> {
             };
             if due_ms <= now_ms {
                 let idle_ms = millis(self.config.metadata_max_idle);
-                // A transactional producer keeps the sequence numbers of idle topics, because it cannot bump its epoch.
+                // A transactional producer never forgets idle topics. Dropping their sequence numbers would require an
+                // epoch bump, which it cannot do on its own.
                 let names = if self.settings.transactional {
                     self.topics.in_use(now_ms, idle_ms)
                 } else {

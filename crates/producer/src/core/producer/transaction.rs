@@ -120,7 +120,7 @@ impl<T: Clone> Producer<T> {
         }
     }
 
-    /// The reason why the transaction cannot be committed.
+    /// The error that prevents the transaction from committing, if any.
     pub fn transaction_failure(&mut self) -> Option<ProduceError> {
         self.check_failed_batches();
         self.transaction.as_ref()?.failure.clone()

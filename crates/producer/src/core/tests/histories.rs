@@ -84,7 +84,7 @@ proptest! {
         for (number, (partition, name)) in pushed.iter().enumerate() {
             if harness.outcomes[name].is_ok() {
                 let records = &harness.brokers.logs[*partition].records;
-                // A duplicate that the broker no longer remembers has no offset.
+                // The broker acknowledges a duplicate batch without an offset if it no longer caches the original.
                 let found = match harness.offset(*name) {
                     Some(offset) => records.get(offset).copied(),
                     None => records.iter().copied().find(|&record| record == number as u64),

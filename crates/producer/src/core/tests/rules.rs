@@ -221,7 +221,7 @@ fn buffer_memory_is_bounded_and_freed_on_acknowledgement() {
 fn a_record_that_can_never_be_sent_fails_at_once() {
     let mut harness = new_harness(2);
     let opening = || Opening { token: 9, now_ms: 0 };
-    // Apache Kafka's producer takes 1,048,489 bytes without a key by default, and not one more.
+    // With default settings, the largest keyless value that Apache Kafka's producer accepts is 1,048,489 bytes.
     let large = vec![0; 1_048_490];
     let fits = large.get(1..).unwrap();
     let mut push = |value| harness.producer.push(&Record::to(TOPIC).value(value), 0, opening);
@@ -341,7 +341,7 @@ fn a_record_fails_after_the_delivery_timeout() {
     let error = harness.outcomes[&in_flight].as_ref().unwrap_err();
     assert!(matches!(error, ProduceError::NotAcknowledged { waited_ms: 120_000, .. }), "{error}");
     assert!(!harness.outcomes.contains_key(&later));
-    // The expired record is still written, but it gets no second outcome.
+    // The broker still appends the timed-out record, but the producer reports no second result for it.
     harness.heal();
     assert_eq!(numbers(&harness, 0), [0, 1]);
     assert_eq!(harness.offset(later), Some(1));

@@ -50,7 +50,8 @@ impl OwnedTransaction {
         self.producer.producer.send(record).await
     }
 
-    /// See [`Transaction::commit_offsets`]. If the future is dropped, the offsets may be added.
+    /// See [`Transaction::commit_offsets`]. If the future is dropped, the offsets may still be added to the
+    /// transaction.
     ///
     /// # Errors
     /// As `Transaction::commit_offsets`.

@@ -26,7 +26,7 @@ struct Transfer {
 pub struct Ledger {
     /// Indexed by transfer number.
     transfers: Vec<Transfer>,
-    /// The numbers of the tellers (transactional producers) that are still running.
+    /// Identifies each teller (transactional producer) that is still running.
     tellers: BTreeSet<u32>,
     /// The producer ids of each transactional id, in the order in which the tellers received them.
     producers: BTreeMap<&'static str, Vec<i64>>,

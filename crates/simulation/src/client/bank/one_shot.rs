@@ -39,7 +39,7 @@ enum Stage {
 }
 
 impl OneShotProducer {
-    /// Sends the current stage's request, and returns whether it is in flight.
+    /// Sends the current stage's request. Returns `Some(true)` if it was sent.
     fn send(&mut self, context: &mut WorkloadContext<'_>) -> Option<bool> {
         route_to_leader(PARTITION, context).then_some(())?;
         context.version::<DescribeProducersRequest>()?;

@@ -41,7 +41,7 @@ use headwater_types::{ErrorCode, ProducerEpoch, ProducerId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The longest pause between two transfers, in ms. Half of the transfers start without a pause, and so race with the
-/// previous one's markers.
+/// previous transfer's transaction markers.
 const PAUSE_MAX_MS: u64 = 1_500;
 
 /// Longest pause of a teller that was fenced, in ms.
@@ -73,7 +73,7 @@ enum Step {
     /// A late marker of the previous transaction, sent after a write in protocol V2. It must not end the current
     /// transaction.
     LateMarker(i32),
-    /// A late EndTxn of the previous transaction, which must not end the current one either (KAFKA-17754).
+    /// A late EndTxn of the previous transaction. It must not end the current transaction (KAFKA-17754).
     EndLate,
     /// Commits a non-transactional offset that expires at once. Its expiry must not delete the transaction's offset.
     CommitExpiringOffset,
@@ -158,7 +158,7 @@ impl Teller {
         let partitions: BTreeSet<i32> = (0..PARTITIONS).map(&mut draw).collect();
         let adds = !self.is_v2;
         let first = partitions.first().copied().unwrap_or(0);
-        // Sometimes add a partition to the transaction that may receive no record.
+        // Sometimes add a partition to the transaction whether or not a record is then written to it.
         self.steps
             .extend((adds && context.random.per_mille(100)).then_some(Step::Add(PARTITIONS - 1)));
         for partition in &partitions {
@@ -618,8 +618,8 @@ impl Teller {
                 self.restart();
                 return self.pause(FENCED_PAUSE_MAX_MS, context);
             }
-            // A new coordinator fences the resuming teller, because the transaction log does not store the epoch from
-            // before a timeout, as in Apache Kafka.
+            // Expect this fencing if the coordinator has moved. As in Apache Kafka, the transaction log does not store
+            // the epoch from before a timeout, so the new coordinator cannot recognize it.
             Some(ErrorCode::ProducerFenced)
                 if step == Step::Resume
                     && self.valid_since.is_some_and(|since| {

@@ -29,7 +29,7 @@ use std::task::{Context, Poll, Waker};
 /// How long an operation may take in the absence of faults. It is long because a client may have several connections to
 /// a machine that vanished silently, and detects each dead one only when it uses it.
 const OPERATION_TIME_MAX: Micros = 12 * SECOND;
-/// How long a commit or a close may take. Each has its own timeout of 30 s, and retries until then.
+/// A commit or a close that takes longer than this is a violation. The client itself stops retrying each after 30 s.
 const COMMIT_TIME_MAX: Micros = 80 * SECOND;
 /// The maximum number of manually assigned partitions.
 const ASSIGNED_MAX: usize = 6;
@@ -41,7 +41,7 @@ const STEPS_MAX: usize = 10_000;
 pub enum Membership {
     /// Manual assignment.
     Assigned,
-    /// A consumer group assigns them.
+    /// A consumer group assigns the partitions.
     Group(GroupSettings),
 }
 
@@ -52,7 +52,7 @@ pub struct ConsumerPlan {
     pub process: Process,
     /// How many machines there are.
     pub machines: usize,
-    /// Where its partitions come from.
+    /// How the consumer gets its partitions assigned.
     pub membership: Membership,
     /// As `auto.commit.interval.ms`, or `None` if the program commits manually.
     pub auto_commit_ms: Option<u64>,
@@ -108,7 +108,7 @@ pub struct ConsumerProgram {
     core: Consumer,
     in_flight: InFlightCalls<Outcome>,
     activity: Activity,
-    /// The batch being processed.
+    /// The partition and offset of each polled record that is now being processed.
     polled: Vec<(Key, i64)>,
     held: Vec<HeldRecord>,
     /// The offsets that were polled but not yet processed, by partition.
@@ -126,7 +126,7 @@ pub struct ConsumerProgram {
 }
 
 impl ConsumerProgram {
-    /// A program that has not begun.
+    /// Creates the consumer program without starting it.
     pub fn new(plan: ConsumerPlan, seed: u64) -> Self {
         let connections = ConnectionPool::new(client_config(8_000, plan.machines), seed, 0);
         Self {
@@ -568,8 +568,8 @@ fn settings(plan: &ConsumerPlan, seed: u64) -> Settings {
     }
 }
 
-/// Whether the error is an unknown topic or partition. It can occur because a broker that is cut off from its
-/// controller does not learn of new ones.
+/// Whether the error reports an unknown topic or partition. This can happen because a broker that is cut off from the
+/// controller does not learn of new topics and partitions.
 fn is_unknown_partition(error: &ConsumerError) -> bool {
     let ConsumerError::Call(AdminError::Call(CallError::Unroutable(cause))) = error else {
         return false;

@@ -26,7 +26,8 @@ use super::connections::PooledConnection;
 
 /// The record timestamp at the start of a simulation.
 const BEGIN_WALL_MS: i64 = 1_700_000_000_000;
-/// How long after its deadline an outcome may be reported, because cores count whole milliseconds.
+/// The tolerance for an outcome that is reported after its deadline. It is needed because the clients measure time in
+/// whole milliseconds.
 const SLACK: Micros = 5 * MS;
 /// How long an operation may take beyond its configured waits in the absence of faults. It is long because a client may
 /// have several connections to a machine that vanished silently, and detects each dead one only when it uses it.
@@ -117,7 +118,7 @@ struct PendingRecord {
 /// The program's current activity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Activity {
-    /// Sends now and then.
+    /// The program sends records from time to time.
     Sending,
     /// Waits for `flush`.
     Flushing { end: u64, since: Micros },

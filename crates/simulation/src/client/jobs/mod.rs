@@ -89,7 +89,7 @@ fn record_event(event: ShareEvent, context: &mut WorkloadContext<'_>) {
     }
 }
 
-/// Reports an error that is neither retriable nor listed in `may`, because clients treat it as fatal.
+/// Reports a violation if the error is neither retriable nor listed in `may`. Clients treat such an error as fatal.
 fn check_code(code: i16, may: &[ErrorCode], request: &str, context: &mut WorkloadContext<'_>) {
     let error = ErrorCode::from_code(code);
     if code != 0 && !error.is_some_and(|error| error.is_retriable() || may.contains(&error)) {
@@ -103,7 +103,7 @@ fn key_of(partition: i32) -> Key {
     Key(partition.unsigned_abs())
 }
 
-/// The records of a response, without markers.
+/// Decodes the fetched records, skipping control batches.
 fn records_in(records: Records) -> Result<Vec<Record>, String> {
     let found = ReceivedBatches::parse_fetched(records.into_memory().unwrap_or_default());
     if let Some(damage) = found.damage {

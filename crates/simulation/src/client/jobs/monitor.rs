@@ -130,7 +130,7 @@ impl Monitor {
     }
 }
 
-/// Parses a dead letter. It has no copy of the record if the leader found the record damaged.
+/// Parses a dead letter. It carries no copy of the original record if the leader found that record corrupt.
 fn parse_dead_letter(record: &Record) -> Result<ShareEvent, String> {
     let source = [header::<String>(record, "topic")?, header(record, "group")?];
     if source != [TOPIC, GROUP_ID] {

@@ -1,4 +1,5 @@
-//! Sets the group up, and writes its jobs. It never retries a batch whose outcome is unknown.
+//! Sets up the share group and produces the job records that it consumes. A batch with an unknown outcome is never
+//! retried.
 
 use super::{
     DEAD_LETTER_PARTITIONS, DEAD_LETTER_TOPIC, GROUP_ID, JobsPlan, RETRY_MS, TOPIC, key_of,

@@ -42,7 +42,7 @@ struct Session {
 struct HeldRecords {
     machine: MachineId,
     locks: BTreeMap<i32, Vec<Lock>>,
-    /// A lower bound of the time when the locks were acquired.
+    /// The earliest time at which the locks can have been acquired.
     locked_at: Micros,
     next: NextAction,
 }

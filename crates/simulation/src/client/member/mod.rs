@@ -34,7 +34,7 @@ use std::collections::BTreeMap;
 
 /// The session timeout, in ms.
 pub const SESSION_MS: i32 = 1_500;
-/// The rebalance timeout, in ms. Together with the session timeout it stays below the request timeout.
+/// The rebalance timeout, in ms. The sum of this and the session timeout stays below the request timeout.
 const REBALANCE_MS: i32 = 2_000;
 /// How long a member waits after an error, in ms.
 const RETRY_MS: u64 = 100;
@@ -84,11 +84,12 @@ pub struct Member {
     phase: Phase,
     /// The coordinator that FindCoordinator last returned.
     coordinator: MachineId,
-    /// How often in a row there was no connection to the coordinator.
+    /// The number of consecutive send attempts that found no connection to the coordinator.
     misses: u32,
     /// The owned partitions, with their positions.
     owned: BTreeMap<Key, OwnedPartition>,
-    /// For each partition, the lowest committed offset that the group could have when the OffsetFetch was sent.
+    /// For each partition, the offset known to be committed when the OffsetFetch was sent. The response must not be
+    /// lower.
     floors: BTreeMap<Key, i64>,
     /// The subscribed topics, with their partition counts at the time of subscribing.
     subscribed: Vec<(String, i32)>,
@@ -96,7 +97,7 @@ pub struct Member {
     assigned: Vec<TopicPartitions>,
     /// Whether the coordinator waits for the member to acknowledge its assignment.
     must_ack_assignment: bool,
-    /// Whether the next heartbeat must have all fields, because the coordinator may have missed one.
+    /// Whether the next heartbeat must have all fields, because the coordinator may have missed an earlier heartbeat.
     needs_full_heartbeat: bool,
     /// Whether a request is in flight. `sent_at` is when it was sent.
     is_in_flight: bool,
@@ -208,8 +209,8 @@ impl Member {
         }
         match self.phase {
             Phase::FindingCoordinator => self.find_coordinator(context),
-            // Retry a failed SyncGroup from JoinGroup, because a group leader needs the member list from the join
-            // response.
+            // After a failed SyncGroup, start over with JoinGroup, because a group leader needs the member list from
+            // the JoinGroup response.
             Phase::Joining | Phase::Syncing => match self.plan.protocol {
                 Protocol::Classic => self.join(context),
                 Protocol::Consumer => self.join_consumer_group(context),
@@ -337,8 +338,8 @@ impl Member {
                 committed.insert(topic_partition, partition.committed_offset);
             }
         }
-        // Skip the lower-bound check: as in Apache Kafka, a deposed coordinator does not know the commits that its
-        // successor has accepted.
+        // Allow stale offsets if the broker is no longer the group's coordinator. As in Apache Kafka, it does not know
+        // the commits that its successor has accepted.
         if !context.oracle.coordinates(self.coordinator, &self.group) {
             self.floors.clear();
         }
@@ -359,8 +360,8 @@ impl Member {
     fn work(&mut self, context: &mut WorkloadContext<'_>) {
         if !self.winding_down {
             if context.random.per_mille(SILENT_PER_MILLE) {
-                // Stall for about the session timeout, so that the group may continue without this member. It commits
-                // afterwards.
+                // Stall for up to three session timeouts, so that the group may continue without this member. The
+                // member commits afterwards.
                 let session = u64::from(SESSION_MS.unsigned_abs()) * MS;
                 self.silent_until = context.now() + context.random.between(1, 3 * session);
                 return;
@@ -543,7 +544,8 @@ impl Workload for Member {
         self.winding_down = true;
     }
 
-    /// A member never finishes and keeps reconnecting, because the coordinator would remove it without heartbeats.
+    /// Always false, so that the member keeps reconnecting. If its heartbeats stopped, the coordinator would remove it
+    /// from the group.
     fn is_done(&self) -> bool {
         false
     }

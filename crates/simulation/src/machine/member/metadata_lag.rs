@@ -10,7 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 pub(crate) struct MetadataLag(AtomicBool);
 
 impl MetadataLag {
-    /// Updates the flag from the state of the machine's controller.
+    /// Recomputes whether the node has fallen behind: its controller is stalled or its disk hangs, and it has not
+    /// applied all committed metadata.
     pub fn update(&self, member: &Member) {
         let is_behind = matches!(&member.stage, Stage::Voting(driver)
             if (driver.stalled().is_some() || member.probe.health.hangs())

@@ -199,7 +199,7 @@ impl Process {
         self.node.handle_peer_response(request.id, response, clock.now(now), &mut self.out);
     }
 
-    /// The other side of a connection is gone, or has refused it.
+    /// Handles a connection that the peer has closed or refused.
     pub fn ended(&mut self, pipe: PipeId, clock: &Clock, now: Micros, step: &mut Step) {
         if self.accepted.contains_key(&pipe) {
             self.closed(pipe);

@@ -1,7 +1,7 @@
 //! The core of one mirror's fetcher. It has no connection and no clock, and accesses the logs through [`Logs`].
 //!
-//! This file follows the metadata of both clusters. `requests.rs` chooses the next request to a leader, and
-//! `responses.rs` handles the response. All ids are local unless their name says otherwise.
+//! This file applies metadata changes from both clusters. `requests.rs` chooses the next request to a leader, and
+//! `responses.rs` handles the response. Ids belong to the local cluster unless their name says otherwise.
 
 mod requests;
 mod responses;
@@ -39,8 +39,8 @@ const QUIET_ERRORS_MAX: u32 = 5;
 /// How many consecutive responses from the source must show a missing topic, a truncation, an offset gap or a stale
 /// epoch before the fetcher acts on it.
 const CONFIRMATIONS: u32 = 3;
-/// How long a topic must be missing at the source before it counts as deleted, in addition to `CONFIRMATIONS`. A source
-/// broker's metadata may lag.
+/// A topic counts as deleted only after it has been missing from the source for this long and in `CONFIRMATIONS`
+/// responses, because a source broker's metadata may lag.
 const MISSING_MS_MIN: u64 = 5_000;
 /// The maximum number of partitions that one command to the controller changes, unless a single topic has more.
 const CHANGED_PARTITIONS_MAX: usize = 5_000;
@@ -54,7 +54,8 @@ pub(super) trait Logs {
         at: &MirrorPosition,
         fetched: MirrorFetchData,
     ) -> Result<MirrorPosition, MirrorError>;
-    /// Whether the local log has only placeholder batches, which fill offset gaps of the source, from offset `from` on.
+    /// Whether all local batches from offset `from` on are placeholders, which are empty batches that fill the source's
+    /// offset gaps.
     fn is_gap(&self, key: TopicPartition, from: EndOffset) -> bool;
 }
 
@@ -64,7 +65,7 @@ pub(super) struct AssignedTopic {
     pub name: String,
     pub source_id: TopicId,
     pub partition_count: usize,
-    /// The partitions to fetch, with our leader epochs.
+    /// The partitions that this broker leads and must fetch, each with its leader epoch in the local cluster.
     pub led: Vec<(PartitionIndex, LeaderEpoch)>,
 }
 
@@ -135,8 +136,8 @@ struct Gap {
     from: EndOffset,
     to: EndOffset,
     confirmations: u32,
-    /// Whether the gap check uses a separate Fetch request for this partition, because the source returns old batches
-    /// for it.
+    /// Whether the gap is checked with a Fetch request for this partition alone. Set once a shared gap check has
+    /// returned old batches for it.
     is_alone: bool,
 }
 

@@ -19,7 +19,7 @@ const RESPONSE_BYTES_MAX: i32 = 16 << 20;
 /// partitions.
 const PARTITION_BYTES_MIN: i32 = 1 << 20;
 const PARTITION_BYTES_MAX: i32 = 4 << 20;
-/// The first Fetch version that has `LastFetchedEpoch`, and the last one that identifies topics by name.
+/// Fetch version 12 is both the first that has `LastFetchedEpoch`, and the last that identifies topics by name.
 const LAST_EPOCH_FROM: i16 = 12;
 const NAMES_UNTIL: i16 = 12;
 /// The replica id of a consumer.

@@ -59,7 +59,8 @@ struct Fixture {
 }
 
 impl Fixture {
-    /// The partitions end at offset 10, in the source's epoch 3. Our epoch is 100.
+    /// Creates local logs that end at offset 10, with records from the source's leader epoch 3. The local leader epoch
+    /// is 100.
     fn new(partitions: usize) -> Self {
         let at = MirrorPosition {
             leader_epoch: LeaderEpoch(100),
@@ -106,7 +107,7 @@ impl Fixture {
         call
     }
 
-    /// Answers the next call, which must be a fetch, and returns it.
+    /// Answers the next call, which must be a fetch, and returns its request.
     fn fetch(&mut self, partitions: Vec<PartitionData>) -> FetchRequest {
         match self.exchange(fetch_response(partitions)) {
             Call::Fetch(request, _) => *request,

@@ -5,7 +5,7 @@ use crate::core::operation::{Answers, Operation, key_result};
 use crate::core::{Advice, Refusal};
 use headwater_protocol::messages::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
 
-/// Deletes groups without members, with all their offsets.
+/// Deletes groups and all their offsets. A group must be empty to be deleted.
 #[derive(Clone, Debug, Default)]
 pub struct DeleteGroups {
     /// The groups to delete.

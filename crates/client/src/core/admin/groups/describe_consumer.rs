@@ -8,7 +8,7 @@ use headwater_protocol::messages::consumer_group_describe::{
     Assignment, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribedGroup, Member,
 };
 
-/// Describes groups of KIP-848's protocol. Classic ones are answered with GROUP_ID_NOT_FOUND.
+/// Describes groups that use the consumer protocol (KIP-848). A classic group gets GROUP_ID_NOT_FOUND.
 #[derive(Clone, Debug, Default)]
 pub struct DescribeConsumerGroups {
     /// The groups to describe.

@@ -54,8 +54,8 @@ impl Operation for DescribeStreamsGroups {
     }
 }
 
-/// Presents a streams group as a consumer group. A member's assignment has partition N of every source topic of its
-/// active task N. If those topics differ in partition count, some of the listed partitions do not exist.
+/// Presents a streams group as a consumer group. An active task with partition N is shown as partition N of each of its
+/// source topics. If those topics differ in partition count, some of the listed partitions do not exist.
 impl From<DescribedGroup> for GroupDescription {
     fn from(group: DescribedGroup) -> Self {
         let subtopologies =

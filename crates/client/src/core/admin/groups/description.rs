@@ -47,7 +47,7 @@ impl fmt::Display for GroupType {
 /// The state of a group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GroupState {
-    /// Without members; it may have offsets.
+    /// The group has no members, but may still have committed offsets.
     Empty,
     /// The coordinator waits for members to join (classic).
     PreparingRebalance,
@@ -120,7 +120,7 @@ pub struct GroupDescription {
     pub state: GroupState,
     /// The assignor, e.g. `range`. Empty until one is chosen.
     pub assignor: String,
-    /// The group epoch, which tracks members and subscriptions. `None` for classic groups.
+    /// The group epoch, which increases when members or subscriptions change. `None` for classic groups.
     pub epoch: Option<i32>,
     /// The epoch of the target assignment. `None` for classic groups.
     pub assignment_epoch: Option<i32>,
@@ -131,7 +131,7 @@ pub struct GroupDescription {
 /// One member of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupMember {
-    /// Its id.
+    /// The member id.
     pub id: String,
     /// Its `group.instance.id`, if it is a static member (KIP-345).
     pub instance_id: Option<String>,

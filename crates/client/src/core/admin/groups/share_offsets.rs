@@ -36,10 +36,10 @@ pub struct ShareOffset {
     pub progress: Option<ShareProgress>,
 }
 
-/// The positions of a share group, by partition. A single partition can have an error.
+/// The offsets of a share group, by partition. Each partition has its own result.
 pub type ShareOffsets = BTreeMap<PartitionKey, Result<ShareOffset, AdminError>>;
 
-/// Reads all positions of share groups.
+/// Lists the offsets of these share groups, for all their partitions.
 #[derive(Clone, Debug)]
 pub struct ListShareOffsets {
     groups: Vec<String>,
@@ -128,7 +128,7 @@ fn position(
     })
 }
 
-/// Sets start offsets of a share group without members.
+/// Sets a share group's start offsets. The group must have no members.
 #[derive(Clone, Debug)]
 pub struct AlterShareOffsets {
     group: String,

@@ -1,8 +1,8 @@
 //! The assignors that the leader of a classic group runs. They use Java's strategies and names, so that Java and Rust
 //! members can share a group.
 //!
-//! Only the leader computes the assignment, so results need not match Java's exactly; range and round robin do. All are
-//! rack-aware (KIP-881) except range, which keeps consecutive partitions together.
+//! Only the group leader computes the assignment, so results need not match Java's exactly, although those of range and
+//! round robin do. All assignors are rack-aware (KIP-881) except range, which keeps consecutive partitions together.
 
 mod racks;
 mod range;
@@ -23,9 +23,9 @@ pub enum Assignor {
     /// `range`: consecutive partitions of each topic, so that one member gets the same partition numbers of different
     /// topics.
     Range,
-    /// `roundrobin`: all partitions in turn.
+    /// `roundrobin`: assigns the partitions of all topics to the members in rotation.
     RoundRobin,
-    /// `sticky`: equal shares, and as few moves as that allows.
+    /// `sticky`: balances the partitions evenly, and moves as few of them as possible.
     Sticky,
     /// `cooperative-sticky`: like `sticky`, but members keep consuming the partitions that they retain during a
     /// rebalance (KIP-429).
@@ -47,7 +47,7 @@ impl Assignor {
         }
     }
 
-    /// The strategy of that name, or of that Java class.
+    /// Looks up an assignor by its protocol name or its Java class name.
     pub fn from_name(name: &str) -> Option<Self> {
         let class = name.strip_prefix("org.apache.kafka.clients.consumer.").unwrap_or(name);
         Self::ALL.into_iter().find(|assignor| {
@@ -80,7 +80,7 @@ impl Assignor {
     }
 }
 
-/// Topics with the number of their partitions.
+/// The partition count of each topic, by name.
 pub(crate) type Topics = BTreeMap<Arc<str>, i32>;
 
 /// Members by their ids.

@@ -8,7 +8,7 @@ use crate::core::partition::TopicPartition;
 use headwater_protocol::wire::Str;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The racks that hold a replica of each partition, where brokers have racks.
+/// The racks that hold a replica of each partition. Brokers without a rack are ignored.
 pub(crate) type Racks = BTreeMap<TopicPartition, BTreeSet<Str>>;
 
 /// The maximum number of partitions of one `SwapClass` to try as a swap partner. A candidate is rejected if the

@@ -89,7 +89,7 @@ fn previous_owners(topics: &Topics, members: &Members) -> BTreeMap<TopicPartitio
     believed.collect()
 }
 
-/// The number of partitions of each member, also sorted by load.
+/// The partition count of each member, indexed both by member id and by count.
 struct Loads {
     by_member: BTreeMap<Str, i64>,
     sorted: BTreeSet<(i64, Str)>,

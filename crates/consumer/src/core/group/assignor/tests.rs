@@ -125,7 +125,7 @@ proptest! {
             subscription.generation = 1;
         }
         prop_assert_eq!(&Assignor::Sticky.assign(&topics, &members, &Racks::new()), &first);
-        // No move of a partition to another subscriber would improve the balance.
+        // Check that moving a partition to another subscriber would not improve the balance.
         for (owner, assignment) in &first {
             for partition in assignment {
                 let takers = members.iter().filter(|(_, subscription)| subscription.topics.contains(&partition.topic));
@@ -154,7 +154,7 @@ proptest! {
     }
 }
 
-/// Two racks with two members each, and every partition in one of them.
+/// Builds a group with two members in each of two racks. Bit `n` of `places` selects the rack of partition `n`.
 fn in_racks(partitions: i32, places: u64) -> (Topics, Members, Racks) {
     let rack = |right: bool| Str::from_static(if right { "b" } else { "a" });
     let members = IDS.iter().take(4).zip([false, false, true, true]).map(|(id, right)| {

@@ -27,7 +27,7 @@ pub(super) fn decide(
     change: MirrorChange,
     context: &mut DecideContext<'_>,
 ) -> Result<Reply, CommandError> {
-    // Lift the record limit, because a mirror may hold every partition of the cluster.
+    // Lift the limit on metadata records per command, because a mirror change may touch every partition of the cluster.
     out.lift_limit();
     let mirror = out.image().mirror(name).cloned().ok_or_else(|| {
         CommandError::new(ErrorCode::ResourceNotFound, format!("There is no mirror '{name}'."))

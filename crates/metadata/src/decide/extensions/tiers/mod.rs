@@ -25,7 +25,7 @@ pub(super) fn decide(
     change: TierChange,
     context: &mut DecideContext<'_>,
 ) -> Result<Reply, CommandError> {
-    // Lift the record limit, because the partitions of one topic alone may reach it.
+    // Lift the limit on metadata records, because the partitions of a single topic may be enough to reach it.
     out.lift_limit();
     match change {
         TierChange::Uploaded(partitions) => mark_uploaded(out, &partitions)?,

@@ -11,8 +11,8 @@ use headwater_types::Offset;
 use std::collections::BTreeSet;
 
 impl ConsumerProgram {
-    /// Checks that a committed offset does not skip a record that this program is still processing, or that no member
-    /// has processed.
+    /// Checks that a commit skips no unprocessed record: neither one that this program is still processing, nor one
+    /// that no member has processed.
     pub(super) fn check_commit(
         &mut self,
         commit: &CommitOffsets,
