@@ -21,6 +21,7 @@ mod halves;
 mod idle;
 mod pacing;
 mod reclaim;
+mod removed;
 mod replay;
 mod unsynced;
 mod write;
@@ -39,6 +40,7 @@ use halves::{Half, Halves};
 use headwater_types::{EndOffset, PartitionIndex, TopicId, buggify};
 use pacing::Pacing;
 use parking_lot::Mutex;
+use removed::RemovedPartitions;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
@@ -64,9 +66,6 @@ const FILE_BYTES_MIN: u64 = 16 * 1024;
 const COVERED_FILES_SOFT_MAX: usize = 256;
 /// The memory limit for appends that await their sync, across all logs of a log directory.
 pub(super) const RETAINED_BYTES_MAX: usize = 64 << 20;
-
-/// The maximum number of deleted partitions that the journal remembers.
-const REMOVED_MAX: usize = 64 * 1024;
 
 /// Identifies a partition by topic id and index.
 pub(crate) type Key = (TopicId, PartitionIndex);
@@ -151,7 +150,7 @@ struct JournalState {
     /// The journal file that is being written.
     current: Half,
     /// Removed partitions. A commit in flight must not write frames for them.
-    removed: BTreeSet<Key>,
+    removed: RemovedPartitions,
     pacing: Pacing,
 }
 
@@ -320,15 +319,7 @@ impl Journal {
     /// The journal write failed. The directory must then stay.
     pub fn record_removal(self: &Arc<Self>, identity: &LogIdentity) -> Result<(), DiskError> {
         let key = key_of(identity);
-        {
-            let mut state = self.state.lock();
-            // Bound the set of removed partitions. An entry matters only to commits that were in flight during the
-            // removal, and no commit lasts for `REMOVED_MAX` deletions.
-            while state.removed.len() >= REMOVED_MAX {
-                state.removed.pop_first();
-            }
-            state.removed.insert(key);
-        }
+        self.state.lock().removed.insert(key);
         if self.has_frames_for(key) {
             let recorded = self.record(&Arc::new(identity.clone()), LogEvent::Removed);
             recorded.inspect_err(|_| self.undo_removal(identity))?;
