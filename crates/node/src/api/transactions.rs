@@ -12,7 +12,7 @@ use headwater_protocol::messages::list_transactions::{
     self, ListTransactionsRequest, ListTransactionsResponse,
 };
 use headwater_protocol::wire::Str;
-use headwater_transaction::{Answer as Told, Filter, Request, Response};
+use headwater_transaction::{Answer as TransactionResult, Filter, Request, Response};
 use headwater_types::ErrorCode;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -45,7 +45,7 @@ pub(super) fn list(
     send_to_shards(call, requests.collect(), move |call, responses| {
         for response in responses {
             let listed = match response.outcome {
-                Ok(Told::Listed(listed)) => listed,
+                Ok(TransactionResult::Listed(listed)) => listed,
                 Ok(_) => continue,
                 // A partition of the transaction log has just moved, or is damaged. Fail the request, because a list
                 // without that partition's ids would look complete.
@@ -113,7 +113,7 @@ fn describe_transaction(
     let named =
         describe_transactions::TransactionState { transactional_id: id, ..Default::default() };
     let known = match outcome {
-        Ok(Told::Described(known)) => known,
+        Ok(TransactionResult::Described(known)) => known,
         other => {
             let error_code = other.err().unwrap_or(ErrorCode::UnknownServerError).code();
             return describe_transactions::TransactionState { error_code, ..named };
