@@ -62,8 +62,8 @@ fn gets_response(mut stream: &TcpStream) -> bool {
 fn is_closed(mut stream: &TcpStream) -> bool {
     let mut rest = Vec::new();
     // A reset also counts as a close.
-    let _ = stream.read_to_end(&mut rest);
-    rest.is_empty()
+    let error = stream.read_to_end(&mut rest).err();
+    rest.is_empty() && error.is_none_or(|error| error.kind() == std::io::ErrorKind::ConnectionReset)
 }
 
 #[tokio::test(flavor = "multi_thread")]
